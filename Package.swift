@@ -72,13 +72,14 @@ let package = Package(
     library("KVQuorum", ["KVBase"]),
     library("KVSaga", ["KVCommand"]),
     // Layer 3.
+    library("KVMoves", ["KVCommand", "KVPlacement"]),
     library("KVWire", ["KVCommand", "KVQuorum"]),
     library("KVLink", ["KVWire"]),
     library("KVLog", ["KVBase"]),
     library("KVState", ["KVCommand", "KVQuorum", "KVSaga"]),
     // Layer 4.
     library("KVClientCore", ["KVLink", "KVPlacement"]),
-    library("KVNodeCore", ["KVLink", "KVLog", "KVState", "KVRaft", "KVPlacement", "KVGossip"]),
+    library("KVNodeCore", ["KVLink", "KVLog", "KVState", "KVRaft", "KVMoves", "KVGossip"]),
     library("KVRocks", ["KVState", "CRocksDB"]),
     library("KVFiles", ["KVLog"]),
     library("KVLoop", ["KVBase", "CLibUV"]),
@@ -87,7 +88,7 @@ let package = Package(
     library("KVSimulator", ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
     library("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
-    library("KVCommandLine", ["KVClient"]),
+    library("KVCommandLine", ["KVClient", "KVMoves"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
@@ -134,6 +135,7 @@ let package = Package(
     tests("KVRaftTests", ["KVRaft"]),
     tests("KVSagaTests", ["KVSaga"]),
     tests("KVPlacementTests", ["KVPlacement"]),
+    tests("KVMovesTests", ["KVMoves"]),
     tests("KVGossipTests", ["KVGossip", "GoldenBytes"]),
     tests("KVQuorumTests", ["KVQuorum", "GoldenBytes"]),
     tests("KVWireTests", ["KVWire", "GoldenBytes"]),

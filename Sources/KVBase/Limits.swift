@@ -21,6 +21,17 @@ package enum Limits {
   /// Of one member: earlier ones are forgotten.
   @inlinable package static var replacedDisks: Int { 32 }
   @inlinable package static var partitions: Int { 4096 }
+  /// Nodes that vote in the meta group; the others are learners.
+  @inlinable package static var metaVoters: Int { 5 }
+  /// Partitions that move at one time unless an operator sets a limit; others wait. Moves of ap
+  /// replicas spend most of their time between stages, so there are more of those.
+  @inlinable package static var movesAtOnce: Int { 4 }
+  @inlinable package static var stagedMovesAtOnce: Int { 12 }
+  /// Bytes a second to which an operator can limit a node's transfers; a limit outside is clamped.
+  @inlinable package static var transferRates: ClosedRange<Int> { (1 << 20)...(1 << 32) }
+  /// A move to a node that has been unreachable for this long is aborted, and begun again when the
+  /// node is back.
+  @inlinable package static var moveTargetTimeout: TimeAmount { .seconds(30) }
 
   // Frames: a longer one closes the connection with a GOAWAY that says so.
   @inlinable package static var frameBytes: Int { 4 << 20 }
@@ -139,10 +150,11 @@ package enum Limits {
   /// Images that a node keeps open beside those, so that a transfer can go on in a later term; one
   /// more is released, and its transfer begins anew.
   @inlinable package static var pausedSnapshots: Int { 4 }
-  /// Bytes of snapshots that a node sends in one tick of 10 ms: about 50 MiB a second.
-  @inlinable package static var snapshotBytesPerTick: Int { 512 << 10 }
-  /// The same of a node that is busy: about 8 MiB a second.
-  @inlinable package static var lowestSnapshotBytesPerTick: Int { 80 << 10 }
+  /// Bytes of snapshots and of copies of ap replicas that a node sends and receives in a second,
+  /// unless an operator sets a limit; further ones wait.
+  @inlinable package static var transferBytesPerSecond: Int { 50 << 20 }
+  /// The same of a node that is busy.
+  @inlinable package static var busyTransferBytesPerSecond: Int { 8 << 20 }
   /// Log writes of a node on their way; the turn after that many gathers until one is done.
   @inlinable package static var persistsInFlight: Int { 64 }
   /// Reads that wait in one group; then RESOURCE_EXHAUSTED.

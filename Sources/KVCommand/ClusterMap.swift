@@ -1,65 +1,5 @@
 package import KVBase
 
-/// A node as the map has it.
-package struct MemberRecord: Hashable, Sendable {
-  package var node: NodeID
-  /// Random, made with the data directory: a wiped disk has another. 0: not met yet.
-  package var incarnation: UInt64
-  /// `host:port` where it serves.
-  package var address: String
-  /// Replicas are spread over zones.
-  package var zone: String
-  /// Replicas of the node that were added by moves before this one are lost with their disk. 0: the
-  /// node has what it was formed with.
-  package var firstMove: UInt32 = 0
-  /// Data directories that were given up for lost: none of them is let in again.
-  package private(set) var replaced: [UInt64] = []
-  /// The node is to hold nothing any more, and then to be forgotten.
-  package var isLeaving = false
-
-  package init(node: NodeID, incarnation: UInt64, address: String, zone: String = "") {
-    self.node = node
-    self.incarnation = incarnation
-    self.address = address
-    self.zone = zone
-  }
-
-  /// The replica went with a disk that was given up for lost.
-  package func hasLost(_ replica: ReplicaID) -> Bool {
-    replica.node == node && replica.ordinal < firstMove
-  }
-
-  package mutating func giveDiskUp(firstMove: UInt32) {
-    replaced.append(incarnation)
-    if replaced.count > Limits.replacedDisks { replaced.removeFirst() }
-    incarnation = 0
-    self.firstMove = firstMove
-  }
-
-  /// u32 node, u64 incarnation, short address, short zone, u32 first move, u8 count of replaced
-  /// incarnations, u64 each, u8 whether it leaves.
-  package func encode(into writer: inout ByteWriter) {
-    writer.append(node.rawValue)
-    writer.append(incarnation)
-    writer.append(short: address)
-    writer.append(short: zone)
-    writer.append(firstMove)
-    writer.append(UInt8(replaced.count))
-    for incarnation in replaced { writer.append(incarnation) }
-    writer.append(isLeaving)
-  }
-
-  package init(from reader: inout ByteReader) throws(WireError) {
-    node = NodeID(try reader.read(UInt32.self))
-    incarnation = try reader.read(UInt64.self)
-    address = try reader.readText(limit: Limits.addressBytes, what: "address")
-    zone = try reader.readText(limit: Limits.addressBytes, what: "zone")
-    firstMove = try reader.read(UInt32.self)
-    for _ in 0..<(try reader.read(UInt8.self)) { replaced.append(try reader.read(UInt64.self)) }
-    isLeaving = try reader.readBool()
-  }
-}
-
 /// The cluster map: who is in the cluster, who replicates what, and which keyspaces there are.
 ///
 /// It is the replicated state of the meta group and is changed by its entries only. Its first
@@ -80,6 +20,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var lastMove: UInt32 = 0
   /// There is an ap keyspace, or was one: replicas have promised things that a new one has to know.
   package var hasHadQuorums = false
+  package var movePolicy = MovePolicy()
+  package var leaderChoices = LeaderChoices()
   package var nextKeyspace: KeyspaceID
   /// By id.
   package var keyspaces: [KeyspaceDescriptor]
@@ -141,9 +83,10 @@ package struct ClusterMap: Hashable, Sendable {
     return at < replicaSets.count ? replicaSets[at] : nil
   }
 
-  /// u8 version 4, u64 epoch, u64 cluster id, members (u32 count; record), replica sets (u32 count;
+  /// u8 version 5, u64 epoch, u64 cluster id, members (u32 count; record), replica sets (u32 count;
   /// set), u8 replication, u32 last move, u8 whether there was an ap keyspace, u32 next keyspace,
-  /// keyspaces (u32 count; u32 id, short name, u8 mode), dropped (`KeyspaceIDSet`).
+  /// keyspaces (u32 count; u32 id, short name, u8 mode), dropped (`KeyspaceIDSet`), `MovePolicy`,
+  /// `LeaderChoices`. Version 4, which is still read, ends before the last two.
   package func encode(into writer: inout ByteWriter) {
     writer.append(Self.formatVersion)
     writer.append(epoch.rawValue)
@@ -159,13 +102,15 @@ package struct ClusterMap: Hashable, Sendable {
     writer.append(UInt32(keyspaces.count))
     for keyspace in keyspaces { keyspace.encode(into: &writer) }
     dropped.encode(into: &writer)
+    movePolicy.encode(into: &writer)
+    leaderChoices.encode(into: &writer)
   }
 
-  private static let formatVersion: UInt8 = 4
+  private static let formatVersion: UInt8 = 5
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let version = try reader.read(UInt8.self)
-    guard version == Self.formatVersion else {
+    guard version == Self.formatVersion || version == 4 else {
       throw .unknownValue(what: "map version", value: UInt64(version))
     }
     self = .unformed
@@ -188,5 +133,8 @@ package struct ClusterMap: Hashable, Sendable {
       limit: Limits.keyspaces, minimumSize: 7, what: "keyspaces")
     for _ in 0..<keyspaceCount { keyspaces.append(try KeyspaceDescriptor(from: &reader)) }
     dropped = try KeyspaceIDSet(from: &reader)
+    guard version > 4 else { return }
+    movePolicy = try MovePolicy(from: &reader)
+    leaderChoices = try LeaderChoices(from: &reader)
   }
 }

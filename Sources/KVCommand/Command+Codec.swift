@@ -7,23 +7,12 @@ package import KVBase
 extension Command {
   package static let formatVersion: UInt8 = 1
 
-  /// Below 16 the kind is that of a `KeyMutation`.
+  /// Below 16 the kind is that of a `KeyMutation`, from 32 on that of a `MetaCommand`.
   private enum Kind: UInt8 {
     case dropKeyspaceRecords = 16
     case expireSessions = 17
     case endSession = 18
     case saga = 19
-    case createKeyspace = 32
-    case dropKeyspace = 33
-    case registerMember = 34
-    case formCluster = 36
-    case addMember = 37
-    case removeMember = 38
-    case replaceMember = 39
-    case move = 40
-    case concludeMove = 41
-    case forgetMember = 42
-    case advanceMove = 43
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -44,58 +33,10 @@ extension Command {
     case .saga(let entry):
       encodeHead(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
-    case .meta(.createKeyspace(let name, let mode, let quorum)):
-      encodeHead(Kind.createKeyspace.rawValue, into: &writer)
-      writer.append(short: name)
-      writer.append(mode.rawValue)
-      if mode == .ap { quorum.encode(into: &writer) }
-    case .meta(.dropKeyspace(let name)):
-      encodeHead(Kind.dropKeyspace.rawValue, into: &writer)
-      writer.append(short: name)
-    case .meta(.registerMember(let member)):
-      encodeHead(Kind.registerMember.rawValue, into: &writer)
-      member.encode(into: &writer)
-    case .meta(.addMember(let member)):
-      encodeHead(Kind.addMember.rawValue, into: &writer)
-      member.encode(into: &writer)
-    case .meta(.removeMember(let node)): encode(.removeMember, of: node, into: &writer)
-    case .meta(.replaceMember(let node, let incarnation)):
-      encode(.replaceMember, of: node, into: &writer)
-      writer.append(incarnation)
-    case .meta(.forgetMember(let node)): encode(.forgetMember, of: node, into: &writer)
-    case .meta(.move(let group, let voters, let learners)):
-      encodeHead(Kind.move.rawValue, into: &writer)
-      writer.append(group.rawValue)
-      for list in [voters, learners] {
-        writer.append(UInt32(list.count))
-        for node in list { writer.append(node.rawValue) }
-      }
-    case .meta(.advanceMove(let group, let number, let stage)):
-      encodeHead(Kind.advanceMove.rawValue, into: &writer)
-      writer.append(group.rawValue)
-      writer.append(number)
-      writer.append(stage.rawValue)
-    case .meta(.concludeMove(let group, let number)):
-      encodeHead(Kind.concludeMove.rawValue, into: &writer)
-      writer.append(group.rawValue)
-      writer.append(number)
-    case .meta(.form(let map)):
-      encodeHead(Kind.formCluster.rawValue, into: &writer)
-      map.encode(into: &writer)
+    case .meta(let command):
+      encodeHead(command.kind.rawValue, into: &writer)
+      command.encode(into: &writer)
     }
-  }
-
-  private func encode(_ kind: Kind, of node: NodeID, into writer: inout ByteWriter) {
-    encodeHead(kind.rawValue, into: &writer)
-    writer.append(node.rawValue)
-  }
-
-  private static func nodes(from reader: inout ByteReader) throws(WireError) -> [NodeID] {
-    let count = try reader.readCount(
-      limit: Limits.replicasPerGroup, minimumSize: 4, what: "replicas")
-    var nodes: [NodeID] = []
-    for _ in 0..<count { nodes.append(NodeID(try reader.read(UInt32.self))) }
-    return nodes
   }
 
   private func encodeHead(_ kind: UInt8, into writer: inout ByteWriter) {
@@ -132,6 +73,10 @@ extension Command {
         keyspace: keyspace, key: key, try KeyMutation(kind, from: &reader))
       return
     }
+    if let kind = MetaCommand.Kind(rawValue: rawKind) {
+      body = .meta(try MetaCommand(kind, from: &reader))
+      return
+    }
     guard let kind = Kind(rawValue: rawKind) else {
       throw .unknownValue(what: "command kind", value: UInt64(rawKind))
     }
@@ -143,36 +88,6 @@ extension Command {
     case .endSession: body = .endSession
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
-    case .createKeyspace:
-      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
-      let mode = try KeyspaceMode(from: &reader)
-      let quorum = mode == .ap ? try QuorumSettings(from: &reader) : QuorumSettings()
-      body = .meta(.createKeyspace(name: name, mode: mode, quorum: quorum))
-    case .dropKeyspace:
-      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
-      body = .meta(.dropKeyspace(name: name))
-    case .registerMember:
-      body = .meta(.registerMember(try MemberRecord(from: &reader)))
-    case .addMember: body = .meta(.addMember(try MemberRecord(from: &reader)))
-    case .removeMember: body = .meta(.removeMember(NodeID(try reader.read(UInt32.self))))
-    case .replaceMember:
-      let node = NodeID(try reader.read(UInt32.self))
-      body = .meta(.replaceMember(node, incarnation: try reader.read(UInt64.self)))
-    case .forgetMember: body = .meta(.forgetMember(NodeID(try reader.read(UInt32.self))))
-    case .move:
-      let group = GroupID(try reader.read(UInt32.self))
-      let voters = try Self.nodes(from: &reader)
-      guard !voters.isEmpty else { throw .invalid("move: a group without voters") }
-      body = .meta(.move(group, voters: voters, learners: try Self.nodes(from: &reader)))
-    case .advanceMove:
-      let group = GroupID(try reader.read(UInt32.self))
-      let number = try reader.read(UInt32.self)
-      body = .meta(.advanceMove(group, number: number, to: try MoveStage(from: &reader)))
-    case .concludeMove:
-      let group = GroupID(try reader.read(UInt32.self))
-      body = .meta(.concludeMove(group, number: try reader.read(UInt32.self)))
-    case .formCluster:
-      body = .meta(.form(try ClusterMap(from: &reader)))
     }
   }
 

@@ -38,34 +38,6 @@ package enum CommandBody: Hashable, Sendable {
   case meta(MetaCommand)
 }
 
-/// What changes the cluster map; applied by the meta group.
-package enum MetaCommand: Hashable, Sendable {
-  /// `quorum` is for mode `ap`.
-  case createKeyspace(
-    name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings())
-  case dropKeyspace(name: String)
-  /// Records the incarnation of a member at first contact, and its address; refused where another
-  /// incarnation is recorded.
-  case registerMember(MemberRecord)
-  /// A node that may join, by its id, address and zone.
-  case addMember(MemberRecord)
-  /// The node is to leave: its replicas move to others.
-  case removeMember(NodeID)
-  /// The node's disk, of this incarnation, is lost for good: another one may take its place, under
-  /// the same id.
-  case replaceMember(NodeID, incarnation: UInt64)
-  /// The group is to be replicated by these nodes; the preferred leader first.
-  case move(GroupID, voters: [NodeID], learners: [NodeID])
-  /// The ap replicas of the group have come so far with this move.
-  case advanceMove(GroupID, number: UInt32, to: MoveStage)
-  /// The group has done this move.
-  case concludeMove(GroupID, number: UInt32)
-  /// A node that leaves and holds nothing any more.
-  case forgetMember(NodeID)
-  /// The first version of the map, once; later ones change nothing.
-  indirect case form(ClusterMap)
-}
-
 /// A command as a log entry carries it.
 package struct Command: Hashable, Sendable {
   package var session: SessionStamp

@@ -60,6 +60,8 @@ package enum MemberRefusal: UInt8, Sendable {
   case tooMany = 3
   case last = 4
   case moving = 5
+  case notAVoter = 6
+  case leaving = 7
 
   package var text: String {
     switch self {
@@ -69,7 +71,9 @@ package enum MemberRefusal: UInt8, Sendable {
     case .last: "no other node would be left"
     case .moving:
       "replicas are moving, and the first ap keyspace can't be made meanwhile: retry when 'kvctl"
-        + " members' shows no moves"
+        + " moves' shows none"
+    case .notAVoter: "the node has no voting replica of that group: 'kvctl ring' shows who has"
+    case .leaving: "the node is leaving the cluster: 'kvctl members undrain' calls that off"
     }
   }
 }

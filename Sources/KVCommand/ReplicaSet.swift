@@ -4,7 +4,7 @@ package import KVBase
 package struct ReplicaSet: Hashable, Sendable {
   /// The version of the map that made it so: a change elsewhere leaves it as it is.
   package var epoch: Epoch
-  /// The preferred leader first.
+  /// The first is the preferred leader, unless `LeaderChoices` names another.
   package var voters: [ReplicaID]
   package var learners: [ReplicaID]
   /// Where the group is on its way to; `nil`: nowhere.
@@ -17,6 +17,15 @@ package struct ReplicaSet: Hashable, Sendable {
   }
 
   package var nodes: [NodeID] { (voters + learners).map(\.node) }
+
+  /// The voters once the move, if there is one, is done.
+  package var nextVoters: [ReplicaID] { move?.voters ?? voters }
+  /// The voters that the move adds.
+  package var incoming: [ReplicaID] { nextVoters.filter { !voters.contains($0) } }
+  /// A move was aborted, and the group has yet to drop the replicas that it added.
+  package var isMovingBack: Bool {
+    move.map { $0.voters == voters && $0.learners == learners } ?? false
+  }
 
   package func replica(on node: NodeID) -> ReplicaID? {
     (voters + learners).first { $0.node == node }
@@ -82,6 +91,9 @@ package enum MoveStage: UInt8, Sendable {
   case joint = 2
   /// Those to come hold everything. What has no ap records begins here.
   case ready = 3
+
+  /// Both sets of replicas count.
+  package var isJoint: Bool { self == .joint || self == .ready }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let raw = try reader.read(UInt8.self)

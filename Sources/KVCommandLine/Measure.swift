@@ -86,8 +86,11 @@ package enum Measure {
   }
 
   /// `1 record`, `1,234 records`.
-  package static func records(_ count: Int) -> String {
-    "\(grouped(count)) record\(count == 1 ? "" : "s")"
+  package static func records(_ count: Int) -> String { counted(count, "record") }
+
+  /// `1 node`, `3 nodes`.
+  package static func counted(_ count: Int, _ noun: String) -> String {
+    "\(grouped(count)) \(noun)\(count == 1 ? "" : "s")"
   }
 
   /// `1,234,567`.

@@ -47,10 +47,15 @@ package struct Progress: Sendable {
     let rate = seconds > 0 ? Int(Double(count) / seconds) : 0
     let figures = "\(Measure.records(count)), \(Measure.grouped(rate))/s"
     guard let share else { return "\(name)  \(figures)" }
+    return "\(name)  \(bar(share))  \(figures)"
+  }
+
+  /// `[#####     ]  48 %`
+  static func bar(_ share: Double) -> String {
     let bounded = min(1, max(0, share))
     let filled = Int(bounded * 20)
     let bar =
       String(repeating: "#", count: filled) + String(repeating: " ", count: 20 - filled)
-    return "\(name)  [\(bar)]  \(Int(bounded * 100)) %  \(figures)"
+    return "[\(bar)]  \(Int(bounded * 100)) %"
   }
 }

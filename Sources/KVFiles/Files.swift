@@ -5,6 +5,13 @@ package import KVBase
 package enum Files {
   package static func exists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
+  /// What can still be written to the file system that has this path; 0 where it does not say.
+  package static func freeBytes(at path: String) -> UInt64 {
+    var information = statvfs()
+    guard unsafe statvfs(path, &information) == 0 else { return 0 }
+    return UInt64(information.f_bavail) * UInt64(information.f_frsize)
+  }
+
   /// What a directory holds, by name; nothing where there is none.
   package static func names(in path: String) throws(StorageError) -> [String] {
     guard exists(path) else { return [] }

@@ -174,18 +174,22 @@ package struct NodeCore: Sendable {
       node: node, incarnation: incarnation, clusterID: host.clusterID, epoch: host.map.epoch,
       version: software, uptimeMilliseconds: (now.instant - startedAt).milliseconds,
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
-      stateBytes: UInt64(max(0, host.gauges.stateBytes)),
+      stateBytes: UInt64(max(0, host.gauges.disk.stateBytes)),
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
       groups: shard.groupReports,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
-      quorum: shard.quorumReport(now: now))
+      quorum: shard.quorumReport(now: now),
+      replicas: ReplicaReport(
+        partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
+        receivedBytes: shard.receivedBytes, bytesPerSecond: UInt64(host.transferRate.bytesPerSecond)
+      ))
   }
 
   /// Bytes of values of ap keyspaces that reads hold until other replicas have answered: above
   /// `Limits.quorumReadBytes` no further one should begin.
   package var heldReadBytes: Int { shard.heldReadBytes }
 
-  /// The map as the node has it. For simulations.
+  /// The map as the node has it.
   package var map: ClusterMap { host.map }
 
   /// Has the meta group decide on a change, where its leader is here. For simulations.

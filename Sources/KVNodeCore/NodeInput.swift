@@ -63,20 +63,29 @@ package struct NodeGauges: Sendable {
   package var logRetainedBytes: Int
   /// Bytes written to the log since the node started.
   package var logWrittenBytes: UInt64
-  package var stateBytes: Int
+  package var disk: DiskUsage
   /// The state store is about to slow its writers down.
   package var isUnderPressure: Bool
   /// Of a thousand parts of time, those in which the loop's thread was busy.
   package var load: UInt16
 
   package init(
-    logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, stateBytes: Int = 0,
+    logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),
     isUnderPressure: Bool = false, load: UInt16 = 0
   ) {
     self.logRetainedBytes = logRetainedBytes
     self.logWrittenBytes = logWrittenBytes
-    self.stateBytes = stateBytes
+    self.disk = disk
     self.isUnderPressure = isUnderPressure
     self.load = load
   }
+}
+
+/// What the state takes on the disk, and what is left: see `ReplicaReport`.
+package struct DiskUsage: Sendable {
+  package var stateBytes = 0
+  package var partitionBytes: [UInt64] = []
+  package var freeBytes: UInt64 = 0
+
+  package init() {}
 }

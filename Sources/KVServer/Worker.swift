@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
@@ -32,7 +33,7 @@ actor Worker {
   var logThread: LogThread?
   let threads = FileThreads()
   var lookups = ApplyLookups()
-  private var stateBytes = 0
+  private var diskUsage = DiskUsage()
   private var isMeasuringState = false
   private var ticksSinceGauges = 0
 
@@ -167,7 +168,7 @@ actor Worker {
       .tick(
         NodeGauges(
           logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
-          stateBytes: stateBytes, isUnderPressure: machines.value.store.isUnderPressure,
+          disk: diskUsage, isUnderPressure: machines.value.store.isUnderPressure,
           load: loadMeter.load)))
   }
 
@@ -176,11 +177,20 @@ actor Worker {
     guard !isMeasuringState else { return }
     isMeasuringState = true
     let machines = machines
+    let (last, partitions, path) = (diskUsage, core.map.partitions, directory.path)
     inBackground(threads.flushes) { () throws(StorageError) in
-      machines.value.approximateStateBytes
-    } then: { worker, bytes in
+      var usage = last
+      usage.freeBytes = Files.freeBytes(at: path)
+      usage.stateBytes = machines.value.approximateStateBytes
+      if usage.stateBytes != last.stateBytes || last.partitionBytes.count != partitions {
+        usage.partitionBytes = (0..<partitions).map {
+          UInt64(machines.value.approximateBytes(of: PartitionID(UInt16($0))))
+        }
+      }
+      return usage
+    } then: { worker, usage in
       worker.isMeasuringState = false
-      worker.stateBytes = bytes
+      worker.diskUsage = usage
     }
   }
 

@@ -1,7 +1,6 @@
 import KVBase
 import KVCommand
 import KVNodeCore
-import KVState
 
 /// A person who has nodes join, leave, and come back with another disk, while clients and faults go
 /// on. One change at a time: the next begins when all replicas have moved. After the load everyone

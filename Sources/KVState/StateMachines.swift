@@ -191,6 +191,13 @@ package final class StateMachines<Store: StateStore> {
     store.approximateBytes(from: Bytes([0]), to: Bytes([0xFF]))
   }
 
+  /// The same of one partition, in both planes.
+  package func approximateBytes(of partition: PartitionID) -> Int {
+    [StateKey.range(of: GroupID(partition: partition)), StateKey(partition).range].reduce(0) {
+      $0 + store.approximateBytes(from: $1.from, to: $1.to)
+    }
+  }
+
   func load(
     _ group: GroupID, _ generation: Generation, from view: Store.View
   ) throws(StorageError) -> GroupState? {

@@ -17,7 +17,7 @@ package struct Hello: Hashable, Sendable {
   /// A feature: the sender joins a cluster that was there before it.
   package static let joins: UInt32 = 1
 
-  package static let protocolVersion: UInt16 = 6
+  package static let protocolVersion: UInt16 = 7
 
   package var role: Role
   /// The lowest and highest version of the protocol that the sender speaks.

@@ -71,12 +71,13 @@ package struct NodeReport: Hashable, Sendable {
   /// While the node can't serve: for whom it waits, and why. Empty: for nobody.
   package var waitsFor: String
   package var quorum: QuorumReport
+  package var replicas: ReplicaReport
 
   package init(
     node: NodeID, incarnation: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
     uptimeMilliseconds: UInt64, logBytes: UInt64, stateBytes: UInt64, clientConnections: UInt32,
     load: UInt16 = 0, groups: [Group], peers: [Peer], waitsFor: String = "",
-    quorum: QuorumReport = QuorumReport()
+    quorum: QuorumReport = QuorumReport(), replicas: ReplicaReport = ReplicaReport()
   ) {
     self.node = node
     self.incarnation = incarnation
@@ -92,6 +93,7 @@ package struct NodeReport: Hashable, Sendable {
     self.peers = peers
     self.waitsFor = waitsFor
     self.quorum = quorum
+    self.replicas = replicas
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -127,9 +129,10 @@ package struct NodeReport: Hashable, Sendable {
     }
     writer.append(message: waitsFor)
     quorum.encode(into: &writer)
+    replicas.encode(into: &writer)
   }
 
-  private static let formatVersion: UInt8 = 4
+  private static let formatVersion: UInt8 = 5
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -163,6 +166,7 @@ package struct NodeReport: Hashable, Sendable {
     }
     waitsFor = try reader.readMessage()
     quorum = try QuorumReport(from: &reader)
+    replicas = try ReplicaReport(from: &reader)
   }
 }
 

@@ -3,12 +3,14 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
-internal import KVPlacement
 internal import KVWire
 
-/// `status`, `where`, `health`, `version`.
+/// `status`, `health`, `version`.
 enum ClusterCommands {
-  static let all: [Subcommand] = [status] + MembersCommand.all + [whereIs, health, version]
+  static let all: [Subcommand] =
+    [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all + [
+      WhereCommand.command, health, version,
+    ]
 
   /// A node that is asked for itself gets no more than this, so that one that hangs does not hold
   /// up the rest for the whole time-out.
@@ -44,10 +46,8 @@ enum ClusterCommands {
     case .map(let found): view = found
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
-    let status = ClusterStatus(view: view, rows: await rows(view, client, options))
-    Console.out(
-      context.form == .json ? status.json().line + "\n" : status.text(width: Console.outputWidth))
-    return .ok
+    return Administration(context).show(
+      ClusterStatus(view: view, rows: await rows(view, client, options)))
   }
 
   /// What every node of the map says of itself.
@@ -77,8 +77,7 @@ enum ClusterCommands {
   ) async throws -> ExitCode {
     let status = await endpointStatus(context, options)
     guard status.hasAnswer else { throw error }
-    Console.out(
-      context.form == .json ? status.json().line + "\n" : status.text(width: Console.outputWidth))
+    Administration(context).show(status)
     return .unavailable
   }
 
@@ -105,47 +104,6 @@ enum ClusterCommands {
       for await row in group { rows.append(row) }
       return EndpointStatus(rows: rows.sorted { $0.0 < $1.0 }.map(\.1))
     }
-  }
-
-  static let whereIs = Kvctl.command(
-    "where", "show where a key lives",
-    examples: [("kvctl where greeting", "its partition, replicas and leader")],
-    positionals: [Positional("KEY", "the key")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
-    notes: ["A key lives in the same place in all keyspaces. In ap keyspaces it has no leader."]
-  ) { context in
-    let key = try context.bytes(context.positional(0) ?? "", "the key")
-    if key.isEmpty { throw UsageError("the key is empty: a key has 1 to 4,096 bytes") }
-    let options = try context.options()
-    let view = try await context.client.map(options)
-    guard let keyspace = view.map.keyspaces.first(where: { $0.name == options.keyspace }) else {
-      throw KVError(.rejected, .notFound, "there is no keyspace '\(options.keyspace)'")
-    }
-    let partition = Ring.partition(of: key, partitions: view.map.partitions)
-    let group = GroupID(partition: partition)
-    let replicas = view.map.replicaSet(of: group)?.nodes ?? []
-    let isLed = keyspace.mode == .cp
-    let leader = isLed ? view.leaders[Int(group.rawValue)] : NodeID(0)
-    let digits = String(Ring.token(of: key).rawValue, radix: 16)
-    let token = String(repeating: "0", count: 16 - digits.count) + digits
-    if context.form == .json {
-      let json = JSON.object([
-        "key": .text(context.cell(key)), "token": .text(token),
-        "partition": .unsigned(UInt64(partition.rawValue)),
-        "group": .unsigned(UInt64(group.rawValue)),
-        "replicas": .array(replicas.map { .unsigned(UInt64($0.rawValue)) }),
-        "leader": leader.rawValue == 0 ? .null : .unsigned(UInt64(leader.rawValue)),
-      ])
-      Console.out(json.line + "\n")
-    } else {
-      let names = replicas.map { "\($0)" }.joined(separator: ", ")
-      let led = leader.rawValue == 0 ? "unknown" : "\(leader)"
-      let leaderLine = isLed ? "leader    \(led)\n" : ""
-      Console.out(
-        "partition \(partition.rawValue)\nreplicas  \(names)\n\(leaderLine)"
-          + "token     \(token)\n"
-      )
-    }
-    return .ok
   }
 
   static let version = Kvctl.command(

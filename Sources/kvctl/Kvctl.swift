@@ -147,13 +147,7 @@ enum Kvctl {
       Console.say(overview)
       return .usage
     }
-    var own = all
-    let nameLength = command.name.split(separator: " ").count
-    // Removed from the positionals: the others stay in their order.
-    for _ in 0..<nameLength {
-      if let at = firstWord(in: own) { own.remove(at: at) }
-    }
-    let parsed = try command.spec.parse(own)
+    let parsed = try command.spec.parse(try Self.arguments(of: command, in: all))
     if parsed.asksForHelp {
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok
@@ -172,6 +166,26 @@ enum Kvctl {
     // What it was to the partitions ends with it: thousands of runs leave no sessions in use.
     await context.client.close()
     return ending
+  }
+
+  /// Without the words that name the command. One with others below it, such as `moves`, lists
+  /// things, and may be followed by `ls`.
+  private static func arguments(of command: Subcommand, in all: [String]) throws(UsageError)
+    -> [String]
+  {
+    var own = all
+    var end = 0
+    for _ in command.name.split(separator: " ") {
+      guard let at = firstWord(in: own) else { continue }
+      own.remove(at: at)
+      end = at
+    }
+    guard firstWord(in: own) == end, command.spec.positionals.isEmpty,
+      commands.contains(where: { $0.name.hasPrefix(command.name + " ") })
+    else { return own }
+    guard ["ls", "list"].contains(own[end]) else { throw unknown([command.name, own[end]]) }
+    own.remove(at: end)
+    return own
   }
 
   /// Of the commands with this first word; `nil`: there are none, or a second word was given.
@@ -194,7 +208,7 @@ enum Kvctl {
       // As other tools call it.
       let aliases = ["list": "ls", "delete": "drop", "rm": "drop", "del": "drop", "add": "create"]
       let nearest =
-        aliases[second].map { "\(first) \($0)" }
+        aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
         ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
       let hint = nearest.map { ": did you mean 'kvctl \($0)'?" } ?? ";"
       return UsageError("there is no command '\(first) \(second)'\(hint) there are \(list)")

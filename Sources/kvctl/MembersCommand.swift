@@ -1,102 +1,38 @@
 internal import KVBase
-internal import KVClient
-internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVMoves
 internal import KVWire
 
-/// `members`: who belongs to the cluster, how the other nodes find each one, and who is to leave
-/// it.
+/// `members`: who belongs to the cluster, and how the other nodes find each one.
 enum MembersCommand {
-  static let all: [Subcommand] = [members, remove, replace]
+  static let all: [Subcommand] = [members] + MemberChanges.all
 
   static let members = Kvctl.command(
     "members", "list the nodes of the cluster and who is up",
     examples: [
-      ("kvctl members", "a table"),
+      ("kvctl members", "the same as 'kvctl members ls'"),
       ("kvctl members -o json", "also what each node finds by itself"),
     ],
     notes: [
       "STATE, SINCE, CLOCK and PING are what the node named below the table finds: up; suspect,"
         + " where somebody had no answer; down, where the node has not refuted that in time;"
-        + " stopped, where it has said so; leaving, after 'kvctl members remove'; not met yet,"
+        + " stopped, where it has said so; leaving, after 'kvctl members remove'; drained,"
+        + " after 'kvctl members drain'; not met yet,"
         + " where it has never come; not heard yet, where the node that is asked has just started."
         + " LOAD: how busy the node's event loop is. CLOCK: how far its clock is ahead. PING: the"
         + " time until it answers.",
       "This says nothing about who may vote or hold data: 'kvctl status' does.",
     ]
   ) { context in
-    let options = try ClusterCommands.asking(context)
-    let view = try await context.client.map(try context.options())
-    let rows = await ClusterCommands.rows(view, context.client, options)
-    let members = view.map.members.map { Row($0, rows) }
+    let status = try await Administration(context).status()
+    let members = status.view.map.members.map { Row($0, status.rows) }
     if context.form == .json {
       for member in members { Console.out(member.json.line + "\n") }
     } else {
-      Console.out(text(members, view.map, width: Console.outputWidth))
+      Console.out(text(members, status.view.map, width: Console.outputWidth))
     }
     return .ok
-  }
-
-  static let remove = change(
-    "remove", "have a node leave: what it holds moves to the others first",
-    note:
-      "The node ends by itself when it holds nothing any more. One that is down leaves, too; where"
-      + " there are ap keyspaces its disk has to be given up first ('kvctl members replace')."
-  ) {
-    .removeMember($0.node)
-  } next: {
-    "Node \($0) hands over what it holds. When that is done it ends, and 'kvctl members' no longer"
-      + " lists it."
-  }
-
-  static let replace = change(
-    "replace", "give a node's disk up for lost, so that another one can take its place",
-    note:
-      "Then start the node with an empty --data-dir and --join HOST:PORT, the address of another"
-      + " one."
-      + " The old disk is not let in again."
-  ) {
-    .replaceMember($0.node, incarnation: $0.incarnation)
-  } next: {
-    "The disk of node \($0) is given up. Start the node with --id \($0), an empty --data-dir, and"
-      + " --join HOST:PORT."
-  }
-
-  private static func change(
-    _ name: String, _ summary: String, note: String,
-    _ command: @escaping @Sendable (MemberRecord) -> MetaCommand,
-    next: @escaping @Sendable (UInt32) -> String
-  ) -> Subcommand {
-    Kvctl.command(
-      "members \(name)", summary, examples: [("kvctl members \(name) 3", "node 3")],
-      positionals: [Positional("ID", "the node's id")], notes: [note]
-    ) { context in
-      let text = context.positional(0) ?? ""
-      guard let id = UInt32(text.hasPrefix("n") ? String(text.dropFirst()) : text) else {
-        throw UsageError("'\(text)' is no id of a node: write a number, such as 3")
-      }
-      let options = try ClusterCommands.asking(context)
-      if name == "replace",
-        case .status(_) = await context.client.perform(.status(NodeID(id)), options)
-      {
-        throw KVError(
-          .rejected, .conditionFailed,
-          "node \(id) answers, so its disk is not lost: stop it first, if it is to be replaced")
-      }
-      let map = try await context.client.map(try context.options()).map
-      let member =
-        map.member(NodeID(id)) ?? MemberRecord(node: NodeID(id), incarnation: 0, address: "")
-      let outcome = await context.client.perform(
-        .changeMembers(command(member)), try context.options())
-      guard case .applied(.done, _) = outcome else { throw KVError(outcome) }
-      Console.out(
-        context.form == .json
-          ? "{\"done\":true}\n"
-          : TextLayout.wrapped(next(id), width: 79)
-            .joined(separator: "\n") + "\n")
-      return .ok
-    }
   }
 
   private static func text(_ members: [Row], _ map: ClusterMap, width: Int) -> String {
@@ -112,15 +48,8 @@ enum MembersCommand {
       let itself = first == second ? "" : ", and \(second) finds \(first)"
       lines.append("As \(first) finds the others\(itself).")
     }
-    let moving = map.replicaSets.count { $0.move != nil }
-    if moving > 0 {
-      lines.append("Replicas of \(moving) group\(moving == 1 ? " is" : "s are") moving.")
-    }
-    for member in members where member.isAway && map.awaits(member.node) {
-      let id = member.node.node
-      lines.append(
-        "They wait for \(id): start it, or, where its disk is lost, give that up by 'kvctl members"
-          + " replace \(id.rawValue)'.")
+    if !MovePlan.isSettled(map) {
+      lines.append("Replicas are moving or have yet to: see 'kvctl moves'.")
     }
     for member in members {
       for (by, report) in member.findings where report.losesDatagrams {
@@ -128,8 +57,7 @@ enum MembersCommand {
           "\(member.node.node) answers \(by) over connections only: let UDP pass where TCP does.")
       }
     }
-    let notes = lines.flatMap { TextLayout.wrapped($0, width: width) }
-    return table.text() + (notes.isEmpty ? "" : "\n" + notes.joined(separator: "\n") + "\n")
+    return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))
   }
 
   /// A member, as the first other node that answers finds it.
@@ -151,7 +79,11 @@ enum MembersCommand {
     }
 
     var state: String {
-      if node.isLeaving { return "leaving" }
+      if node.state == .active { return liveness }
+      return isAway ? "\(node.state), \(liveness)" : "\(node.state)"
+    }
+
+    private var liveness: String {
       guard let report else { return own == nil ? "no answer" : "up" }
       switch report.liveness {
       case .unknown: return node.incarnation == 0 ? "not met yet" : "not heard yet"
@@ -199,16 +131,6 @@ enum MembersCommand {
             ])
           }),
       ])
-    }
-  }
-}
-
-extension ClusterMap {
-  /// Replicas can't move before the node has said that it knows of it.
-  fileprivate func awaits(_ member: MemberRecord) -> Bool {
-    replicaSets.contains { set in
-      guard let move = set.move, move.stage != .ready else { return false }
-      return (set.voters + move.voters).contains { $0.node == member.node && !member.hasLost($0) }
     }
   }
 }

@@ -5,7 +5,6 @@ import KVClientCore
 import KVCommand
 import KVNodeCore
 import KVServer
-import KVState
 import KVWire
 
 /// What a new node does before it serves where `--join` names a node of a cluster that there is: it

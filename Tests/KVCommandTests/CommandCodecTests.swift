@@ -56,10 +56,12 @@ import Testing
   }
 
   @Test func theUnformedMapHasItsGoldenBytes() throws {
+    let policyAndLeaders = String(repeating: "00", count: 19)
     let encoded = bytes { ClusterMap.unformed.encode(into: &$0) }
     #expect(
-      encoded.hexadecimal == "04" + "0000000000000000" + "0000000000000000" + "00000000"
-        + "00000000" + "03" + "00000000" + "00" + "00000001" + "00000000" + "00000000")
+      encoded.hexadecimal == "05" + "0000000000000000" + "0000000000000000" + "00000000"
+        + "00000000" + "03" + "00000000" + "00" + "00000001" + "00000000" + "00000000"
+        + policyAndLeaders)
     var reader = ByteReader(encoded)
     #expect(try ClusterMap(from: &reader) == .unformed)
   }

@@ -70,6 +70,16 @@ enum Samples {
       .meta(.advanceMove(GroupID(2), number: 7, to: .joint)),
       head("2b") + "00000002" + "00000007" + "02"
     ),
+    (.meta(.drainMember(NodeID(3))), head("2c") + "00000003"),
+    (.meta(.undrainMember(NodeID(3))), head("2d") + "00000003"),
+    (
+      .meta(.preferLeaders([LeaderChoice(GroupID(2), NodeID(3))])),
+      head("2e") + "00000001" + "00000002" + "00000003"
+    ),
+    (.meta(.pauseMoves(true)), head("2f") + "01"),
+    (.meta(.limitMoves(atOnce: 2, bytesPerSecond: 258)), head("30") + "0002" + "0000000000000102"),
+    (.meta(.abortMoves), head("31")),
+    (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
     (.meta(.form(map.state)), head("24") + map.bytes),
   ]
 
@@ -119,13 +129,16 @@ enum Samples {
         lost,
         MemberRecord(node: NodeID(2), incarnation: 0, address: "b", zone: "z"),
       ], replicaSets: [meta, partition], defaultMode: .cp)
+    _ = state.apply(.pauseMoves(true))
+    _ = state.apply(.limitMoves(atOnce: 2, bytesPerSecond: 258))
+    _ = state.apply(.preferLeaders([LeaderChoice(GroupID(1), NodeID(2))]))
     state.epoch = Epoch(5)
     state.nextKeyspace = KeyspaceID(4)
     state.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(3), name: "b", mode: .ap))
     state.dropped = [KeyspaceID(2)]
     return (
       state,
-      "04" + "0000000000000005" + "00000000000000c1"
+      "05" + "0000000000000005" + "00000000000000c1"
         // Members.
         + "00000002" + "00000001" + "0000000000000002" + "0001" + "61" + "0000"
         + "00000008" + "01" + "0000000000000007" + "00" + "00000002" + "0000000000000000"
@@ -140,6 +153,8 @@ enum Samples {
         // Keyspaces: the next, those there are, those dropped.
         + "00000004" + "00000002" + "00000001" + "0007" + "64656661756c74" + "01" + "00000003"
         + "0001" + "62" + "02" + "010200" + "00000001" + "00000002" + "00000002"
+        // The policy of moves, and the chosen leaders.
+        + "01" + "0002" + "0000000000000102" + "00000001" + "00000001" + "00000002" + "00000000"
     )
   }
 }

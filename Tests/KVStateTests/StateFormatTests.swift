@@ -177,12 +177,15 @@ import Testing
         + "0000000000000001" + "0000000000000002" + "00000002" + "0000000000000002"
         + "0000000000000003" + "00000000" + "00000000")
     #expect(
-      try view.get(key.meta(.map))?.hexadecimal == "04" + "0000000000000001"
+      try view.get(key.meta(.map))?.hexadecimal == "05" + "0000000000000001"
         + "00000000000000c1" + Self.memberAndSets + "01" + "00000002" + "00000001" + "00000001"
         + "0007"
-        + "64656661756c74" + "02" + "010200" + "00000000")
+        + "64656661756c74" + "02" + "010200" + "00000000" + Self.policyAndLeaders)
     #expect(try view.get(key.meta(.droppedKeyspaces)) == nil)
   }
+
+  /// The end of a map in which neither is set.
+  private static let policyAndLeaders = String(repeating: "00", count: 19)
 
   /// An image of the meta group in two chunks, and the cursor between them.
   @Test func aSnapshotInChunks() throws {
@@ -205,19 +208,20 @@ import Testing
         + "02" + "0000000000000002" + "0000000000000001" + "00000000000003e8"
         + "2225732ca20872e6" + zero + "02" + "00000003" + "0000000000000001"
         + "0000000000000002" + "0000000000000003" + "00000000" + "00000000" + "00000000" + "02"
-        + "00000000" + "01" + "04" + "0000000000000001" + "0000000000000001"
+        + "00000000" + "01" + "05" + "0000000000000001" + "0000000000000001"
         + Self.memberAndSets + "00" + "00000002" + "00000001"
-        + "00000001" + "0007" + "64656661756c74" + "01" + "00000000" + "00000000"
+        + "00000001" + "0007" + "64656661756c74" + "01" + "00000000" + Self.policyAndLeaders
+        + "00000000"
         // One record, and the digest up to here.
         + "00000001" + "0006" + "030000000161" + "00000012" + "01" + "0000000000000001" + zero
-        + "76" + "edf2b2cf35795c9a")
+        + "76" + "3e4b89a7b983b0ad")
     // The next chunk, the records and the digest before it, and its first key.
     #expect(
-      next.hexadecimal == "01" + "00000001" + "0000000000000001" + "edf2b2cf35795c9a"
+      next.hexadecimal == "01" + "00000001" + "0000000000000001" + "3e4b89a7b983b0ad"
         + "030000000162")
     #expect(
-      last.hexadecimal == "01" + "02" + image + "00000001" + "edf2b2cf35795c9a"
+      last.hexadecimal == "01" + "02" + image + "00000001" + "3e4b89a7b983b0ad"
         + "00000001" + "0006" + "030000000162" + "00000012" + "01" + "0000000000000002" + zero
-        + "76" + "0000000000000002" + "1bf1ef07e6d0180b")
+        + "76" + "0000000000000002" + "ee89060cc93a94cb")
   }
 }

@@ -10,6 +10,7 @@ enum Layers {
     ("KVPlacement", ["KVBase"]),
     ("KVQuorum", ["KVBase"]),
     ("KVSaga", ["KVCommand"]),
+    ("KVMoves", ["KVCommand", "KVPlacement"]),
     ("KVWire", ["KVCommand", "KVQuorum"]),
     ("KVLink", ["KVWire"]),
     ("KVLog", ["KVBase"]),
@@ -17,7 +18,7 @@ enum Layers {
     ("KVClientCore", ["KVLink", "KVPlacement"]),
     (
       "KVNodeCore",
-      ["KVLink", "KVLog", "KVState", "KVRaft", "KVGossip", "KVPlacement", "KVQuorum", "KVSaga"]
+      ["KVLink", "KVLog", "KVState", "KVRaft", "KVGossip", "KVMoves", "KVQuorum", "KVSaga"]
     ),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog"]),
@@ -26,7 +27,7 @@ enum Layers {
     ("JepsenHistory", ["KVBase"]),
     ("KVSimulator", ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
-    ("KVCommandLine", ["KVClient"]),
+    ("KVCommandLine", ["KVClient", "KVMoves"]),
     ("kvnode", ["KVServer", "KVCommandLine"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
@@ -48,7 +49,7 @@ enum Layers {
   /// lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVQuorum", "KVSaga", "KVLink",
-    "KVClientCore", "KVNodeCore",
+    "KVMoves", "KVClientCore", "KVNodeCore",
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.

@@ -7,9 +7,6 @@ internal import KVPlacement
 /// replica of the meta group by it, and that group's first leader proposes it. From then on nothing
 /// is routed by the flags of a process.
 enum Bootstrap {
-  /// At most this many nodes vote in the meta group: the lowest ids. The others learn.
-  static let metaVoters = 5
-
   /// `incarnation`: of the members that have been met; 0 for the others.
   static func map(
     _ configuration: NodeConfiguration, clusterID: UInt64, incarnation: (NodeID) -> UInt64
@@ -32,8 +29,8 @@ enum Bootstrap {
       partitions: configuration.partitions, replication: configuration.replication)
     return [
       ReplicaSet(
-        epoch: epoch, voters: Array(all.prefix(metaVoters)),
-        learners: Array(all.dropFirst(metaVoters)))
+        epoch: epoch, voters: Array(all.prefix(Limits.metaVoters)),
+        learners: Array(all.dropFirst(Limits.metaVoters)))
     ]
       + placement.replicas.map { nodes in
         ReplicaSet(epoch: epoch, voters: nodes.map { ReplicaID(node: $0) })

@@ -89,7 +89,7 @@ struct Formation: Sendable {
     holdsPartitions = groups.contains { $0 != .meta }
     let members = configuration.members.map(\.node)
     others = members.filter { $0 != configuration.node }
-    voters = Array(members.prefix(Bootstrap.metaVoters))
+    voters = Array(members.prefix(Limits.metaVoters))
     state =
       if !groups.isEmpty { .admitted } else if others.isEmpty { .forming } else {
         .asking(Inquiry())

@@ -27,7 +27,7 @@ struct Host: Sendable {
   private var duties: MetaDuties
   private var log: NodeLog
   private var pressure = PressureWatch()
-  private var snapshotRate = SnapshotRate()
+  private(set) var transferRate = TransferRate()
   private(set) var gauges = NodeGauges()
   private var nextMaintenance: Instant
   private let startedAt: Instant
@@ -111,8 +111,9 @@ struct Host: Sendable {
       orders.append(.diskStalled(isStalled))
     }
     log.coverIfDue(now: now.instant, &outputs)
-    let budget = snapshotRate.tick(
-      oldestWrite: log.oldestWrite, isUnderPressure: gauges.isUnderPressure, now: now.instant)
+    let budget = transferRate.tick(
+      limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
+      isUnderPressure: gauges.isUnderPressure, now: now.instant)
     orders.append(.budget(budget))
     if now.instant >= nextMaintenance {
       nextMaintenance = now.instant + Self.maintenanceInterval
@@ -172,12 +173,14 @@ struct Host: Sendable {
     _ meta: MetaStatus, now: Instant, _ orders: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) {
+    orders.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
     orders.append(isShuttingDown ? .handOver : .balance(transfers: Self.transfersPerRound))
     orders.append(.watchProgress)
     if pressure.lasts(now: now), !isShuttingDown { orders.append(.yield) }
     membership.tellClusterID(&outputs)
+    if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {
-      let command = duties.next(map, peers, own: configuration)
+      let command = duties.next(map, peers, own: configuration, now: now)
       if let command { orders.append(.propose(command)) }
     }
     // After a crash there may be a map from before a replica had left this node.

@@ -30,6 +30,10 @@ struct MemberWatch: Sendable {
     return report
   }
 
+  func isSuspected(_ node: NodeID) -> Bool {
+    core.status(of: node).map { $0.liveness != .up && $0.liveness != .unknown } ?? false
+  }
+
   /// Where the nodes say that they are, which may be newer than the map.
   func addressed(
     _ others: [(node: NodeID, address: String)]

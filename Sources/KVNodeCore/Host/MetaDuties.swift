@@ -1,18 +1,23 @@
 internal import KVBase
 internal import KVCommand
+internal import KVMoves
 
 /// What the leader of the meta group proposes of its own, one at a time: the first version of the
 /// map, the incarnation and the address of each member that has been met, and the moves of
 /// replicas.
 struct MetaDuties: Sendable {
   private var random: SeededRandom
-  /// The version of the map at which nothing was left to be moved.
-  private var settledAt: Epoch?
+  private var plan = MovePlan()
+  /// The plan had nothing to propose for this version of the map, with these nodes unreachable.
+  private var idleAt: (epoch: Epoch, unreachable: [NodeID])?
 
   init(random: SeededRandom) { self.random = random }
 
+  /// Another leader may follow another plan meanwhile.
+  mutating func leadershipEnded() { (plan, idleAt) = (MovePlan(), nil) }
+
   mutating func next(
-    _ map: ClusterMap, _ peers: borrowing PeerDirectory, own: NodeConfiguration
+    _ map: ClusterMap, _ peers: borrowing PeerDirectory, own: NodeConfiguration, now: Instant
   ) -> MetaCommand? {
     func met(_ node: NodeID) -> MemberRecord {
       guard node == own.node else { return peers.announced(by: node) }
@@ -31,9 +36,10 @@ struct MetaDuties: Sendable {
       let isReplaced = member.replaced.contains(met.incarnation)
       if !isReplaced, isNew || hasMoved { return .registerMember(met) }
     }
-    guard settledAt != map.epoch else { return nil }
-    let move = MovePlan.next(map)
-    if move == nil { settledAt = map.epoch }
+    let unreachable = peers.unreachable(for: Limits.moveTargetTimeout, now: now)
+    if let idleAt, idleAt == (map.epoch, unreachable) { return nil }
+    let move = plan.next(map, unreachable: unreachable)
+    if move == nil { idleAt = (map.epoch, unreachable) }
     return move
   }
 }

@@ -68,6 +68,10 @@ struct PeerDirectory: Sendable {
   /// Those that there is no link to.
   var unreachable: [NodeID] { peers.filter { !$0.link.isReady }.map(\.node) }
 
+  func unreachable(for time: TimeAmount, now: Instant) -> [NodeID] {
+    peers.filter { !$0.link.isReady && now - $0.since >= time }.map(\.node)
+  }
+
   /// `wiped`: those that were refused, since their data directory is another one.
   func reports(now: Instant, wiped: [NodeID]) -> [NodeReport.Peer] {
     peers.map {

@@ -12,14 +12,17 @@ struct AskedReplicas: Sendable {
   init(patience: TimeAmount) { self.patience = patience }
 
   /// So many more of those that are reached, in the order of the set, from `start` on and round.
+  /// Those that the failure detector suspects come last: their links may be silent for seconds yet.
   mutating func next(
     _ count: Int, of set: QuorumSet, startingAt start: Int = 0, _ peers: borrowing PeerTable
   ) -> [ReplicaID] {
     var next: [ReplicaID] = []
     guard replicas.count < set.others.count else { return next }
-    for offset in set.others.indices where next.count < count {
-      let replica = set.others[(offset + start) % set.others.count]
-      guard !replicas.contains(replica), peers.connection(to: replica.node) != nil else { continue }
+    for step in 0..<2 * set.others.count where next.count < count {
+      let replica = set.others[(step + start) % set.others.count]
+      guard !replicas.contains(replica), peers.connection(to: replica.node) != nil,
+        step >= set.others.count || !peers.suspected.contains(replica.node)
+      else { continue }
       replicas.append(replica)
       next.append(replica)
     }

@@ -264,7 +264,7 @@ struct QuorumReplica: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     guard message.to == set.own else { return }
-    if let orders = place.copied(message, now: now, &node) {
+    if let orders = place.copied(message, now: now, &node, &context.receiveBudget) {
       return carryOut(orders, now: now, &node, &context, &outputs)
     }
     guard place.hears(message, status, node),
@@ -444,7 +444,7 @@ struct QuorumReplica: Sendable {
       let isAsked = node.ask(query, partition, for: purpose, of: client, &outputs)
       if !isAsked, case .hintRecords(let replica, _) = purpose { hints.gaveUp(replica) }
     case .copied:
-      let orders = place.took(node.keyspaces, now: now.instant)
+      let orders = place.took(node.keyspaces, context, now: now.instant)
       carryOut(orders, now: now, &node, &context, &outputs)
     case .fenced(let round, let through, let driver):
       node.ask(

@@ -32,7 +32,7 @@ struct QuorumSet: Sendable {
     let present = Side(live: members.live(of: set.voters), size: set.voters.count)
     let next = set.move.map { Side(live: members.live(of: $0.voters), size: $0.voters.count) }
     stage = set.move?.stage
-    let isJoint = stage == .joint || stage == .ready
+    let isJoint = stage?.isJoint ?? false
     let joining = stage == .announced ? nil : next?.live.first { $0.node == node }
     guard let own = present.live.first(where: { $0.node == node }) ?? joining else { return nil }
     self.own = own
@@ -94,13 +94,6 @@ struct QuorumSet: Sendable {
       reachable.append(replica)
     }
     return reachable
-  }
-}
-
-extension [MemberRecord] {
-  /// Without replicas that went with a disk which was given up for lost.
-  func live(of replicas: [ReplicaID]) -> [ReplicaID] {
-    replicas.filter { replica in !contains { $0.hasLost(replica) } }
   }
 }
 

@@ -12,6 +12,9 @@ struct ReplicaPlace: Sendable {
   private(set) var hasLeft = false
   private var member = MoveMember()
   private var copy: ReplicaCopy
+  /// Of the last page that came, and whether the request for the next one is delayed.
+  private var ticket = ReceiveBudget.Ticket()
+  private var isCopyDelayed = false
 
   init(_ set: QuorumSet, _ random: inout SeededRandom) {
     self.set = set
@@ -69,13 +72,14 @@ struct ReplicaPlace: Sendable {
     }
     // It may have been filled before a restart.
     guard status.joined < set.epoch, !context.isUnderPressure, !context.isLogFull else { return [] }
+    if isCopyDelayed { return took(keyspaces, context, now: now) }
     let reached = set.others.filter { context.peers.connection(to: $0.node) != nil }
     return copy.tick(keyspaces, reached, now: now)
   }
 
   /// What follows a page of the copy; `nil`: the message is none.
   mutating func copied(
-    _ message: QuorumMessage, now: Now, _ node: inout QuorumNode
+    _ message: QuorumMessage, now: Now, _ node: inout QuorumNode, _ budget: inout ReceiveBudget
   ) -> [ReplicaOrder]? {
     guard case .pageAnswer(let operation, let records, let more) = message.body,
       copy.awaits(operation)
@@ -83,12 +87,17 @@ struct ReplicaPlace: Sendable {
     // It is asked for again where a clock is far ahead of the one here.
     for time in [message.clock] + records.map(\.record.latest)
     where !node.clock.observe(time, physical: now.wallMilliseconds) { return [] }
+    ticket = budget.received(records.reduce(0) { $0 + $1.size })
     return copy.answered(records, more: more, stable: message.stable, clock: message.clock)
   }
 
   /// The last page is written.
-  mutating func took(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaOrder] {
-    copy.took(keyspaces, now: now)
+  mutating func took(_ keyspaces: [KeyspaceID], _ context: borrowing ShardContext, now: Instant)
+    -> [ReplicaOrder]
+  {
+    let isDue = context.receiveBudget.isDue(ticket)
+    isCopyDelayed = context.isUnderPressure || !isDue
+    return isCopyDelayed ? [] : copy.took(keyspaces, now: now)
   }
 
   /// What the leader of the meta group is told of it; `nil`: the replica has no part in a move.

@@ -39,6 +39,13 @@ struct LeaderBalance: Sendable {
     }
   }
 
+  /// Another node is preferred now: the back-off was earned by the one before.
+  mutating func preferenceChanged() {
+    let since = leaderSince
+    self = LeaderBalance()
+    leaderSince = since
+  }
+
   /// Whether leadership should go to `target` now. Notes the attempt.
   mutating func attempts(
     _ target: RaftCore.PeerProgress, lastIndex: LogIndex, now: Instant

@@ -6,7 +6,7 @@ struct LeaderDuties: Sendable {
   /// Of a leader whose store can't keep up, from one attempt to hand over to the next.
   private static let yieldPause = TimeAmount.seconds(1)
 
-  /// The map's first choice; `nil`: not known yet.
+  /// See `ClusterMap.nextLeader`.
   private var preferredLeader: NodeID?
   private var balance = LeaderBalance()
   private var progress = ProgressWatch()
@@ -17,7 +17,10 @@ struct LeaderDuties: Sendable {
 
   init(dropped: KeyspaceIDSet) { drops = DropProposals(dropped: dropped) }
 
-  mutating func setPreferredLeader(_ node: NodeID?) { preferredLeader = node }
+  mutating func setPreferredLeader(_ node: NodeID?) {
+    if node != preferredLeader { balance.preferenceChanged() }
+    preferredLeader = node
+  }
 
   mutating func roleChanged(isLeader: Bool, leader: NodeID?, now: Instant) {
     if isLeader {
@@ -62,6 +65,7 @@ struct LeaderDuties: Sendable {
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> ReplicaID? {
     guard let preferredLeader, preferredLeader != context.node,
+      !context.peers.suspected.contains(preferredLeader),
       context.peers.isUp(preferredLeader, for: LeaderBalance.settlingTime, now: now),
       let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
       balance.attempts(target, lastIndex: raft.lastIndex, now: now)

@@ -153,7 +153,7 @@ struct SnapshotReceiver: Sendable {
 
   /// To whom the next chunk's number is to be sent.
   var nextRequest: (to: ReplicaID, message: SnapshotMessage)? {
-    guard let incoming else { return nil }
+    guard let incoming, incoming.phase == .receiving else { return nil }
     return (incoming.offer.from, .request(transfer: incoming.offer.remote, incoming.next))
   }
 

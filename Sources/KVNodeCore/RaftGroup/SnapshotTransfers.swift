@@ -19,6 +19,9 @@ struct SnapshotTransfers: Sendable {
   private var senders = SnapshotSenders()
   private var receiver: SnapshotReceiver
   private var catchUps = CatchUps()
+  /// Of the last chunk that came, and whether the request for the next one waits for it.
+  private var ticket = ReceiveBudget.Ticket()
+  private var isRequestDelayed = false
 
   init(generation: Generation) { receiver = SnapshotReceiver(generation: generation) }
 
@@ -72,6 +75,7 @@ struct SnapshotTransfers: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     receiver.tick(group: own.group, now: now, &outputs)
+    if isRequestDelayed { requestChunk(own, raft, &context, &outputs) }
     guard !senders.isEmpty else { return }
     senders.leads(
       in: raft.role == .leader ? raft.term : nil, now: now, &context, &outputs)
@@ -174,17 +178,19 @@ struct SnapshotTransfers: Sendable {
         guard offer.term >= raft.term else { return }
         return abandon(own, raft, &context, &outputs)
       }
+      ticket = context.receiveBudget.received(chunk.bytes.count)
       let isNext = receiver.install(
         chunk.sequence, isLast: chunk.isLast, chunk.bytes, group: own.group, now: now, &outputs)
       if !isNext { requestChunk(own, raft, &context, &outputs) }
     }
   }
 
-  private func requestChunk(
+  private mutating func requestChunk(
     _ own: LocalReplica, _ raft: borrowing RaftCore, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
-    guard let (to, message) = receiver.nextRequest else { return }
+    isRequestDelayed = !context.receiveBudget.isDue(ticket)
+    guard !isRequestDelayed, let (to, message) = receiver.nextRequest else { return }
     context.send(.snapshot(message), term: raft.term, from: own.identity, to: to, &outputs)
   }
 

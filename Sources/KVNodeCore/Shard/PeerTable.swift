@@ -13,6 +13,9 @@ struct PeerTable: Sendable {
   }
 
   private(set) var peers: [Peer] = []
+  /// Those that the failure detector finds suspect, down or stopped. They are asked last and are
+  /// handed no leadership; no quorum is counted differently for it.
+  var suspected: [NodeID] = []
 
   func connection(to node: NodeID) -> ConnectionID? {
     for peer in peers where peer.node == node { return peer.connection }

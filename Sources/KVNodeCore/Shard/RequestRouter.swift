@@ -99,7 +99,7 @@ struct RequestRouter: Sendable {
       if let problem = KeyspaceDescriptor.problem(withName: name) ?? quorum.problem {
         return .refused(Self.malformed(problem))
       }
-    case .meta(.dropKeyspace), .meta(.addMember), .meta(.removeMember), .meta(.replaceMember): break
+    case .meta(let command) where !command.isInternal: break
     case .endSession:
       guard let group = request.group else {
         return .refused(Self.malformed("the end of a session must name its group"))
@@ -262,7 +262,7 @@ struct RequestRouter: Sendable {
     return Failure(
       .unavailable, .notReplica, notStarted: true,
       "node \(node.rawValue) holds no replica of \(Refusals.name(of: group))",
-      leader: set.voters.first?.node,
+      leader: map.preferredLeader(of: group),
       route: GroupRoute(group: group, epoch: set.epoch, replicas: replicas))
   }
 }

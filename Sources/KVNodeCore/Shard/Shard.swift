@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLog
+internal import KVMoves
 internal import KVQuorum
 internal import KVRaft
 internal import KVSaga
@@ -18,10 +19,8 @@ struct Shard: Sendable {
   private var context: ShardContext
   private var router: RequestRouter
   private var quorums: QuorumPlane
-  private var sagaWrites = SagaWrites()
+  private var sagas = SagaRouter()
   private var ledger = MoveLedger()
-  /// How long what is said of sagas goes to the same node, where several could take it.
-  private static let sagaTurn = TimeAmount.seconds(3)
   private var random: SeededRandom
   private let raftSettings: RaftSettings
   /// Slots that were given an input in this turn.
@@ -146,8 +145,7 @@ struct Shard: Sendable {
       case .partition(let message): quorums.message(message, now: now, &context, &outputs)
       case .clock(let message): quorums.message(message, now: now, &context, &outputs)
       case .saga(let post):
-        let entry = try SagaEntry(decoding: post.entry)
-        self.post(entry, post.entry, to: post.group, hops: post.hops, now: now, &outputs)
+        deliver(post, try SagaEntry(decoding: post.entry), now: now, &outputs)
       case .move(let report): take(report, now: now)
       }
     }
@@ -246,11 +244,17 @@ struct Shard: Sendable {
       guard isRefusing, router.isAdmitted else { return }
       forEach { $0.nodeUnreachable(node, now: now, &$1, &outputs) }
     case .peerRemoved(let node): context.peers.remove(node)
+    case .suspected(let nodes):
+      guard nodes != context.peers.suspected else { return }
+      context.peers.suspected = nodes
+      for slot in table.live { setPreferredLeader(slot) }
     case .diskStalled(let isStalled):
       context.isDiskStalled = isStalled
       if isStalled { forEach { $0.stepDown(now: now, &$1, &outputs) } }
     case .pressure(let isUnderPressure): context.isUnderPressure = isUnderPressure
-    case .budget(let bytes): context.snapshots.refill(bytes)
+    case .budget(let bytes):
+      context.snapshots.refill(bytes)
+      context.receiveBudget.refill(bytes)
     case .balance(let transfers): balance(transfers, now: now, &outputs)
     case .handOver: forEach { $0.handOver(now: now, &$1, &outputs) }
     case .watchProgress: forEach { $0.watchProgress(now: now, &$1, &outputs) }
@@ -301,8 +305,7 @@ struct Shard: Sendable {
     let handle = table.nextHandle
     context.log.append(LogBatch.Completion(replica: handle, kind: .made))
     add(new, id: id, isDurable: false, now: now)
-    guard router.map.isFormed else { return }
-    table[Int(handle.slot)].setPreferredLeader(set.voters.first?.node)
+    setPreferredLeader(Int(handle.slot))
   }
 
   private mutating func removeReplica(_ group: GroupID, _ outputs: inout NodeOutputs) {
@@ -320,11 +323,14 @@ struct Shard: Sendable {
 
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
-    for slot in table.live {
-      let set = map.replicaSet(of: table[slot].group)
-      table[slot].setPreferredLeader(set?.voters.first?.node)
-    }
+    for slot in table.live { setPreferredLeader(slot) }
     if map.isFormed { quorums.update(map, own: context.node) }
+  }
+
+  private mutating func setPreferredLeader(_ slot: Int) {
+    let node = router.map.nextLeader(
+      of: table[slot].group, after: context.node, avoiding: context.peers.suspected)
+    table[slot].setPreferredLeader(node)
   }
 
   private mutating func balance(_ limit: Int, now: Now, _ outputs: inout NodeOutputs) {
@@ -449,79 +455,18 @@ struct Shard: Sendable {
         case .group(let group): group
         case .key(let key): router.group(of: key)
         }
-      post(one.entry, one.entry.encoded, to: group, hops: 0, now: now, &outputs)
+      let post = SagaPost(
+        from: context.node, to: context.node, group: group, hops: 0, entry: one.entry.encoded)
+      deliver(post, one.entry, now: now, &outputs)
     }
   }
 
-  private mutating func post(
-    _ entry: SagaEntry, _ bytes: Bytes, to group: GroupID, hops: UInt8, now: Now,
-    _ outputs: inout NodeOutputs
+  private mutating func deliver(
+    _ post: SagaPost, _ entry: SagaEntry, now: Now, _ outputs: inout NodeOutputs
   ) {
-    let slot = table.slot(of: group)
-    // Where several nodes could take it, another one every few seconds: one that is reached need
-    // not be able to help.
-    let turn = Int(now.instant.nanoseconds / Self.sagaTurn.nanoseconds % 1024)
-    if case .message(let message, _) = entry, let attempt = message.quorumAttempt {
-      guard slot == nil || hops == 0 && turn % 2 == 1 else {
-        return write(message, attempt: attempt, in: group, now: now, &outputs)
-      }
-      return pass(on: bytes, of: group, to: nil, turn: turn / 2, hops: hops, &outputs)
-    }
-    guard let slot, table[slot].isLeader else {
-      let leader = slot.flatMap { table[$0].leader }
-      return pass(on: bytes, of: group, to: leader, turn: turn, hops: hops, &outputs)
-    }
-    guard !context.isUnderPressure, !context.uncommitted.isFull else { return }
-    touch(slot)
-    _ = table[slot].proposeOwn(.saga(bytes), now: now, &context)
-  }
-
-  /// `leader`: of the group, where that is known.
-  private func pass(
-    on entry: Bytes, of group: GroupID, to leader: NodeID?, turn: Int, hops: UInt8,
-    _ outputs: inout NodeOutputs
-  ) {
-    let reached = (router.map.replicaSet(of: group)?.nodes ?? []).filter {
-      context.peers.connection(to: $0) != nil
-    }
-    guard hops < SagaPost.mostHops, !reached.isEmpty else { return }
-    let node = leader ?? reached[turn % reached.count]
-    guard let connection = context.peers.connection(to: node) else { return }
-    outputs.peerFrames.append(
-      .saga(SagaPost(from: context.node, to: node, group: group, hops: hops + 1, entry: entry)),
-      on: connection)
-  }
-
-  /// A step in an ap keyspace.
-  private mutating func write(
-    _ message: SagaMessage, attempt: UInt32, in group: GroupID, now: Now,
-    _ outputs: inout NodeOutputs
-  ) {
-    let keyspace = message.operation.keyspace
-    guard let descriptor = router.map.keyspace(keyspace), let partition = group.partition,
-      let stable = quorums.stable(of: partition)
-    else {
-      guard router.map.dropped.contains(keyspace) else { return }
-      let answer = SagaAnswer(
-        message.run, message.saga, number: message.number,
-        .step(attempt: attempt, .refused(.keyspaceDropped)))
-      return context.sagaMail.append(SagaMail(to: answer))
-    }
-    guard
-      let (request, caller) = sagaWrites.begin(
-        message, in: descriptor, stable: stable, now: now.instant)
-    else { return }
-    _ = quorums.request(
-      request, of: partition, caller: caller, now: now, &context, &outputs)
-  }
-
-  /// What the node has asked itself for sagas goes to their homes.
-  private mutating func takeOwnReplies(_ outputs: inout NodeOutputs) {
-    for (stream, reply) in outputs.ownReplies {
-      guard let answer = sagaWrites.ended(stream, reply) else { continue }
-      context.sagaMail.append(SagaMail(to: answer))
-    }
-    outputs.ownReplies.removeAll()
+    let slot = sagas.deliver(
+      post, entry, router.map, now: now, &table, &quorums, &context, &outputs)
+    if let slot { touch(slot) }
   }
 
   /// Ends a turn: what is to be written.
@@ -536,7 +481,7 @@ struct Shard: Sendable {
   }
 
   private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
-    if !outputs.ownReplies.isEmpty { takeOwnReplies(&outputs) }
+    if !outputs.ownReplies.isEmpty { sagas.takeOwnReplies(&context, &outputs) }
     if !context.sagaMail.isEmpty { deliverSagaMail(now: now, &outputs) }
     // Ending a turn touches no further replica, so one pass does.
     for slot in dirty {
@@ -579,6 +524,7 @@ struct Shard: Sendable {
   }
 
   func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
+  var receivedBytes: UInt64 { context.receiveBudget.receivedBytes }
   var heldReadBytes: Int { quorums.heldReadBytes }
   var leftOver: String? { quorums.leftOver }
   func quorumReport(now: Now) -> QuorumReport { quorums.report(now: now) }

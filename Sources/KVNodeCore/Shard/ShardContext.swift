@@ -36,6 +36,7 @@ struct ShardContext: Sendable {
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
+  var receiveBudget = ReceiveBudget()
   /// What leaders have to say of sagas in this turn.
   var sagaMail: [SagaMail] = []
   /// The map as the meta group here has last applied it; `nil`: not in this turn.

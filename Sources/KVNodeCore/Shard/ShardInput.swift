@@ -20,11 +20,13 @@ enum ShardInput: Sendable {
   /// Where another node can be sent to; `nil`: nowhere. `isRefusing`: nobody listens where it was.
   case peer(NodeID, ConnectionID?, isRefusing: Bool)
   case peerRemoved(NodeID)
+  /// See `PeerTable.suspected`.
+  case suspected([NodeID])
   /// The node's log makes no progress, or makes progress again.
   case diskStalled(Bool)
   /// The state store is about to slow its writers down, or no longer is.
   case pressure(Bool)
-  /// Bytes of snapshots that may be sent until the next of these.
+  /// Bytes of replicas that may be sent, and received, until the next of these.
   case budget(Int)
   /// Hand at most so many leaderships to their preferred nodes.
   case balance(transfers: Int)

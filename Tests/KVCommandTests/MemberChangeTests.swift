@@ -2,8 +2,6 @@ import KVBase
 import KVCommand
 import Testing
 
-@testable import KVState
-
 /// What the map makes of nodes that join, leave and are replaced.
 @Suite struct MemberChangeTests {
   private static func map(_ nodes: UInt32 = 3) -> ClusterMap {
@@ -113,6 +111,59 @@ import Testing
     #expect(alone.apply(.removeMember(NodeID(1))) == .memberRefused(.last))
     _ = map.apply(.addMember(Self.fourth))
     #expect(map.apply(.createKeyspace(name: "ap", mode: .ap)) == .memberRefused(.moving))
+  }
+
+  @Test(arguments: [MoveStage.announced, .copying, .joint, .ready])
+  func anAbortedMoveGoesBackWithoutStages(_ stage: MoveStage) {
+    var map = Self.map()
+    _ = map.apply(.createKeyspace(name: "ap", mode: .ap))
+    _ = map.apply(.addMember(Self.fourth))
+    _ = map.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
+    _ = map.apply(.advanceMove(GroupID(1), number: 1, to: stage))
+    _ = map.apply(.abortMove(GroupID(1), number: 7))
+    #expect(!map.replicaSets[1].isMovingBack, "that was meant for another move")
+    _ = map.apply(.abortMoves)
+    #expect(map.movePolicy.isPaused && map.replicaSets[1].isMovingBack)
+    #expect(map.replicaSets[1].names(ReplicaID(node: NodeID(4), ordinal: 1)), "it may vote yet")
+    let aborted = map
+    _ = map.apply(.abortMoves)
+    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    #expect(map == aborted)
+    _ = map.apply(.concludeMove(GroupID(1), number: 2))
+    #expect(map.replicaSets[1].move == nil)
+    #expect(map.replicaSets[1].voters == Self.map().replicaSets[1].voters)
+  }
+
+  /// Going back would make a new, empty replica in the place of the lost one, and skip its copy.
+  @Test func aMoveThatReplacesALostReplicaIsNotAborted() {
+    var map = Self.map()
+    _ = map.apply(.createKeyspace(name: "ap", mode: .ap))
+    _ = map.apply(.replaceMember(NodeID(3), incarnation: 3))
+    _ = map.apply(.move(GroupID(1), voters: [1, 2, 3].map { NodeID($0) }, learners: []))
+    let repairing = map.replicaSets
+    _ = map.apply(.abortMoves)
+    #expect(map.replicaSets == repairing)
+  }
+
+  @Test func aPreferredLeaderIsAVoter() {
+    var map = Self.map()
+    _ = map.apply(.addMember(Self.fourth))
+    let choices = [LeaderChoice(GroupID(1), NodeID(3)), LeaderChoice(.meta, NodeID(4))]
+    #expect(map.apply(.preferLeaders(choices)) == .memberRefused(.notAVoter))
+    #expect(map.preferredLeader(of: GroupID(1)) == NodeID(1))
+    _ = map.apply(.preferLeaders([choices[0]]))
+    #expect(map.preferredLeader(of: GroupID(1)) == NodeID(3))
+    #expect(map.replicaSets == Self.map().replicaSets, "the same replica drives ap rounds")
+    _ = map.apply(.move(GroupID(1), voters: [2, 1, 4].map { NodeID($0) }, learners: []))
+    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    #expect(map.preferredLeader(of: GroupID(1)) == NodeID(2))
+  }
+
+  @Test func aMapOfVersionFourIsRead() throws {
+    let present = bytes { Self.map().encode(into: &$0) }.array
+    var reader = ByteReader(Bytes([4] + present.dropFirst().dropLast(19)))
+    #expect(try ClusterMap(from: &reader) == Self.map())
+    #expect(reader.isAtEnd)
   }
 
   @Test func aNodeIsForgottenWhenItHoldsNothing() {

@@ -1,5 +1,4 @@
 internal import KVBase
-package import KVCommand
 
 extension ClusterMap {
   /// Carries out a command of the meta group. The epoch goes up by one where something changed.
@@ -11,6 +10,14 @@ extension ClusterMap {
     case .addMember(let member): add(member)
     case .removeMember(let node): remove(node)
     case .replaceMember(let node, let incarnation): replace(node, incarnation)
+    case .drainMember(let node):
+      member(node)?.state == .leaving ? .memberRefused(.leaving) : setState(of: node, to: .drained)
+    case .undrainMember(let node): setState(of: node, to: .active)
+    case .preferLeaders(let choices): prefer(choices)
+    case .pauseMoves(let isPaused): pauseMoves(isPaused)
+    case .limitMoves(let atOnce, let rate): limitMoves(atOnce: atOnce, bytesPerSecond: rate)
+    case .abortMoves: abortMoves()
+    case .abortMove(let group, let number): abort(group, number)
     case .move(let group, let voters, let learners): move(group, voters, learners)
     case .advanceMove(let group, let number, let stage): advance(group, number, to: stage)
     case .concludeMove(let group, let number): conclude(group, number)

@@ -6,31 +6,35 @@ import Testing
 @testable import KVNodeCore
 
 /// How much of snapshots a node reads and sends in a tick.
-@Suite struct SnapshotRateTests {
+@Suite struct TransferRateTests {
+  private let most = Limits.transferBytesPerSecond / 100
+  private let least = Limits.busyTransferBytesPerSecond / 100
+
   private static func at(_ milliseconds: UInt64) -> Instant {
     Instant(nanoseconds: milliseconds * 1_000_000)
   }
 
   /// Half as much with each tick of a busy node, and not below the lowest; back in steps.
   @Test(arguments: 0..<3) func aBusyNodeSendsLess(reason: Int) {
-    var rate = SnapshotRate()
+    var rate = TransferRate()
     var milliseconds: UInt64 = 1_000
     func tick(isBusy: Bool) -> Int {
       let isLate = isBusy && reason == 0
       milliseconds += isLate ? 50 : 10
       let write = isBusy && reason == 1 ? Self.at(milliseconds - 60) : Self.at(milliseconds - 40)
       return rate.tick(
-        oldestWrite: write, isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
+        limit: Limits.transferBytesPerSecond, oldestWrite: write,
+        isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
     }
-    #expect(tick(isBusy: false) == Limits.snapshotBytesPerTick)
-    #expect(tick(isBusy: true) == Limits.snapshotBytesPerTick / 2)
-    #expect(tick(isBusy: true) == Limits.snapshotBytesPerTick / 4)
+    #expect(tick(isBusy: false) == most)
+    #expect(tick(isBusy: true) == most / 2)
+    #expect(tick(isBusy: true) == most / 4)
     for _ in 0..<10 { _ = tick(isBusy: true) }
-    #expect(tick(isBusy: true) == Limits.lowestSnapshotBytesPerTick)
+    #expect(tick(isBusy: true) == least)
     let next = tick(isBusy: false)
-    #expect(next > Limits.lowestSnapshotBytesPerTick && next < Limits.snapshotBytesPerTick / 4)
+    #expect(next > least && next < most / 4)
     for _ in 0..<64 { _ = tick(isBusy: false) }
-    #expect(tick(isBusy: false) == Limits.snapshotBytesPerTick)
+    #expect(tick(isBusy: false) == most)
   }
 
   /// A chunk is larger than what a busy node may send in a tick.
@@ -38,10 +42,10 @@ import Testing
     var budget = SnapshotBudget(firstTransfer: 1)
     var sent = 0
     for _ in 0..<100 {
-      budget.refill(Limits.lowestSnapshotBytesPerTick)
+      budget.refill(least)
       while budget.spends(Limits.snapshotChunkBytes) { sent += Limits.snapshotChunkBytes }
     }
-    let allowed = 100 * Limits.lowestSnapshotBytesPerTick
+    let allowed = 100 * least
     #expect(sent <= allowed + Limits.snapshotChunkBytes && sent > allowed * 9 / 10)
   }
 

@@ -42,6 +42,21 @@ package struct ClusterStatus: Sendable {
     return found.map { $0?.node }
   }
 
+  package func report(of node: NodeID) -> NodeReport? {
+    rows.first { $0.node.node == node }?.report
+  }
+
+  /// The members that did not answer.
+  package var silent: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
+
+  /// What one replica of a partition takes: the least that a voter reports, since the others may
+  /// hold overwritten values yet.
+  func bytes(of group: GroupID) -> UInt64 {
+    let voters = view.map.members.live(of: view.map.replicaSet(of: group)?.voters ?? [])
+    return voters.compactMap { report(of: $0.node)?.replicas.bytes(of: group) }.filter { $0 > 0 }
+      .min() ?? 0
+  }
+
   /// By group: the highest index that some node knows to be committed.
   private var commits: [LogIndex] {
     var found = [LogIndex](repeating: .zero, count: view.leaders.count)

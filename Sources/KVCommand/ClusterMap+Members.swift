@@ -1,0 +1,78 @@
+package import KVBase
+
+/// Nodes that join, leave, and are replaced.
+extension ClusterMap {
+  /// Replicas are on their way, or will be.
+  package var isChangingMembers: Bool {
+    members.contains(where: \.isLeaving) || replicaSets.contains { $0.move != nil }
+      || members.contains { member in
+        member.firstMove > 0
+          && (replicaSets.contains { $0.holdsLost(member) }
+            || replicaSets.first?.replica(on: member.node) == nil)
+      }
+  }
+
+  mutating func add(_ member: MemberRecord) -> CommandResult {
+    if let known = self.member(member.node) {
+      // Asked twice, or by a node that was replaced.
+      return known.incarnation == 0 && known.address == member.address
+        ? .done : .memberRefused(.exists)
+    }
+    guard members.count < Limits.nodes else { return .memberRefused(.tooMany) }
+    var new = MemberRecord(
+      node: member.node, incarnation: 0, address: member.address, zone: member.zone)
+    new.firstMove = lastMove + 1
+    members.append(new)
+    members.sort { $0.node < $1.node }
+    changed()
+    return .done
+  }
+
+  mutating func remove(_ node: NodeID) -> CommandResult {
+    guard members.contains(where: { $0.node != node && !$0.isLeaving }) else {
+      return .memberRefused(.last)
+    }
+    return setState(of: node, to: .leaving)
+  }
+
+  mutating func setState(of node: NodeID, to state: MemberRecord.State) -> CommandResult {
+    guard let at = members.firstIndex(where: { $0.node == node }) else {
+      return .memberRefused(.unknown)
+    }
+    guard members[at].state != state else { return .done }
+    members[at].state = state
+    changed()
+    return .done
+  }
+
+  /// Asked twice, it does not give up the disk that came after the lost one.
+  mutating func replace(_ node: NodeID, _ incarnation: UInt64) -> CommandResult {
+    guard let at = members.firstIndex(where: { $0.node == node }) else {
+      return .memberRefused(.unknown)
+    }
+    guard members[at].incarnation == incarnation, incarnation != 0 else { return .done }
+    members[at].giveDiskUp(firstMove: lastMove + 1)
+    changed()
+    return .done
+  }
+
+  mutating func forget(_ node: NodeID) -> CommandResult {
+    guard let member = member(node), member.isLeaving, !holdsPartition(node) else { return .done }
+    members.removeAll { $0.node == node }
+    changed()
+    return .done
+  }
+
+  package func holdsPartition(_ node: NodeID) -> Bool {
+    replicaSets.dropFirst().contains {
+      $0.nodes.contains(node) || $0.move?.replica(on: node) != nil
+    }
+  }
+}
+
+extension ReplicaSet {
+  /// One of its replicas went with a disk of the member.
+  package func holdsLost(_ member: MemberRecord) -> Bool {
+    (voters + learners).contains { member.hasLost($0) }
+  }
+}

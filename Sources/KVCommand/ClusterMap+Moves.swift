@@ -1,0 +1,104 @@
+internal import KVBase
+
+/// Moves of replicas: how they begin, advance and end, and what an operator says about them.
+extension ClusterMap {
+  /// Replicas that stay keep their ids; others get new ones. Takes the place of a move that is not
+  /// done.
+  mutating func move(
+    _ group: GroupID, _ voters: [NodeID], _ learners: [NodeID]
+  ) -> CommandResult {
+    let at = Int(group.rawValue)
+    guard at < replicaSets.count,
+      (voters + learners).allSatisfy({ member($0) != nil })
+    else { return .done }
+    lastMove += 1
+    let set = replicaSets[at]
+    func replica(_ node: NodeID) -> ReplicaID {
+      // One that an earlier move has added, and another one has given up, may still be there.
+      let present =
+        set.move?.replica(on: node) ?? set.replica(on: node)
+        ?? set.move?.leaving.last { $0.node == node }
+      guard let present, let member = member(node), !member.hasLost(present) else {
+        return ReplicaID(node: node, ordinal: lastMove)
+      }
+      return present
+    }
+    var move = ReplicaMove(
+      number: lastMove, voters: voters.map(replica), learners: learners.map(replica))
+    if let earlier = set.move {
+      let before = earlier.voters + earlier.learners + earlier.leaving
+      move.leaving = before.filter { !move.names($0) && !set.voters.contains($0) }
+    }
+    changed()
+    if hasHadQuorums, group != .meta { move.stage = .announced }
+    move.epoch = epoch
+    replicaSets[at].move = move
+    return .done
+  }
+
+  mutating func advance(
+    _ group: GroupID, _ number: UInt32, to stage: MoveStage
+  ) -> CommandResult {
+    let at = Int(group.rawValue)
+    guard at < replicaSets.count, let move = replicaSets[at].move, move.number == number,
+      move.stage.rawValue < stage.rawValue
+    else { return .done }
+    changed()
+    replicaSets[at].move?.stage = stage
+    if stage == .joint { replicaSets[at].move?.epoch = epoch }
+    return .done
+  }
+
+  mutating func conclude(_ group: GroupID, _ number: UInt32) -> CommandResult {
+    let at = Int(group.rawValue)
+    guard at < replicaSets.count, let move = replicaSets[at].move, move.number == number,
+      move.stage == .ready
+    else { return .done }
+    changed()
+    replicaSets[at] = ReplicaSet(epoch: epoch, voters: move.voters, learners: move.learners)
+    if !move.voters.contains(where: { $0.node == leaderChoices[group] }) {
+      leaderChoices[group] = nil
+    }
+    return .done
+  }
+
+  /// Whether the group is moving, and has all its replicas to go back to.
+  package func canAbortMove(of set: ReplicaSet) -> Bool {
+    set.move != nil && !set.isMovingBack && members.live(of: set.voters) == set.voters
+  }
+
+  /// A move back to the present replicas takes the place of this one, since the group's
+  /// configuration may name the new ones already.
+  ///
+  /// It needs none of the ap stages, and so waits for no node: in every stage of the aborted move,
+  /// reads and writes needed their quorum of the present replicas, and rounds needed all of them.
+  mutating func abort(_ group: GroupID, _ number: UInt32) -> CommandResult {
+    guard let set = replicaSet(of: group), let aborted = set.move, aborted.number == number,
+      canAbortMove(of: set)
+    else { return .done }
+    _ = move(group, set.voters.map(\.node), set.learners.map(\.node))
+    replicaSets[Int(group.rawValue)].move?.stage = .ready
+    return .done
+  }
+
+  mutating func abortMoves() -> CommandResult {
+    for (at, set) in replicaSets.enumerated().dropFirst() {
+      if let move = set.move { _ = abort(GroupID(UInt32(at)), move.number) }
+    }
+    return pauseMoves(true)
+  }
+
+  mutating func pauseMoves(_ isPaused: Bool) -> CommandResult {
+    if movePolicy.isPaused != isPaused { changed() }
+    movePolicy.isPaused = isPaused
+    return .done
+  }
+
+  mutating func limitMoves(atOnce: UInt16, bytesPerSecond: UInt64) -> CommandResult {
+    let before = movePolicy
+    movePolicy.atOnce = atOnce
+    movePolicy.bytesPerSecond = bytesPerSecond
+    if movePolicy != before { changed() }
+    return .done
+  }
+}

@@ -1,0 +1,139 @@
+internal import KVBase
+
+/// The fields of a command of the meta group, which follow the head of a `Command`.
+extension MetaCommand {
+  enum Kind: UInt8 {
+    case createKeyspace = 32
+    case dropKeyspace = 33
+    case registerMember = 34
+    case form = 36
+    case addMember = 37
+    case removeMember = 38
+    case replaceMember = 39
+    case move = 40
+    case concludeMove = 41
+    case forgetMember = 42
+    case advanceMove = 43
+    case drainMember = 44
+    case undrainMember = 45
+    case preferLeaders = 46
+    case pauseMoves = 47
+    case limitMoves = 48
+    case abortMoves = 49
+    case abortMove = 50
+  }
+
+  var kind: Kind {
+    switch self {
+    case .createKeyspace: .createKeyspace
+    case .dropKeyspace: .dropKeyspace
+    case .registerMember: .registerMember
+    case .form: .form
+    case .addMember: .addMember
+    case .removeMember: .removeMember
+    case .replaceMember: .replaceMember
+    case .move: .move
+    case .concludeMove: .concludeMove
+    case .forgetMember: .forgetMember
+    case .advanceMove: .advanceMove
+    case .drainMember: .drainMember
+    case .undrainMember: .undrainMember
+    case .preferLeaders: .preferLeaders
+    case .pauseMoves: .pauseMoves
+    case .limitMoves: .limitMoves
+    case .abortMoves: .abortMoves
+    case .abortMove: .abortMove
+    }
+  }
+
+  func encode(into writer: inout ByteWriter) {
+    switch self {
+    case .createKeyspace(let name, let mode, let quorum):
+      writer.append(short: name)
+      writer.append(mode.rawValue)
+      if mode == .ap { quorum.encode(into: &writer) }
+    case .dropKeyspace(let name): writer.append(short: name)
+    case .registerMember(let member), .addMember(let member): member.encode(into: &writer)
+    case .removeMember(let node), .forgetMember(let node), .drainMember(let node),
+      .undrainMember(let node):
+      writer.append(node.rawValue)
+    case .replaceMember(let node, let incarnation):
+      writer.append(node.rawValue)
+      writer.append(incarnation)
+    case .move(let group, let voters, let learners):
+      writer.append(group.rawValue)
+      for list in [voters, learners] {
+        writer.append(UInt32(list.count))
+        for node in list { writer.append(node.rawValue) }
+      }
+    case .advanceMove(let group, let number, let stage):
+      writer.append(group.rawValue)
+      writer.append(number)
+      writer.append(stage.rawValue)
+    case .concludeMove(let group, let number), .abortMove(let group, let number):
+      writer.append(group.rawValue)
+      writer.append(number)
+    case .form(let map): map.encode(into: &writer)
+    case .preferLeaders(let choices): LeaderChoice.encode(choices, into: &writer)
+    case .pauseMoves(let isPaused): writer.append(isPaused)
+    case .limitMoves(let atOnce, let bytesPerSecond):
+      writer.append(atOnce)
+      writer.append(bytesPerSecond)
+    case .abortMoves: break
+    }
+  }
+
+  init(_ kind: Kind, from reader: inout ByteReader) throws(WireError) {
+    switch kind {
+    case .createKeyspace:
+      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
+      let mode = try KeyspaceMode(from: &reader)
+      let quorum = mode == .ap ? try QuorumSettings(from: &reader) : QuorumSettings()
+      self = .createKeyspace(name: name, mode: mode, quorum: quorum)
+    case .dropKeyspace:
+      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
+      self = .dropKeyspace(name: name)
+    case .registerMember:
+      self = .registerMember(try MemberRecord(from: &reader))
+    case .addMember: self = .addMember(try MemberRecord(from: &reader))
+    case .removeMember: self = .removeMember(NodeID(try reader.read(UInt32.self)))
+    case .replaceMember:
+      let node = NodeID(try reader.read(UInt32.self))
+      self = .replaceMember(node, incarnation: try reader.read(UInt64.self))
+    case .forgetMember: self = .forgetMember(NodeID(try reader.read(UInt32.self)))
+    case .move:
+      let group = GroupID(try reader.read(UInt32.self))
+      let voters = try Self.nodes(from: &reader)
+      guard !voters.isEmpty else { throw .invalid("move: a group without voters") }
+      self = .move(group, voters: voters, learners: try Self.nodes(from: &reader))
+    case .advanceMove:
+      let group = GroupID(try reader.read(UInt32.self))
+      let number = try reader.read(UInt32.self)
+      self = .advanceMove(group, number: number, to: try MoveStage(from: &reader))
+    case .concludeMove:
+      let group = GroupID(try reader.read(UInt32.self))
+      self = .concludeMove(group, number: try reader.read(UInt32.self))
+    case .form:
+      self = .form(try ClusterMap(from: &reader))
+    case .drainMember: self = .drainMember(NodeID(try reader.read(UInt32.self)))
+    case .undrainMember: self = .undrainMember(NodeID(try reader.read(UInt32.self)))
+    case .preferLeaders: self = .preferLeaders(try LeaderChoice.list(from: &reader))
+    case .pauseMoves: self = .pauseMoves(try reader.readBool())
+    case .limitMoves:
+      let atOnce = try reader.read(UInt16.self)
+      self = .limitMoves(atOnce: atOnce, bytesPerSecond: try reader.read(UInt64.self))
+    case .abortMoves: self = .abortMoves
+    case .abortMove:
+      let group = GroupID(try reader.read(UInt32.self))
+      self = .abortMove(group, number: try reader.read(UInt32.self))
+    }
+  }
+
+  private static func nodes(from reader: inout ByteReader) throws(WireError) -> [NodeID] {
+    let count = try reader.readCount(
+      limit: Limits.replicasPerGroup, minimumSize: 4, what: "replicas")
+    var nodes: [NodeID] = []
+    for _ in 0..<count { nodes.append(NodeID(try reader.read(UInt32.self))) }
+    return nodes
+  }
+}

@@ -1,0 +1,113 @@
+package import KVBase
+package import KVCommand
+internal import KVMoves
+internal import KVWire
+
+/// The moves that are under way, how far each is, and what is left.
+package struct MovesListing: ClusterListing {
+  private struct Row {
+    var group: GroupID
+    var from: [NodeID]
+    var to: [NodeID]
+    var stage: String
+    var bytes: UInt64
+    /// 0 to 1.
+    var share: Double
+  }
+
+  private let status: ClusterStatus
+  private let plan: PlanListing
+  package let isSettled: Bool
+
+  package init(_ status: ClusterStatus) {
+    self.status = status
+    plan = PlanListing(status, after: status.view.map)
+    isSettled = MovePlan.isSettled(status.view.map)
+  }
+
+  private var map: ClusterMap { status.view.map }
+
+  /// The stage of a move, for a person.
+  package static func stage(of set: ReplicaSet) -> String? {
+    switch set.move?.stage {
+    case nil: nil
+    case .announced: "announced"
+    case .copying: "ap copy"
+    case .joint: "ap joint"
+    case .ready: set.isMovingBack ? "aborting" : "cp"
+    }
+  }
+
+  private var rows: [Row] {
+    map.replicaSets.enumerated().compactMap { at, set in
+      guard let stage = Self.stage(of: set) else { return nil }
+      let group = GroupID(UInt32(at))
+      let (bytes, to) = (status.bytes(of: group), set.incoming.map(\.node))
+      let arrived = to.map { status.report(of: $0)?.replicas.bytes(of: group) ?? 0 }.min() ?? bytes
+      // Sizes are estimates: only the end of the move says that all has arrived.
+      return Row(
+        group: group, from: set.voters.filter { !set.nextVoters.contains($0) }.map(\.node), to: to,
+        stage: stage, bytes: bytes, share: min(0.99, Double(arrived) / Double(max(1, bytes))))
+    }
+  }
+
+  /// Partitions whose moves have not begun.
+  private var queued: Int {
+    plan.moves.count {
+      map.replicaSet(of: $0.group).map { $0.move == nil || $0.isMovingBack } ?? false
+    }
+  }
+
+  /// The limits that are in force.
+  package static func limits(_ map: ClusterMap) -> String {
+    "Limits: \(Measure.counted(map.movesAtOnce, "partition")) at once, "
+      + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s a node."
+  }
+
+  package func text(width: Int) -> String {
+    var table = Table([
+      .right("PARTITION"), .elastic("FROM"), .elastic("TO"), .left("STAGE"), .right("SIZE"),
+      .left("COPIED"),
+    ])
+    let rows = rows
+    for row in rows {
+      let size =
+        row.bytes == 0 ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.share)]
+      table.add([row.group.label, row.from.listed, row.to.listed, row.stage] + size)
+    }
+    var sentences = [
+      isSettled
+        ? "Nothing is moving: every node has its share."
+        : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
+          + "all: about \(Measure.show(milliseconds: plan.milliseconds)) at the present rate.",
+      Self.limits(map),
+    ]
+    if map.movePolicy.isPaused {
+      sentences.append("Paused: no move begins until 'kvctl moves resume'.")
+    }
+    sentences += plan.waits(for: status.silent)
+    return (rows.isEmpty ? "" : table.text() + "\n") + TextLayout.sentences(sentences, width: width)
+  }
+
+  package func json() -> JSON {
+    let moving = rows.map { row in
+      JSON.object([
+        "partition": row.group.partitionJSON, "from": row.from.json, "to": row.to.json,
+        "stage": .text(row.stage), "bytes": .unsigned(row.bytes),
+        "percent": .integer(Int64(row.share * 100)),
+      ])
+    }
+    let nodes = status.rows.compactMap(\.report).map { report in
+      JSON.object([
+        "id": report.node.json, "received_bytes": .unsigned(report.replicas.receivedBytes),
+        "bytes_per_second": .unsigned(report.replicas.bytesPerSecond),
+      ])
+    }
+    return .object([
+      "settled": .bool(isSettled), "paused": .bool(map.movePolicy.isPaused),
+      "at_once": .integer(Int64(map.movesAtOnce)),
+      "bytes_per_second": .integer(Int64(map.transferBytesPerSecond)),
+      "queued": .integer(Int64(queued)), "moving": .array(moving), "nodes": .array(nodes),
+    ])
+  }
+}

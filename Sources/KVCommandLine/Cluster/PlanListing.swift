@@ -1,0 +1,170 @@
+package import KVBase
+package import KVCommand
+internal import KVMoves
+internal import KVWire
+
+/// What a change of members would move, how long that takes, and what it risks.
+package struct PlanListing: ClusterListing {
+  /// What a move takes beside its bytes: proposals in both groups, and the rounds of ap stages.
+  private static let moveMilliseconds: UInt64 = 500
+  private static let stagedMoveMilliseconds: UInt64 = 3000
+
+  private let status: ClusterStatus
+  private let map: ClusterMap
+  private let forecast: MoveForecast
+
+  /// `map`: that of the status, with the change applied.
+  package init(_ status: ClusterStatus, after map: ClusterMap) {
+    self.status = status
+    self.map = map
+    forecast = MoveForecast(map)
+  }
+
+  // MARK: Figures
+
+  var moves: [MoveForecast.Move] { forecast.moves }
+
+  private func gains(_ node: NodeID) -> [GroupID] {
+    moves.filter { $0.to.contains(node) }.map(\.group)
+  }
+  private func losses(_ node: NodeID) -> [GroupID] {
+    moves.filter { $0.from.contains(node) }.map(\.group)
+  }
+  private func bytes(_ groups: [GroupID]) -> UInt64 {
+    groups.reduce(0) { $0 + status.bytes(of: $1) }
+  }
+  private func load(of node: NodeID) -> Int {
+    map.replicaSets.dropFirst().count { $0.replica(on: node) != nil }
+  }
+
+  var totalBytes: UInt64 { map.members.reduce(0) { $0 + bytes(gains($1.node)) } }
+
+  private func rate(of node: NodeID) -> UInt64 {
+    max(1, status.report(of: node)?.replicas.bytesPerSecond ?? UInt64(map.transferBytesPerSecond))
+  }
+
+  /// The slowest receiver's bytes at its present rate, or the steps of the moves where those take
+  /// longer.
+  var milliseconds: UInt64 {
+    let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate(of: $0.node) }.max() ?? 0
+    let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
+    return max(
+      copying, batches * (map.hasHadQuorums ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
+  }
+
+  /// A node that is expected counts as one that will come.
+  private var down: [NodeID] { status.silent.filter { map.member($0)?.isExpected == false } }
+
+  /// By group.
+  private var redundancy: [Redundancy] { forecast.redundancy(without: down) }
+
+  /// Why the change should not be made; `nil`: nothing speaks against it.
+  package var objection: String? {
+    if let lost = Self.lostMajorities(redundancy, down: down) { return lost }
+    let before = MoveForecast(status.view.map).copies
+    guard forecast.copies < before else { return nil }
+    return "each partition would have \(Measure.counted(forecast.copies, "replica")) instead of "
+      + "\(before), since no node is left to take them"
+  }
+
+  /// Why a node should not be drained: stopping it, and those that are drained already, would cost
+  /// a majority.
+  package static func objection(toDraining node: NodeID, _ status: ClusterStatus) -> String? {
+    let map = status.view.map
+    let down = map.members.filter {
+      $0.node == node || $0.state == .drained || status.silent.contains($0.node)
+    }.map(\.node)
+    return lostMajorities(map.redundancy(without: down), down: down)
+  }
+
+  private static func lostMajorities(_ groups: [Redundancy], down: [NodeID]) -> String? {
+    let lost = groups.filter { $0.failuresSurvived < 0 }
+    guard let worst = lost.min(by: { $0.live < $1.live }) else { return nil }
+    return (down.isEmpty ? "" : "without \(down.listed), ")
+      + "\(lost.count) of \(groups.count) groups would lack a majority: \(worst.live) of "
+      + "\(worst.voters) replicas live, \(worst.majority) needed"
+  }
+
+  /// For each node that is down and that moves wait for: what can be done.
+  func waits(for nodes: [NodeID]) -> [String] {
+    nodes.compactMap { node in
+      let count = moves.count { $0.needs.contains(node) }
+      guard count > 0, let member = map.member(node) else { return nil }
+      let id = node.rawValue
+      let head = "\(Measure.counted(count, "move")) can't end without \(node)"
+      return member.isExpected
+        ? "\(head): start it with an empty --data-dir and --join, or 'kvctl members remove \(id)'."
+        : "\(head), which does not answer: start it. If its disk is lost: 'kvctl members replace "
+          + "\(id)', or, to go on without the node, 'kvctl members remove \(id) --lost'."
+    }
+  }
+
+  // MARK: Text
+
+  package func text(width: Int) -> String {
+    guard !moves.isEmpty else { return "Nothing would move: every node has its share.\n" }
+    var table = Table([
+      .left("ID"), .elastic("ZONE"), .right("NOW"), .right("AFTER"), .right("GETS"),
+      .right("BYTES"), .right("DROPS"), .right("BYTES"), .right("FREE"),
+    ])
+    var warnings: [String] = []
+    for member in map.members {
+      let node = member.node
+      let free = status.report(of: node)?.replicas.freeBytes
+      let counts = [gains(node), losses(node)].flatMap {
+        $0.isEmpty ? ["-", "-"] : ["\($0.count)", Measure.short(bytes: bytes($0))]
+      }
+      table.add(
+        [
+          "\(node)", member.zone.isEmpty ? "-" : member.zone, "\(load(of: node))",
+          "\(forecast.load(of: node))",
+        ]
+          + counts + [free.map { Measure.short(bytes: $0) } ?? "-"])
+      if let free, free > 0, free < bytes(gains(node)) {
+        warnings.append("Warning: \(node) has less free space than it would get.")
+      }
+    }
+    if let objection { warnings.append("Warning: \(objection).") }
+    if map.movePolicy.isPaused { warnings.append("Moves are paused: 'kvctl moves resume'.") }
+    let summary =
+      "\(moves.count) of \(map.partitions) partitions move, \(Measure.show(bytes: totalBytes)): "
+      + "about \(Measure.show(milliseconds: milliseconds)) at the present rate."
+    return table.text() + "\n"
+      + TextLayout.sentences([summary] + risks + warnings + waits(for: down), width: width)
+  }
+
+  private var risks: [String] {
+    let partitions = redundancy.dropFirst().map(\.failuresSurvived)
+    return Set(partitions).sorted().filter { $0 >= 0 }.map { failures in
+      let count = partitions.count { $0 == failures }
+      let subject = "Meanwhile \(Measure.counted(count, "partition")) can survive"
+      return failures == 0
+        ? "\(subject) no further failure: one stops cp keyspaces and level quorum there."
+        : "\(subject) \(Measure.counted(failures, "further failure"))."
+    }
+  }
+
+  package func json() -> JSON {
+    let redundancy = redundancy
+    let nodes = map.members.map(\.node).map { node in
+      JSON.object([
+        "id": node.json, "partitions": .integer(Int64(load(of: node))),
+        "partitions_after": .integer(Int64(forecast.load(of: node))),
+        "bytes_in": .unsigned(bytes(gains(node))), "bytes_out": .unsigned(bytes(losses(node))),
+        "free_bytes": status.report(of: node).map { .unsigned($0.replicas.freeBytes) } ?? .null,
+      ])
+    }
+    let moves = moves.map { move in
+      JSON.object([
+        "partition": move.group.partitionJSON, "from": move.from.json, "to": move.to.json,
+        "bytes": .unsigned(status.bytes(of: move.group)),
+        "failures_survived": .integer(Int64(redundancy[Int(move.group.rawValue)].failuresSurvived)),
+      ])
+    }
+    return .object([
+      "bytes": .unsigned(totalBytes), "duration_ms": .unsigned(milliseconds),
+      "objection": objection.map { .text($0) } ?? .null, "nodes": .array(nodes),
+      "moves": .array(moves),
+    ])
+  }
+}

@@ -1,0 +1,106 @@
+package import KVBase
+internal import KVCommand
+internal import KVWire
+
+/// Who holds which partition: a row for each node along the ring, or a row for each partition.
+package struct RingListing: ClusterListing {
+  /// Partitions in one line of the picture, and between two of its marks.
+  private static let lineLength = 64
+  private static let markDistance = 8
+
+  private let status: ClusterStatus
+  private let leaders: [NodeID?]
+  private let listsPartitions: Bool
+
+  package init(_ status: ClusterStatus, listsPartitions: Bool) {
+    self.status = status
+    leaders = status.leaders
+    self.listsPartitions = listsPartitions
+  }
+
+  private var map: ClusterMap { status.view.map }
+  private var groups: [GroupID] { (0..<map.partitions).map { GroupID(UInt32($0 + 1)) } }
+  private func set(_ group: GroupID) -> ReplicaSet { map.replicaSets[Int(group.rawValue)] }
+  private func leader(_ group: GroupID) -> NodeID? { leaders[Int(group.rawValue)] }
+
+  package func text(width: Int) -> String {
+    guard !listsPartitions else { return partitionTable }
+    let legend = "L leads   o holds   + arrives   - leaves   x lost   . has none"
+    return nodeTable + "\n" + picture + TextLayout.sentences([legend], width: width)
+  }
+
+  private var nodeTable: String {
+    var table = Table([
+      .left("ID"), .elastic("ZONE"), .right("HOLDS"), .right("LEADS"), .right("BYTES"),
+    ])
+    for member in map.members {
+      let held = groups.filter {
+        set($0).replica(on: member.node).map { !member.hasLost($0) } ?? false
+      }
+      table.add([
+        "\(member.node)", member.zone.isEmpty ? "-" : member.zone, "\(held.count)",
+        "\(groups.count { leader($0) == member.node })",
+        Measure.short(bytes: held.reduce(0) { $0 + status.bytes(of: $1) }),
+      ])
+    }
+    return table.text()
+  }
+
+  private var picture: String {
+    func padded(_ text: String, _ count: Int) -> String {
+      text + String(repeating: " ", count: max(0, count - text.count))
+    }
+    let groups = groups
+    let margin = (map.members.map { "\($0.node)".count }.max() ?? 0) + 2
+    var text = ""
+    for start in stride(from: 0, to: groups.count, by: Self.lineLength) {
+      let marks = stride(
+        from: start, to: min(groups.count, start + Self.lineLength), by: Self.markDistance)
+      let scale = marks.map { padded("\($0)", Self.markDistance) }.joined(separator: " ")
+      text += padded("", margin) + TextLayout.trimmed(scale) + "\n"
+      for member in map.members {
+        let cells = marks.map {
+          String(groups[$0...].prefix(Self.markDistance).map { symbol(member, $0) })
+        }
+        text += padded("\(member.node)", margin) + cells.joined(separator: " ") + "\n"
+      }
+      text += "\n"
+    }
+    return text
+  }
+
+  private func symbol(_ member: MemberRecord, _ group: GroupID) -> Character {
+    let set = set(group)
+    if set.incoming.contains(where: { $0.node == member.node }) { return "+" }
+    guard let replica = set.replica(on: member.node) else { return "." }
+    if member.hasLost(replica) { return "x" }
+    guard set.nextVoters.contains(replica) else { return "-" }
+    return leader(group) == member.node ? "L" : "o"
+  }
+
+  private var partitionTable: String {
+    var table = Table([
+      .right("PARTITION"), .elastic("REPLICAS"), .left("LEADER"), .right("BYTES"),
+      .elastic("MOVING TO"),
+    ])
+    for group in groups {
+      table.add([
+        group.label, set(group).nodes.listed, leader(group).map { "\($0)" } ?? "-",
+        Measure.short(bytes: status.bytes(of: group)),
+        (set(group).move?.voters ?? []).map(\.node).listed,
+      ])
+    }
+    return table.text()
+  }
+
+  package func json() -> JSON {
+    .array(
+      groups.map { group in
+        .object([
+          "partition": group.partitionJSON, "replicas": set(group).nodes.json,
+          "leader": leader(group)?.json ?? .null, "bytes": .unsigned(status.bytes(of: group)),
+          "moving_to": set(group).move?.voters.map(\.node).json ?? .null,
+        ])
+      })
+  }
+}

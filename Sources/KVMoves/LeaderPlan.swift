@@ -1,0 +1,40 @@
+package import KVBase
+package import KVCommand
+internal import KVPlacement
+
+extension ClusterMap {
+  /// The changes of preferred leaders that spread the partitions evenly over the nodes.
+  package var balancedLeaders: [LeaderChoice] {
+    let groups = replicaSets.indices.dropFirst().map { GroupID(UInt32($0)) }
+    let present = zip(groups, replicaSets.dropFirst()).map { group, set in
+      let (nodes, preferred) = (set.voters.map(\.node), preferredLeader(of: group))
+      return nodes.filter { $0 == preferred } + nodes.filter { $0 != preferred }
+    }
+    let balanced = Placement(replicas: present).balancingLeaders(over: members.map(\.node))
+    return groups.indices.compactMap { at in
+      guard let node = balanced.replicas[at].first, node != present[at].first else { return nil }
+      return LeaderChoice(groups[at], node)
+    }
+  }
+
+  /// The node that should lead a group while `leader` does; `nil`: leadership stays where it is.
+  ///
+  /// That is the preferred leader, except in a group that moves, where a new leader would begin its
+  /// snapshot anew. A leader that is drained, or whose replica moves away, hands over in any case.
+  package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
+    -> NodeID?
+  {
+    guard let set = replicaSet(of: group), let preferred = preferredLeader(of: group) else {
+      return nil
+    }
+    let eligible = set.nextVoters.map(\.node).filter { member($0)?.state == .active }
+    if eligible.contains(leader) {
+      return set.move == nil && eligible.contains(preferred) ? preferred : nil
+    }
+    let ready = members.live(of: set.voters).map(\.node).filter {
+      eligible.contains($0) && !down.contains($0)
+    }
+    guard !ready.isEmpty else { return nil }
+    return ready.contains(preferred) ? preferred : ready[Int(group.rawValue) % ready.count]
+  }
+}

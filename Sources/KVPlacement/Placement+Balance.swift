@@ -1,0 +1,20 @@
+package import KVBase
+
+extension Placement {
+  /// The members that hold less than the smallest share in their zone: `adding` gives them more.
+  package func underloaded(among members: [PlacementMember], replication: Int) -> [NodeID] {
+    let table = MemberTable(members)
+    let quotas = PlacementQuotas(table, partitions: replicas.count, replication: replication)
+    return table.nodes.indices.filter { at in
+      let load = load(of: table.nodes[at])
+      return table.nodesOfZone[table.zoneOf[at]].allSatisfy { load < quotas.ofNode[$0] }
+    }.map { table.nodes[$0] }
+  }
+
+  /// The same replicas, with preferred leaders spread evenly; those that can stay do.
+  package func balancingLeaders(over nodes: [NodeID]) -> Placement {
+    var lists = replicas.map { $0.compactMap { nodes.firstIndex(of: $0) } }
+    EvenChoice.balance(&lists, loads: nodes.map { _ in 0 })
+    return Placement(replicas: lists.map { $0.map { nodes[$0] } })
+  }
+}

@@ -1,0 +1,45 @@
+package import KVBase
+
+/// What a node's replicas take on its disk, and how fast it takes new ones.
+package struct ReplicaReport: Hashable, Sendable {
+  /// By partition, both planes together: an estimate, of what has reached files.
+  package var partitionBytes: [UInt64]
+  /// Of the file system with the data directory.
+  package var freeBytes: UInt64
+  /// Of snapshots and copies of ap replicas, since the node started.
+  package var receivedBytes: UInt64
+  /// The rate that it allows them at present: the map's limit, or less while it is busy.
+  package var bytesPerSecond: UInt64
+
+  package init(
+    partitionBytes: [UInt64] = [], freeBytes: UInt64 = 0, receivedBytes: UInt64 = 0,
+    bytesPerSecond: UInt64 = 0
+  ) {
+    self.partitionBytes = partitionBytes
+    self.freeBytes = freeBytes
+    self.receivedBytes = receivedBytes
+    self.bytesPerSecond = bytesPerSecond
+  }
+
+  package func bytes(of group: GroupID) -> UInt64 {
+    let at = Int(group.rawValue) - 1
+    return partitionBytes.indices.contains(at) ? partitionBytes[at] : 0
+  }
+
+  func encode(into writer: inout ByteWriter) {
+    writer.append(UInt32(partitionBytes.count))
+    for bytes in partitionBytes { writer.append(bytes) }
+    writer.append(freeBytes)
+    writer.append(receivedBytes)
+    writer.append(bytesPerSecond)
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    partitionBytes = []
+    let count = try reader.readCount(limit: Limits.partitions, minimumSize: 8, what: "partitions")
+    for _ in 0..<count { partitionBytes.append(try reader.read(UInt64.self)) }
+    freeBytes = try reader.read(UInt64.self)
+    receivedBytes = try reader.read(UInt64.self)
+    bytesPerSecond = try reader.read(UInt64.self)
+  }
+}

@@ -1,0 +1,66 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVPlacement
+internal import KVWire
+
+/// `where`: the partition of a key, and who serves it in each plane.
+enum WhereCommand {
+  static let command = Kvctl.command(
+    "where", "show where a key lives",
+    examples: [("kvctl where greeting", "its partition, replicas and leader")],
+    positionals: [Positional("KEY", "the key")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
+    notes: [
+      "A key lives on the same nodes in all keyspaces. The lines 'cp' and 'ap' say who serves it in"
+        + " keyspaces of each mode; they differ while its partition moves."
+    ]
+  ) { context in
+    let key = try context.bytes(context.positional(0) ?? "", "the key")
+    if key.isEmpty { throw UsageError("the key is empty: a key has 1 to 4,096 bytes") }
+    let name = try context.options().keyspace
+    // A node knows the leaders of its own groups only, so all are asked.
+    let status = try await Administration(context).status()
+    let map = status.view.map
+    guard let keyspace = map.keyspace(named: name) else {
+      throw KVError(.rejected, .notFound, "there is no keyspace '\(name)'")
+    }
+    let partition = Ring.partition(of: key, partitions: map.partitions)
+    let group = Int(GroupID(partition: partition).rawValue)
+    let set = map.replicaSets[group]
+    let leader = keyspace.mode == .cp ? status.leaders[group] : nil
+    let digits = String(Ring.token(of: key).rawValue, radix: 16)
+    let token = String(repeating: "0", count: 16 - digits.count) + digits
+    if context.form == .json {
+      let json = JSON.object([
+        "key": .text(context.cell(key)), "token": .text(token),
+        "partition": .unsigned(UInt64(partition.rawValue)), "group": .unsigned(UInt64(group)),
+        "replicas": set.nodes.json, "leader": leader?.json ?? .null,
+        "moving_to": set.move?.voters.map(\.node).json ?? .null,
+        "stage": MovesListing.stage(of: set).map { .text($0) } ?? .null,
+      ])
+      Console.out(json.line + "\n")
+      return .ok
+    }
+    var lines = ["partition \(partition.rawValue)", "replicas  \(set.nodes.listed)"]
+    if keyspace.mode == .cp { lines.append("leader    \(leader.map { "\($0)" } ?? "unknown")") }
+    lines += ["cp        \(cp(set))", "ap        \(ap(set))", "token     \(token)"]
+    Console.out(lines.joined(separator: "\n") + "\n")
+    return .ok
+  }
+
+  private static func cp(_ set: ReplicaSet) -> String {
+    let voters = "a majority of \(set.nodes.listed)"
+    guard let move = set.move, !set.isMovingBack else { return voters }
+    let verb = move.stage == .ready ? "changing" : "will change"
+    return "\(voters); \(verb) to \(move.voters.map(\.node).listed)"
+  }
+
+  private static func ap(_ set: ReplicaSet) -> String {
+    let quorums = "quorums of \(set.nodes.listed)"
+    guard let move = set.move, !set.isMovingBack else { return quorums }
+    let next = move.voters.map(\.node).listed
+    return move.stage.isJoint ? "\(quorums) and of \(next)" : "\(quorums); copying for \(next)"
+  }
+}

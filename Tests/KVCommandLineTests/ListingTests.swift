@@ -1,0 +1,112 @@
+import KVBase
+import KVCommand
+import KVCommandLine
+import KVWire
+import Testing
+
+/// What `kvctl plan`, `moves`, `ring` and `leader` show of four partitions of 1 GiB on three nodes.
+@Suite struct ListingTests {
+  private static func member(_ id: UInt32) -> MemberRecord {
+    MemberRecord(node: NodeID(id), incarnation: UInt64(id), address: "n\(id):1")
+  }
+
+  private func map(_ commands: [MetaCommand] = []) -> ClusterMap {
+    let set = ReplicaSet(epoch: Epoch(1), voters: (1...3).map { ReplicaID(node: NodeID($0)) })
+    var map = ClusterMap(
+      forming: 9, members: (1...3).map(Self.member), replicaSets: Array(repeating: set, count: 5),
+      defaultMode: .cp)
+    for command in commands { #expect(map.apply(command) == .done) }
+    return map
+  }
+
+  /// Node 1 leads everything. Node 4 has a quarter of each partition.
+  private func status(_ map: ClusterMap, down: UInt32? = nil) -> ClusterStatus {
+    let rows = map.members.map { member in
+      let id = member.node.rawValue
+      let groups = (0...4).map {
+        NodeReport.Group(
+          group: GroupID($0), role: id == 1 ? .leader : .follower, term: Term(1), leader: NodeID(1),
+          commit: .zero, applied: .zero, last: .zero, base: .zero, digest: 0)
+      }
+      let report = NodeReport(
+        node: member.node, incarnation: member.incarnation, clusterID: 9, epoch: map.epoch,
+        version: "",
+        uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: groups,
+        peers: [],
+        replicas: ReplicaReport(
+          partitionBytes: Array(repeating: id == 4 ? 1 << 28 : 1 << 30, count: 4),
+          freeBytes: 2 << 30,
+          bytesPerSecond: 32 << 20))
+      return ClusterStatus.Row(node: member, report: id == down ? nil : report)
+    }
+    return ClusterStatus(
+      view: ClusterView(map: map, leaders: Array(repeating: NodeID(0), count: 5)), rows: rows)
+  }
+
+  private var joining: ClusterMap {
+    map([
+      .addMember(Self.member(4)), .registerMember(Self.member(4)),
+      .move(GroupID(2), voters: [1, 2, 4].map { NodeID($0) }, learners: []),
+    ])
+  }
+
+  @Test func aPlanHasBytesTimeAndRisk() {
+    #expect(
+      PlanListing(status(map()), after: map([.addMember(Self.member(4))])).text(width: 80) == """
+        ID  ZONE  NOW  AFTER  GETS  BYTES  DROPS  BYTES  FREE
+        n1  -       4      3     -      -      1   1.0G  2.0G
+        n2  -       4      3     -      -      1   1.0G  2.0G
+        n3  -       4      3     -      -      1   1.0G  2.0G
+        n4  -       0      3     3   3.0G      -      -     -
+
+        3 of 4 partitions move, 3.0 GiB: about 1 m 1 s at the present rate.
+        Meanwhile 4 partitions can survive 1 further failure.
+
+        """)
+    #expect(
+      PlanListing(status(joining), after: joining).text(width: 80).contains(
+        "n4 has less free space"))
+  }
+
+  @Test func whatWouldCostAMajorityOrAReplicaIsObjectedTo() {
+    let replaced = map([.replaceMember(NodeID(3), incarnation: 3)])
+    #expect(PlanListing(status(map(), down: 3), after: replaced).objection == nil)
+    #expect(
+      PlanListing(status(map(), down: 2), after: replaced).objection
+        == "without n2, 5 of 5 groups would lack a majority: 1 of 3 replicas live, 2 needed")
+    let removal = PlanListing(status(map()), after: map([.removeMember(NodeID(3))]))
+    #expect(removal.objection?.contains("2 replicas instead of 3") == true)
+    #expect(PlanListing.objection(toDraining: NodeID(1), status(map())) == nil)
+    // Node 3 answers with a new disk, which holds nothing yet.
+    for weakened in [
+      status(map(), down: 2), status(map([.drainMember(NodeID(2))])), status(replaced),
+    ] {
+      #expect(PlanListing.objection(toDraining: NodeID(1), weakened) != nil)
+    }
+  }
+
+  @Test func movesShowTheirProgressAndWhomTheyWaitFor() {
+    #expect(
+      MovesListing(status(joining)).text(width: 80) == """
+        PARTITION  FROM  TO  STAGE  SIZE  COPIED
+                1  n3    n4  cp     1.0G  [#####               ]  25 %
+
+        1 moving and 2 queued, 3.0 GiB in all: about 1 m 36 s at the present rate.
+        Limits: 4 partitions at once, 50.0 MiB/s a node.
+
+        """)
+    #expect(
+      MovesListing(status(joining, down: 4)).text(width: 80).contains(
+        "3 moves can't end without n4"))
+    #expect(MovesListing(status(map())).isSettled && !MovesListing(status(joining)).isSettled)
+  }
+
+  @Test func theRingAndItsLeaders() {
+    let ring = RingListing(status(joining), listsPartitions: false).text(width: 80)
+    #expect(ring.contains("    0\nn1  LLLL\nn2  oooo\nn3  o-oo\nn4  .+..\n"))
+    #expect(
+      LeaderListing(status(map())).text(width: 80).contains("n1      5          5  meta 0 1 2 3"))
+    #expect(
+      LeaderListing(status(map(), down: 1)).text(width: 80).hasSuffix("No leader: meta 0 1 2 3\n"))
+  }
+}

@@ -1,0 +1,218 @@
+import KVBase
+import KVCommand
+import KVMoves
+import KVPlacement
+import Testing
+
+/// What the leader of the meta group has moved, carried out at once.
+@Suite struct MovePlanTests {
+  private static func member(_ id: UInt32, zones: UInt32) -> MemberRecord {
+    MemberRecord(
+      node: NodeID(id), incarnation: UInt64(id), address: "n\(id):1", zone: "z\(id % zones)")
+  }
+
+  private static func formed(_ nodes: UInt32, zones: UInt32, _ mode: KeyspaceMode) -> ClusterMap {
+    let members = (1...nodes).map { member($0, zones: zones) }
+    let placement = Placement.initial(
+      members: members.map { PlacementMember(node: $0.node, zone: $0.zone) }, partitions: 64,
+      replication: 3)
+    let sets = ([members.map(\.node)] + placement.replicas).map { nodes in
+      ReplicaSet(epoch: Epoch(1), voters: nodes.map { ReplicaID(node: $0) })
+    }
+    return ClusterMap(forming: 7, members: members, replicaSets: sets, defaultMode: mode)
+  }
+
+  private func join(_ id: UInt32, _ map: inout ClusterMap, zones: UInt32 = 1) {
+    _ = map.apply(.addMember(Self.member(id, zones: zones)))
+    _ = map.apply(.registerMember(Self.member(id, zones: zones)))
+  }
+
+  /// Begins what can be begun, and ends nothing. The partitions that move.
+  @discardableResult
+  private func begin(_ map: inout ClusterMap, unreachable: [NodeID] = []) -> [ReplicaSet] {
+    var plan = MovePlan()
+    for _ in 0..<200 {
+      guard let command = plan.next(map, unreachable: unreachable) else {
+        return map.replicaSets.dropFirst().filter { $0.move != nil }
+      }
+      _ = map.apply(command)
+    }
+    Issue.record("moves begin for ever")
+    return []
+  }
+
+  /// Carries out what is planned, each move to its end, until nothing is. The most moves at a time.
+  private func settle(_ map: inout ClusterMap, unreachable: [NodeID] = []) -> Int {
+    var most = 0
+    var plan = MovePlan()
+    for _ in 0..<2_000 {
+      if let command = plan.next(map, unreachable: unreachable) {
+        _ = map.apply(command)
+        most = max(most, map.replicaSets.dropFirst().count { $0.move != nil })
+        continue
+      }
+      guard let at = map.replicaSets.firstIndex(where: { $0.move != nil }),
+        let move = map.replicaSets[at].move
+      else { return most }
+      let group = GroupID(UInt32(at))
+      _ = map.apply(.advanceMove(group, number: move.number, to: .ready))
+      _ = map.apply(.concludeMove(group, number: move.number))
+    }
+    Issue.record("replicas move for ever")
+    return most
+  }
+
+  private func check(_ map: ClusterMap) {
+    let nodes = map.members.map(\.node)
+    let zones = Set(map.members.map(\.zone)).count
+    let copies = min(3, nodes.count)
+    for set in map.replicaSets.dropFirst() {
+      #expect(Set(set.voters.map(\.node)).count == copies && set.voters.count == copies)
+      let spread = Set(set.voters.compactMap { map.member($0.node)?.zone }).count
+      #expect(spread == min(copies, zones), "\(set)")
+    }
+    let loads = nodes.map { node in
+      map.replicaSets.dropFirst().count { $0.replica(on: node) != nil }
+    }
+    let mean = Double(64 * copies) / Double(nodes.count)
+    // Zones of unequal size can't all have the same.
+    let sizes = Dictionary(grouping: map.members, by: \.zone).values.map(\.count)
+    if Set(sizes).count == 1 {
+      #expect(Double(loads.max() ?? 0) <= 1.1 * mean + 1, "\(loads)")
+    }
+    #expect(MovePlan.isSettled(map) && map.balancedLeaders.isEmpty)
+    #expect(map.replicaSets[0].voters.count == min(5, nodes.count))
+  }
+
+  @Test(arguments: [KeyspaceMode.cp, .ap])
+  func nodesGetTheirShareAndGiveItBack(_ mode: KeyspaceMode) {
+    var map = Self.formed(3, zones: 2, mode)
+    for id in 4...7 as ClosedRange<UInt32> {
+      let member = Self.member(id, zones: 2)
+      #expect(map.apply(.addMember(member)) == .done)
+      _ = settle(&map)
+      #expect(map.replicaSets.dropFirst().allSatisfy { $0.replica(on: member.node) == nil })
+      _ = map.apply(.registerMember(member))
+      let most = settle(&map)
+      #expect(most > 0 && most <= (mode == .cp ? 4 : 12))
+      check(map)
+    }
+    for id in [2, 5, 4, 1, 6] as [UInt32] {
+      _ = map.apply(.removeMember(NodeID(id)))
+      _ = settle(&map)
+      #expect(map.member(NodeID(id)) == nil, "who holds nothing is forgotten")
+      check(map)
+    }
+  }
+
+  /// Whoever waits for a node that is down must not hold up the repair of another.
+  @Test func lostReplicasComeBeforeAllElse() {
+    var map = Self.formed(5, zones: 1, .ap)
+    let joiner = Self.member(6, zones: 1)
+    _ = map.apply(.addMember(joiner))
+    _ = map.apply(.registerMember(joiner))
+    begin(&map)
+    let waiting = map.replicaSets.dropFirst().count { $0.move != nil }
+    #expect(waiting == 12)
+    _ = map.apply(.replaceMember(NodeID(2), incarnation: 2))
+    var disk = Self.member(2, zones: 1)
+    disk.incarnation = 20
+    _ = map.apply(.registerMember(disk))
+    begin(&map)
+    let lost = map.replicaSets.dropFirst().filter { set in
+      (set.move?.voters ?? set.voters).contains { map.member(NodeID(2))?.hasLost($0) ?? false }
+    }
+    #expect(lost.isEmpty)
+  }
+
+  @Test func theForecastIsWhatHappens() {
+    var map = Self.formed(4, zones: 2, .cp)
+    for change in [MetaCommand.addMember(Self.member(5, zones: 2)), .removeMember(NodeID(2))] {
+      _ = map.apply(change)
+      let (before, forecast) = (map, MoveForecast(map))
+      #expect(!MovePlan.isSettled(map) && !forecast.moves.isEmpty)
+      _ = map.apply(.registerMember(Self.member(5, zones: 2)))
+      _ = settle(&map)
+      for at in 1...64 {
+        let (old, new) = (before.replicaSets[at].nodes, map.replicaSets[at].nodes)
+        let move = forecast.moves.first { $0.group == GroupID(UInt32(at)) }
+        #expect(move?.to ?? [] == new.filter { !old.contains($0) })
+        #expect(move?.from ?? [] == old.filter { !new.contains($0) })
+      }
+    }
+  }
+
+  @Test func movesKeepToThePolicy() {
+    var map = Self.formed(3, zones: 1, .cp)
+    _ = map.apply(.pauseMoves(true))
+    _ = map.apply(.limitMoves(atOnce: 2, bytesPerSecond: 0))
+    join(4, &map)
+    #expect(settle(&map) == 0 && !MovePlan.isSettled(map))
+    _ = map.apply(.pauseMoves(false))
+    #expect(settle(&map) == 2)
+    check(map)
+  }
+
+  @Test func aNodeWhoseRemovalIsCalledOffGetsItsShareBack() {
+    var map = Self.formed(4, zones: 1, .ap)
+    _ = map.apply(.removeMember(NodeID(2)))
+    begin(&map)
+    _ = map.apply(.pauseMoves(true))
+    _ = settle(&map)
+    func load() -> Int { map.replicaSets.dropFirst().count { $0.nodes.contains(NodeID(2)) } }
+    #expect(load() == 36)
+    _ = map.apply(.undrainMember(NodeID(2)))
+    _ = map.apply(.pauseMoves(false))
+    _ = settle(&map)
+    #expect(load() == 48)
+  }
+
+  /// openraft#808: a change was stuck behind a snapshot to a dead node.
+  @Test(arguments: [KeyspaceMode.cp, .ap])
+  func movesToAnUnreachableNodeAreAbortedAndBegunAgain(_ mode: KeyspaceMode) {
+    var map = Self.formed(3, zones: 1, mode)
+    join(4, &map)
+    let begun = begin(&map).count
+    #expect(
+      begin(&map, unreachable: [NodeID(4)]).count(where: \.isMovingBack) == begun && begun > 0)
+    join(5, &map)
+    _ = settle(&map, unreachable: [NodeID(4)])
+    #expect(!map.holdsPartition(NodeID(4)) && map.holdsPartition(NodeID(5)))
+    _ = settle(&map)
+    check(map)
+  }
+
+  /// The copy never ended, and no other move could take its place.
+  @Test func aJoinerThatIsLostDuringItsCopyCanBeRemoved() {
+    var map = Self.formed(3, zones: 1, .ap)
+    join(4, &map)
+    begin(&map)
+    for (at, set) in map.replicaSets.enumerated() {
+      _ = map.apply(.advanceMove(GroupID(UInt32(at)), number: set.move?.number ?? 0, to: .copying))
+    }
+    _ = map.apply(.replaceMember(NodeID(4), incarnation: 4))
+    _ = map.apply(.removeMember(NodeID(4)))
+    begin(&map)
+    #expect(map.member(NodeID(4)) == nil)
+  }
+
+  @Test func theVotersOfTheMetaGroupAreSpreadOverZones() {
+    var map = Self.formed(5, zones: 1, .cp)
+    for id in [7, 8, 10] as [UInt32] { join(id, &map, zones: 3) }
+    _ = map.apply(.pauseMoves(true))
+    _ = settle(&map)
+    let zones = map.replicaSets[0].voters.compactMap { map.member($0.node)?.zone }
+    #expect(zones.sorted() == ["z0", "z0", "z1", "z1", "z2"])
+  }
+
+  @Test func aMovingGroupKeepsItsLeaderUnlessThatLeaves() {
+    var map = Self.formed(3, zones: 1, .cp)
+    let (group, nodes) = (GroupID(1), map.replicaSets[1].nodes)
+    #expect(map.nextLeader(of: group, after: nodes[1], avoiding: []) == nodes[0])
+    join(4, &map)
+    _ = map.apply(.move(group, voters: [nodes[0], nodes[1], NodeID(4)], learners: []))
+    #expect(map.nextLeader(of: group, after: nodes[1], avoiding: []) == nil)
+    #expect(map.nextLeader(of: group, after: nodes[2], avoiding: []) == nodes[0])
+    #expect(map.nextLeader(of: group, after: nodes[2], avoiding: [nodes[0]]) == nodes[1])
+  }
+}

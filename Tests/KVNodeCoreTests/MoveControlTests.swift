@@ -1,0 +1,116 @@
+import KVBase
+import KVCommand
+import KVMoves
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+/// What an operator says about moves and leaders, carried out by whole nodes.
+@Suite struct MoveControlTests {
+  private func change(_ cluster: TestCluster, _ command: MetaCommand) throws {
+    let up = try #require(cluster.isDown.firstIndex(of: false))
+    let meta = try #require(cluster.leader(of: .meta, seenBy: up))
+    let reply = try cluster.ask(meta, cluster.mutation(.meta(command)), timeout: 500)
+    guard case .applied(.done, _) = reply else {
+      throw QuorumTests.TestFailure("\(String(describing: reply))")
+    }
+  }
+
+  /// Four nodes and one partition: the position of its leader, a follower, and the position of the
+  /// node without a replica.
+  private func cluster(_ mode: KeyspaceMode) throws -> (
+    TestCluster, leader: Int, leaver: NodeID, spare: Int
+  ) {
+    let cluster = try TestCluster(nodes: 4, partitions: 1) {
+      $0.defaultMode = mode
+      ($0.flushBytes, $0.logKeepBytes) = (64 << 10, 0)
+    }
+    try cluster.run(milliseconds: 3000)
+    let nodes = cluster.nodes[0].core.map.replicaSets[1].nodes
+    let spare = try #require(cluster.nodes.firstIndex { !nodes.contains($0.configuration.node) })
+    return (cluster, Int(nodes[0].rawValue) - 1, nodes[2], spare)
+  }
+
+  @Test(arguments: [KeyspaceMode.cp, .ap])
+  func aReplicaIsCopiedAtTheRateThatWasSet(_ mode: KeyspaceMode) throws {
+    let (cluster, leader, leaver, spare) = try cluster(mode)
+    let value = Bytes([UInt8](repeating: 1, count: 128 << 10))
+    for key in 0..<48 {
+      _ = try cluster.ask(leader, cluster.put(Bytes("k\(key)"), value), timeout: 500)
+    }
+    try cluster.run(milliseconds: 500)
+    try change(cluster, .limitMoves(atOnce: 0, bytesPerSecond: 1 << 20))
+    try change(cluster, .removeMember(leaver))
+    func received() -> UInt64 {
+      cluster.nodes[spare].core.report(now: cluster.now).replicas.receivedBytes
+    }
+    try cluster.run(milliseconds: 2500)
+    #expect(received() > 1 << 20 && received() < 4 << 20)
+    try cluster.run(milliseconds: 8000)
+    #expect(received() >= 6 << 20 && received() < 7 << 20)
+    #expect(MovePlan.isSettled(cluster.nodes[leader].core.map))
+  }
+
+  /// Raft dissertation §4.2.1, and then the deadline of a move.
+  @Test func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
+    let (cluster, leader, leaver, spare) = try cluster(.cp)
+    var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
+    let before = set.voters
+    try cluster.setDown(spare)
+    try cluster.run(milliseconds: 1000)
+    try change(cluster, .removeMember(leaver))
+    try cluster.run(milliseconds: 25_000)
+    #expect(set.incoming.count == 1 && set.voters == before)
+    try cluster.run(milliseconds: 6000)
+    #expect(set.move == nil && set.voters == before)
+    try cluster.setUp(spare)
+    try cluster.run(milliseconds: 5000)
+    #expect(!set.nodes.contains(leaver))
+  }
+
+  @Test func leadersFollowDrainsAndChoices() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 3000)
+    func leaders() -> [Int?] { (0...4).map { cluster.leader(of: GroupID($0)) } }
+    let before = leaders()
+    #expect(before.contains(0))
+    try change(cluster, .drainMember(NodeID(1)))
+    try cluster.run(milliseconds: 3000)
+    #expect(leaders().allSatisfy { $0 == 1 || $0 == 2 })
+    try change(cluster, .undrainMember(NodeID(1)))
+    try cluster.run(milliseconds: 3000)
+    #expect(leaders() == before)
+    try change(cluster, .preferLeaders((0...4).map { LeaderChoice(GroupID($0), NodeID(3)) }))
+    try cluster.run(milliseconds: 3000)
+    #expect(leaders().allSatisfy { $0 == 2 })
+  }
+
+  @Test func aSuspectedReplicaIsAskedLast() throws {
+    let replicas = (1...3).map { ReplicaID(node: NodeID($0)) }
+    let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: NodeID(1)))
+    var peers = PeerTable()
+    for replica in replicas {
+      peers.set(replica.node, ConnectionID(1), isRefusing: false, now: .zero)
+    }
+    peers.suspected = [NodeID(2)]
+    var asked = AskedReplicas(patience: .seconds(1))
+    #expect(asked.next(1, of: set, peers) == [replicas[2]])
+    #expect(asked.next(1, of: set, peers) == [replicas[1]])
+  }
+
+  @Test func transfersThatANodeReceivesShareItsRate() {
+    var budget = ReceiveBudget()
+    var tickets = [ReceiveBudget.Ticket](repeating: .init(), count: 3)
+    var pieces = [0, 0, 0]
+    for _ in 0..<1000 { budget.refill(100) }
+    for _ in 0..<300 {
+      budget.refill(100)
+      for at in tickets.indices where budget.isDue(tickets[at]) {
+        tickets[at] = budget.received(1000)
+        pieces[at] += 1
+      }
+    }
+    #expect(pieces.allSatisfy { (10...12).contains($0) }, "\(pieces)")
+  }
+}
