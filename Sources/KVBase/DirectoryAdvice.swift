@@ -26,6 +26,10 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case joins
   /// Another one has taken its place.
   case replaced
+  /// It is an older copy, or another process runs on a copy of it.
+  case wentBack
+  /// It is fenced, and may hold writes of ap keyspaces that no other node has.
+  case setAside
   /// The cluster was formed without the node.
   case notAMember
   /// It is of another cluster than the nodes that it meets.
@@ -56,21 +60,25 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "start the older build again. To go on with this one, 'kvctl export' every keyspace with the "
         + "older build, start all nodes of the new build with empty data directories, and 'kvctl "
         + "import' there"
-    // An empty one in its place is refused by the cluster, since the node would have forgotten
-    // votes; an older copy has forgotten them too, and is not recognized.
     case .lostData:
-      "leave this node off, and keep the directory; the other nodes go on without it, as long as "
-        + "they are a majority. Never start it on an older copy: what it has acknowledged since "
-        + "would be lost (an image of this very disk, made after the node stopped, is none). "
-        + Self.allCopies
+      "keep the directory; the other nodes go on without it, as long as they are a majority. Never "
+        + "start the node on an older copy (an image of this very disk, made after the node "
+        + "stopped, is none). To have all copies again, \(Self.replace)"
     case .lostDisk:
-      "start it with the --data-dir that it had. If that disk is lost for good, say so to the "
-        + "cluster with 'kvctl members replace ID', and start the node with another --data-dir, "
-        + "an empty one, and --join HOST:PORT, the address of another node"
+      "start it with the --data-dir that it had. If that disk is lost for good, \(Self.replace)"
+    case .wentBack:
+      "run the node once only, with the --data-dir that it had last. If that is lost, or refused "
+        + "too, \(Self.replace)"
+    case .setAside:
+      "The directory is kept, and may hold writes at level 'one' that no other node has: 'kvnode "
+        + "export --id ID --data-dir DIR --keyspace NAME' prints them, to be reviewed and given to "
+        + "'kvctl import'"
     case .joins:
       "start it with --join HOST:PORT, the address of another node, and another --data-dir, an "
         + "empty one"
-    case .replaced: "start the node with the --data-dir that it had last"
+    case .replaced:
+      "start the node with the --data-dir that has taken its place; if there is none yet, "
+        + Self.joins.description
     case .notAMember:
       "to be one of those, give its --id and its --data-dir; to join them, an empty --data-dir and "
         + "--join HOST:PORT, the address of one of them; to form a cluster with this node, "
@@ -93,8 +101,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       + "and put it back where the cluster refuses the node without it"
   }
 
-  private static var allCopies: String {
-    "To have all copies again, 'kvctl export' every keyspace, form a new cluster with empty data "
-      + "directories, and 'kvctl import' there"
+  private static var replace: String {
+    "give the disk up with 'kvctl members replace ID', and start the node with another "
+      + "--data-dir, an empty one, and --join HOST:PORT, the address of another node"
   }
 }

@@ -52,6 +52,12 @@ package enum Limits {
   /// one before it makes the connection anew.
   @inlinable package static var peerPingInterval: TimeAmount { .milliseconds(500) }
   @inlinable package static var peerSilenceLimit: TimeAmount { .seconds(3) }
+  /// Starts of a data directory that HELLO lists. A peer that last saw an earlier one compares
+  /// log positions only.
+  @inlinable package static var rememberedStarts: Int { 64 }
+  /// Data directories of other nodes whose log positions a node keeps; beyond them it forgets the
+  /// one that said HELLO longest ago.
+  @inlinable package static var rememberedDirectories: Int { 2 * nodes }
   /// Keys of one multi-get to one node.
   @inlinable package static var multiGetKeys: Int { 1024 }
   /// Values of one multi-get to one node; more is RESOURCE_EXHAUSTED.

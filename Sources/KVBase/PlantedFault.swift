@@ -63,6 +63,10 @@
 
     /// Nobody compares incarnations: a node that has lost its disk is let in under its id.
     case lostDiskAdmitted
+    /// A data directory is judged by the number of its starts alone.
+    case copyJudgedByStartCount
+    /// A node forgets at a restart how far the logs of others had come.
+    case positionsForgotten
     /// A blank node takes part without asking anybody.
     case formsWithoutAsking
     /// A snapshot names one voter too few.
@@ -188,6 +192,12 @@
     case sagasJudgedEarly
     /// The group of a key does not remember which steps of sagas it has carried out.
     case sagaStepRepeated
+
+    /// Whether nodes compare their starts. Other faults are left to their own checks: a log that
+    /// loses what was acknowledged would be refused as an older copy first.
+    package var comparesStarts: Bool {
+      self == .copyJudgedByStartCount || self == .positionsForgotten
+    }
 
     /// Whether a node is to have it: a divergence needs one that differs from the others.
     package func isPlanted(in node: NodeID) -> Bool {

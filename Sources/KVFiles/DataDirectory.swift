@@ -1,7 +1,7 @@
 package import KVBase
 
-/// A node's data directory: `identity`, `LOCK`, `announcement`, `log/`, `state/`. What does not
-/// belong to this node is refused before anything is written.
+/// A node's data directory: `identity`, `LOCK`, `announcement`, `history`, `log/`, `state/`. What
+/// does not belong to this node is refused before anything is written.
 package struct DataDirectory {
   package let path: String
   package var identity: Identity
@@ -67,6 +67,12 @@ package struct DataDirectory {
   package static func isForeign(_ path: String) -> Bool {
     guard let names = try? Files.names(in: path), !names.contains("identity") else { return false }
     return names.contains { !["LOCK", "lost+found"].contains($0) }
+  }
+
+  /// Throws where the directory can't be made or written, or is in use.
+  package static func checkAccess(_ path: String) throws(StorageError) {
+    try Files.makeDirectory(path)
+    Files.unlock(try acquireLock(path))
   }
 
   private static func acquireLock(_ path: String) throws(StorageError) -> Int32 {

@@ -17,7 +17,7 @@ enum Reception {
     case .hello where isFirst: self = Self.hello(decoding: payload)
     case .goaway: self = Self.goaway(decoding: payload)
     case .hello, .request, .response, .data, .end, .cancel, .window, .ping, .pong, .peer,
-      .gossip:
+      .gossip, .position:
       self = .violation(.unexpected(type))
     }
   }
@@ -32,7 +32,7 @@ enum Reception {
     case .ping: self = .ping
     case .pong: self = .ignore
     case .goaway: self = Self.goaway(decoding: payload)
-    case .hello, .request, .response, .data, .end, .cancel, .window, .peer, .gossip:
+    case .hello, .request, .response, .data, .end, .cancel, .window, .peer, .gossip, .position:
       self = traffic.ignores(type) ? .ignore : .violation(.unexpected(type))
     }
   }

@@ -6,7 +6,8 @@ package enum Traffic: UInt8, Hashable, Sendable {
   case client
   /// The other side is a client.
   case server
-  /// This side dialed another node: it sends PEER and GOSSIP, and receives only PONG and GOAWAY.
+  /// This side dialed another node: it sends PEER, GOSSIP and POSITION, and receives only
+  /// PONG and GOAWAY.
   case peerSender
   /// Another node dialed this one.
   case peerReceiver
@@ -18,7 +19,7 @@ package enum Traffic: UInt8, Hashable, Sendable {
     case .client: type == .response
     case .server: type == .request || type == .cancel
     case .peerSender: false
-    case .peerReceiver: type == .peer || type == .gossip
+    case .peerReceiver: type == .peer || type == .gossip || type == .position
     }
   }
 

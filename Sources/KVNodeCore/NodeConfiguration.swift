@@ -50,6 +50,8 @@ package struct NodeConfiguration: Sendable {
   package var clusterID: UInt64 = 0
   /// The highest number under which the node may have announced itself: `NodeOutputs.announcement`.
   package var announcement: UInt64 = 0
+  /// Durable, with the present start as its latest.
+  package var history = DirectoryHistory()
   /// Where this node serves, as others are told.
   package var address: String
   /// The creation digest that the data directory was made with; `nil`: it is new.

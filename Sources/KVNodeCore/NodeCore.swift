@@ -71,6 +71,7 @@ package struct NodeCore: Sendable {
       host.closed(
         connection, isRefused: isRefused, because: because, now: now.instant, &orders, &outputs)
     case .persisted(let number, let end):
+      host.logIsDurable(to: end, now: now.instant, &outputs)
       while let done = host.nextPersisted(through: number, now: now.instant) {
         shard.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
       }
@@ -85,7 +86,8 @@ package struct NodeCore: Sendable {
     case .stateFlushed(let groups): host.stateFlushed(groups, &orders)
     case .datagram(let payload): host.receive(datagram: payload, now: now, &orders, &outputs)
     case .announced(let number): host.announced(number)
-    case .shutdown: host.beginShutdown(&orders, &outputs)
+    case .historySaved: host.historySaved()
+    case .shutdown: host.beginShutdown(now: now.instant, &orders, &outputs)
     }
     while let client = host.nextEndedClient() { shard.clientLeft(client) }
     carryOutOrders(now: now, &outputs)
@@ -95,12 +97,12 @@ package struct NodeCore: Sendable {
     _ frame: Frame, on connection: ConnectionID, now: Now, _ outputs: inout NodeOutputs
   ) {
     switch host.receive(frame, on: connection, now: now.instant, &orders, &outputs) {
-    case .none: return
+    case .none, .report: return
     case .judge(let hello):
       // The map that it is judged by must be as recent as it is said to be.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
-      host.judge(hello, on: connection, mapAsOf: asOf, now: now.instant, &outputs)
+      host.judge(hello, on: connection, mapAsOf: asOf, now: now.instant, &orders, &outputs)
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
       switch shard.request(frame.payload, caller: caller, now: now, &outputs) {
@@ -156,6 +158,9 @@ package struct NodeCore: Sendable {
 
   /// After `shutdown`: nothing is left to do.
   package var isDrained: Bool { host.isShuttingDown && shard.isDrained }
+
+  /// To be made durable when the process ends.
+  package var history: DirectoryHistory { host.history }
 
   var clusterView: ClusterView {
     ClusterView(map: host.map, leaders: shard.leaders(of: host.map.replicaSets.count))

@@ -42,6 +42,8 @@ package enum NodeInput: Sendable {
   case datagram(Bytes)
   /// Answers `NodeOutputs.announcement`.
   case announced(UInt64)
+  /// Answers `NodeOutputs.history`.
+  case historySaved
   /// Refuse new work, hand over leaderships, finish what runs: until `NodeCore.isDrained`.
   case shutdown
 }

@@ -170,6 +170,9 @@ package struct NodeOutputs: Sendable {
   /// Make this number durable, then tell `announced`: it is `NodeConfiguration.announcement` at the
   /// next start.
   package var announcement: UInt64?
+  /// Make this durable, then tell `historySaved`: it is `NodeConfiguration.history` at the next
+  /// start.
+  package var history: DirectoryHistory?
   package var events: [NodeEvent] = []
   /// The node must stop: why, and what to do.
   package var fatal: String?
@@ -182,7 +185,7 @@ package struct NodeOutputs: Sendable {
       && applies.isEmpty && reads.isEmpty && quorumApplies.isEmpty && quorumReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && !coversLog && !flushState
       && datagrams.isEmpty && announcement == nil && clusterID == nil && events.isEmpty
-      && fatal == nil
+      && history == nil && fatal == nil
   }
 
   package mutating func removeAll() {
@@ -206,6 +209,7 @@ package struct NodeOutputs: Sendable {
     flushState = false
     clusterID = nil
     announcement = nil
+    history = nil
     events.empty()
     fatal = nil
   }

@@ -7,6 +7,7 @@ internal import KVLoop
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
+internal import KVWire
 
 /// A running node: its loop, its threads, its stores.
 package final class Server: Sendable {
@@ -35,6 +36,7 @@ package final class Server: Sendable {
     let listen = try ListenAddress.find(configuration.listen)
     address = listen.description
     let opened = try OpenedStores(&configuration, log: log)
+    try opened.recordStart(&configuration)
     let notices = StartNotices(configuration, opened)
     loop = try EventLoop()
     worker = try Worker(
@@ -58,6 +60,12 @@ package final class Server: Sendable {
       throw StartError(problem)
     }
     for notice in notices.all { log(notice) }
+  }
+
+  /// Finds what would keep a new node from starting here, before a cluster is told of it.
+  package static func checkStart(_ configuration: ServerConfiguration) throws {
+    _ = try ListenAddress.find(configuration.listen)
+    try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
   /// Refuses new work, hands over leaderships, finishes what runs, and stops.
@@ -132,6 +140,21 @@ struct OpenedStores: Sendable {
     self.recovery = recovery
     if directory.isNew { try directory.commit() }
     self.directory = directory
+  }
+
+  /// Makes this start durable, before any other node can hear of it.
+  func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
+    var history = try directory.history()
+    if let reason = history.fencedBecause {
+      throw .foreign("\(directory.path) was fenced at an earlier start: \(reason)")
+    }
+    #if PlantedFaults
+      if configuration.plantedFault?.comparesStarts == false { return }
+    #endif
+    var random = SystemRandomNumberGenerator()
+    history.starts.begin(nonce: random.next(), logEnd: log.end)
+    try directory.save(history)
+    configuration.node.history = history
   }
 }
 

@@ -34,6 +34,7 @@ extension Worker {
     if asked.flushState { flushState() }
     if let id = asked.clusterID { name(id) }
     if let number = asked.announcement { announce(number) }
+    if let history = asked.history { save(history) }
     for event in asked.events { note(event, now: now) }
     if let problem = asked.fatal { stop(problem) }
   }
@@ -295,6 +296,14 @@ extension Worker {
       try directory.setAnnouncement(number)
     } then: { worker, _ in
       worker.give(.announced(number))
+    }
+  }
+
+  private func save(_ history: DirectoryHistory) {
+    inBackground(threads.flushes) { [directory] () throws(StorageError) in
+      try directory.save(history)
+    } then: { worker, _ in
+      worker.give(.historySaved)
     }
   }
 

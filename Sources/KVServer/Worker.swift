@@ -251,13 +251,17 @@ actor Worker {
     let loop = loop
     let onStop = onStop
     let directory = directory
+    let history = core.history
     snapshotReaders.removeAll()
     // Joining threads blocks, and the loop must go on to close its connections.
     _ = NamedThread(name: "kv-stop") {
       logThread?.stop()
       threads.stop()
       events?.stop()
-      if problem == nil { _ = try? machines.value.flush() }
+      if problem == nil || history.fencedBecause != nil {
+        try? directory.save(history)
+        _ = try? machines.value.flush()
+      }
       loop.stop()
       directory.release()
       if let problem { reports.append("stopped: \(problem)") }

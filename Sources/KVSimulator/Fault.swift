@@ -33,6 +33,8 @@ package enum Fault: Hashable, Sendable {
   case storePressure(node: Int)
   /// A node stops and starts with an empty disk: it is refused, until a person gives it its own.
   case wipe(node: Int)
+  /// The same with an older copy of its data directory.
+  case restore(node: Int)
   /// Within the drift bound where the profile says so.
   case clockRate(node: Int, partsPerMillion: Int64)
   case wallJump(node: Int, milliseconds: Int64)
@@ -43,7 +45,8 @@ package enum Fault: Hashable, Sendable {
     case .halves(let minority, _, _): minority
     case .isolate(let node, _), .slowLinks(let node, _), .crash(let node, _), .shutdown(let node),
       .pause(let node), .slowDisk(let node, _), .stuckDisk(let node), .failedSync(let node),
-      .storePressure(let node), .wipe(let node), .clockRate(let node, _), .wallJump(let node, _):
+      .storePressure(let node), .wipe(let node), .restore(let node), .clockRate(let node, _),
+      .wallJump(let node, _):
       [node]
     case .oneWay(let from, _): [from]
     case .flapping(let a, let b, _): [a, b]
@@ -79,6 +82,7 @@ package enum Fault: Hashable, Sendable {
     case .failedSync: .failedSync
     case .storePressure: .storePressure
     case .wipe: .wipe
+    case .restore: .restore
     case .clockRate: .clockRate
     case .wallJump: .wallJump
     }
@@ -89,7 +93,7 @@ package enum FaultKind: String, Hashable, Sendable, CaseIterable {
   case halves, isolate, isolateLeader, oneWay, deafLeader, muteLeader, muteNewLeaders
   case flapping, unruly, slowLinks, breakConnections, halfOpen, crash, crashLeader, crashMajority,
     crashAll, shutdown, pause, pauseLeader
-  case slowDisk, stuckDisk, failedSync, storePressure, wipe, clockRate, wallJump
+  case slowDisk, stuckDisk, failedSync, storePressure, wipe, clockRate, wallJump, restore
 
   package var index: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 }

@@ -131,6 +131,8 @@ struct FaultInjector {
         nodes[node].loseDisk(&world)
       else { return }
       active.nodes = [node]
+    case .restore(let node):
+      if nodes[node].restoreCopy(among: nodes, &world) { active.nodes = [node] }
     case .clockRate(let node, let partsPerMillion):
       nodes[node].machine.clock.setRate(partsPerMillion: partsPerMillion, at: time)
       active.didBite = nodes[node].isRunning
@@ -200,6 +202,9 @@ struct FaultInjector {
         nodes[node].start(&world)
       }
       return "\(died) of \(ended.ended.count) processes that ran ended"
+    case .restore:
+      for node in ended.nodes { ended.didBite = nodes[node].removeCopy(&world) }
+      return ended.didBite ? "it was refused with an older copy" : "it was not refused"
     case .wipe:
       for node in ended.nodes { ended.didBite = nodes[node].giveDiskBack(&world) }
       return ended.didBite ? "it was refused with an empty disk" : "it was not refused"

@@ -32,7 +32,7 @@ package struct FaultPlan: Hashable, Sendable {
       }
       let longest = min(profile.longestFaultNanoseconds, end - time)
       var length = 20_000_000 + random.below(max(1, longest))
-      if kind == .wipe { length = min(max(length, shortestWipe), end - time) }
+      if kind == .wipe || kind == .restore { length = min(max(length, shortestWipe), end - time) }
       plan.faults.append(
         PlannedFault(
           startNanoseconds: time, lengthNanoseconds: length,
@@ -85,6 +85,7 @@ package struct FaultPlan: Hashable, Sendable {
     case .failedSync: return .failedSync(node: node)
     case .storePressure: return .storePressure(node: node)
     case .wipe: return .wipe(node: node)
+    case .restore: return .restore(node: node)
     case .clockRate:
       let bound = UInt64(profile.clockBoundPartsPerMillion)
       return .clockRate(

@@ -44,6 +44,7 @@ package enum Planting {
       case .sessionsIgnored, .evictedWithoutFloor, .lastUseForgotten,
         .creationTimeUnchecked:
         "sessions"
+      case .copyJudgedByStartCount, .positionsForgotten: "restored"
       case .fingerprintIgnored: "sessions"
       case .ageFromArrival: "stale"
       case .echoBeforeConfirmation: "succession"
@@ -122,7 +123,7 @@ package enum Planting {
       case .hintCountedAsCopy: [.acknowledgedWrite]
       case .updateCountedForever: [.leftOver]
       case .sagasJudgedEarly, .sagaStepRepeated: [.sagas]
-      case .replicaTakenForAnother: [.admission]
+      case .replicaTakenForAnother, .copyJudgedByStartCount, .positionsForgotten: [.admission]
       case .epochIgnored, .joinerNotFilled:
         [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
       case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
@@ -173,6 +174,14 @@ extension SimulationOptions {
       if plant == PlantedFault.helloAwaitedTooLong.rawValue { return true }
     #endif
     return plant == nil
+  }
+
+  var comparesStarts: Bool {
+    #if PlantedFaults
+      return plant.flatMap { PlantedFault(rawValue: $0) }?.comparesStarts ?? true
+    #else
+      return true
+    #endif
   }
 
   var saysPersistedBeforeSync: Bool {

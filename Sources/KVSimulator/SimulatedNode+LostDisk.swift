@@ -10,6 +10,7 @@ struct LostDisk {
   var incarnation: UInt64
   var clusterID: UInt64
   var announcement: UInt64
+  var history: DirectoryHistory
   /// The node has been told to stop since.
   var isRefused = false
 }
@@ -43,7 +44,8 @@ extension SimulatedNode {
       let empty = try log.emptied()
       lostDisk = LostDisk(
         log: log, state: state, incarnation: configuration.incarnation,
-        clusterID: configuration.clusterID, announcement: configuration.announcement)
+        clusterID: configuration.clusterID, announcement: configuration.announcement,
+        history: configuration.history)
       log = empty
     } catch {
       world.violate(.nodeStopped, "\(id) can't make a new log: \(error)")
@@ -53,6 +55,7 @@ extension SimulatedNode {
     configuration.incarnation = random.next() | 1
     configuration.clusterID = 0
     configuration.announcement = 0
+    configuration.history = DirectoryHistory()
     world.record(9, UInt64(index), 0, "\(id) has an empty disk")
     return true
   }
@@ -69,6 +72,7 @@ extension SimulatedNode {
     configuration.incarnation = random.next() | 1
     configuration.clusterID = 0
     configuration.announcement = 0
+    configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
     world.observer.quorums.forget(index)
     world.observer.quorumLogs.forget(index)
@@ -87,6 +91,7 @@ extension SimulatedNode {
     configuration.incarnation = lost.incarnation
     configuration.clusterID = lost.clusterID
     configuration.announcement = lost.announcement
+    configuration.history = lost.history
     do throws(StorageError) {
       try log.end(losesPower: false, &random, &machine.disk.counts)
     } catch {

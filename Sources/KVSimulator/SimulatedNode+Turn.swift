@@ -184,6 +184,7 @@ extension SimulatedNode {
 
   /// Persists first, then all else. True where the core was given something.
   private func carryOut(_ carried: NodeOutputs, now: Now, _ world: inout World) -> Bool {
+    guard copies.restored == nil else { return carryOutOnCopy(carried, &world) }
     if !carried.persists.isEmpty || !carried.events.isEmpty {
       observe(carried, &world)
     }
@@ -234,7 +235,7 @@ extension SimulatedNode {
     }
   }
 
-  private func sendFrames(_ carried: NodeOutputs, _ world: inout World) {
+  func sendFrames(_ carried: NodeOutputs, _ world: inout World) {
     for frame in carried.frames {
       if frame.type == .goaway { check(frame.payload, &world) }
       world.transports.send(
@@ -388,11 +389,7 @@ extension SimulatedNode {
       formedClusterID = id
       flush(.identity(id), &world)
     }
-    if let number = carried.announcement {
-      configuration.announcement = number
-      world.schedule(
-        .answer(life, .core(.announced(number))), at: machine.disk.readEnds(world.time))
-    }
+    saveFiles(carried, &world)
     if let reason = carried.fatal { stop(saying: reason, &world) }
   }
 }

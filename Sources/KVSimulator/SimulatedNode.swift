@@ -29,6 +29,7 @@ final class SimulatedNode {
   var isLeaving = false
   var hasLeft = false
   var lostDisk: LostDisk?
+  var copies = DirectoryCopies()
   var outputs = NodeOutputs()
   /// Emptied ones, to be used again.
   var spareOutputs = NodeOutputs()
@@ -63,7 +64,7 @@ final class SimulatedNode {
   /// `LogThread.end` says.
   func stop(losesPower: Bool, _ world: inout World) {
     guard isRunning else { return }
-    noteAtEnd(&world)
+    if copies.restored == nil { noteAtEnd(&world) }
     formedClusterID = nil
     let unflushed = state.machines.store.unflushedBatches
     let kept = Int(random.below(UInt64(unflushed + 1)))
@@ -102,6 +103,7 @@ final class SimulatedNode {
     guard !isRunning, !process.isHeldDown else { return }
     process.beginLife()
     world.transports.powerOn(index)
+    if startCopy(&world) { return }
     do throws(StorageError) {
       var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
         try state.machines.recover(
@@ -121,6 +123,7 @@ final class SimulatedNode {
         world.observer.raft.recovered(
           id, group.group, log: group.log, entries: entries, status: group.status)
       }
+      recordStart(recovery, world.options)
       process.run(
         NodeCore(
           configuration: configurationAtStart(recovery, world.options), recovery: recovery,

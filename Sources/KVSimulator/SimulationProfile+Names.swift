@@ -3,7 +3,7 @@ extension SimulationProfile {
     "cp", "calm", "crash-votes", "figure-8", "lease", "snapshot", "network", "disk", "clocks",
     "sessions", "links", "forming", "stale", "ap", "ap-siblings", "ap-away", "ap-deleted",
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
-    "sagas",
+    "sagas", "restored", "ap-restored",
     "members", "replaced", "saga-members", SagaRulesRun.profile,
   ]
 
@@ -17,6 +17,8 @@ extension SimulationProfile {
     case "snapshot": .snapshot
     case "network": .network
     case "disk": .disk
+    case "restored": cp.restoring(as: name)
+    case "ap-restored": ap.restoring(as: name)
     case "clocks": .clocks
     case "sessions": .sessions
     case "links": .links
@@ -53,6 +55,8 @@ extension SimulationProfile {
     case "snapshot": "followers that fall behind what the log keeps, and retries"
     case "network": "partitions of all kinds, loss, doubling, reordering, slow links"
     case "disk": "slow, stuck, failing and lost disks, and losses of power"
+    case "restored": "nodes that start on older copies of their data directories"
+    case "ap-restored": "the same, with an ap keyspace"
     case "clocks": "clocks far beyond the drift bound, and reads without them"
     case "sessions": "answers that get lost, few sessions, clients with wrong clocks and numbers"
     case "links": "connections that break, are refused, or end without a word"

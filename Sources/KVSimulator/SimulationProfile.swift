@@ -69,7 +69,7 @@ extension SimulationProfile {
   package static var cp: SimulationProfile {
     SimulationProfile(
       name: "cp",
-      faults: FaultKind.allCases.map { kind in
+      faults: FaultKind.allCases.filter { $0 != .restore }.map { kind in
         switch kind {
         case .isolateLeader, .crash, .crashLeader, .pauseLeader, .unruly: (kind, 3)
         case .crashAll, .crashMajority: (kind, 1)

@@ -21,6 +21,8 @@ package enum FrameType: UInt8, Sendable, CaseIterable {
   case peer = 11
   /// What nodes tell each other about who is up, where datagrams do not do (`GossipMessage`).
   case gossip = 12
+  /// u64: the position up to which the sender's log is durable. Between nodes.
+  case position = 13
 }
 
 /// Bits of a frame's header. A bit that this version does not know is refused, since it may change

@@ -16,6 +16,8 @@ package struct Hello: Hashable, Sendable {
 
   /// A feature: the sender joins a cluster that was there before it.
   package static let joins: UInt32 = 1
+  /// A feature: HELLO has `starts`, and the sender understands POSITION frames.
+  package static let comparesStarts: UInt32 = 1 << 8
 
   package static let protocolVersion: UInt16 = 7
 
@@ -36,6 +38,8 @@ package struct Hello: Hashable, Sendable {
   package var software: String
   /// Where the sender serves, `host:port`; empty from a client.
   package var address: String
+  /// Of the sender's data directory, with the feature `comparesStarts`.
+  package var starts = StartHistory()
 
   package var isBlank: Bool { standing == .blank }
   /// There is a version of the protocol that both sides speak.
@@ -58,8 +62,9 @@ package struct Hello: Hashable, Sendable {
   }
 
   /// u8 role, u16 lowest, u16 highest version, u32 features, u64 cluster, u64 digest, u32 node,
-  /// u64 incarnation, u8 standing, u32 frame limit, short software, short address. Bytes after
-  /// these are passed over, so that later versions can say more.
+  /// u64 incarnation, u8 standing, u32 frame limit, short software, short address, and the starts
+  /// where a feature says so. Bytes after these are passed over, so that later versions can say
+  /// more.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
@@ -73,6 +78,7 @@ package struct Hello: Hashable, Sendable {
     writer.append(frameBytes)
     writer.append(short: software)
     writer.append(short: address)
+    if features & Self.comparesStarts != 0 { starts.encode(into: &writer) }
   }
 
   package init(decoding bytes: Bytes) throws(WireError) {
@@ -97,6 +103,7 @@ package struct Hello: Hashable, Sendable {
     frameBytes = try reader.read(UInt32.self)
     software = try reader.readText(limit: Limits.addressBytes, what: "software")
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
+    if features & Self.comparesStarts != 0 { starts = try StartHistory(from: &reader) }
   }
 }
 
@@ -127,6 +134,8 @@ package struct Goaway: Hashable, Sendable {
     case cannotJudgeYet = 10
     /// The other node has another id than was expected there, or the sender's own.
     case wrongNode = 11
+    /// The other node's data directory is an older copy, or is run twice. Final: it must stop.
+    case wentBack = 12
 
     /// The status code that goes with it.
     package var code: StatusCode {
@@ -137,7 +146,7 @@ package struct Goaway: Hashable, Sendable {
       case .protocolViolation: .invalidArgument
       case .version: .unimplemented
       case .tooManyClients: .resourceExhausted
-      case .wrongCluster, .notAMember, .creationDiffers, .wipedDisk, .wrongNode:
+      case .wrongCluster, .notAMember, .creationDiffers, .wipedDisk, .wrongNode, .wentBack:
         .failedPrecondition
       }
     }

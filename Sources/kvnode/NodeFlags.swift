@@ -64,6 +64,7 @@ enum NodeFlags {
         "a fourth node for that cluster, on 127.0.0.1:7404"
       ),
       ("kvnode config --id 1", "every setting, and where it comes from"),
+      ("kvnode export --id 3", "the ap writes that only this stopped node may hold"),
       ("kvnode version", "the version of this program"),
     ], flags: flags,
     notes: [

@@ -10,6 +10,9 @@ enum NodeMain {
     do throws(UsageError) {
       if arguments.first == "config" {
         try showConfig(Array(arguments.dropFirst()))
+      } else if arguments.first == "export" {
+        let settings = try settings(ExportCommand.spec, Array(arguments.dropFirst()))
+        if let settings { try ExportCommand.run(settings) }
       } else if arguments.first == "version" || arguments.first == "--version" {
         Console.out("kvnode \(ToolVersion.current)\n")
       } else if arguments.first == "help" {
@@ -68,7 +71,10 @@ enum NodeMain {
     }
     if let planted { log(planted) }
     if let join = try NodeSettings.join(settings, configuration) {
-      do { try join.prepare(&configuration) } catch {
+      do {
+        try Server.checkStart(configuration)
+        try join.prepare(&configuration)
+      } catch {
         Console.say("kvnode \(id): can't join the cluster of \(join.contact): \(error)")
         ExitCode.other.exit()
       }

@@ -20,6 +20,8 @@ import Testing
     case .lostDisk: try lostDisk()
     case .joins: try joins()
     case .replaced: try replaced()
+    case .wentBack: try DirectoryCopies().wentBack()
+    case .setAside: try DirectoryCopies().setAside()
     case .notAMember: try notAMember()
     case .otherCluster: try otherCluster()
     case .clusterOfOne: try clusterOfOne()
@@ -35,6 +37,22 @@ import Testing
         #expect(!"\(advice)".contains(word), "\(advice)")
       }
     }
+  }
+
+  @Test func aWholeClusterIsRestoredFromCopies() throws { try DirectoryCopies().wholeCluster() }
+
+  @Test func aJoinThatCannotListenAddsNoMember() throws {
+    let nodes = try RealNodes(1...1)
+    try nodes.startAll()
+    let taken = nodes.address(1)
+    let join = try RealNodes.run(
+      "kvnode",
+      [
+        "--id", "2", "--join", taken, "--listen", taken, "--peers", "2=127.0.0.1:1", "--data-dir",
+        nodes.folder + "/2",
+      ])
+    #expect(join.code == 1 && join.text.contains("is in use"), "\(join.text)")
+    #expect(try !nodes.ask("members").text.contains("n2"))
   }
 
   private let files = FileManager.default
@@ -239,13 +257,15 @@ import Testing
     try expect(nodes.refusal(of: 3), .lostData)
     try nodes.put("d")
     try nodes.expect(["a", "b", "c", "d"])
-    try moveToNewCluster(nodes, ["a", "b", "c", "d"])
     // An image of this very disk.
     try nodes.start(3, in: image)
     try nodes.awaitReady()
     try nodes.stop(3)
     try DirectoryDamage.cutManifest(ofStateOf: image)
     try expect(nodes.refusal(of: 3, in: image), .lostData)
+    try nodes.replaceThird()
+    try nodes.stop(1)
+    try nodes.expect(["a", "b", "c", "d"])
   }
 
   private func lostDisk() throws {
@@ -261,7 +281,7 @@ import Testing
       expect(said, .lostDisk)
       #expect(!said.contains("start what is down"), "\(said)")
     }
-    try replace(nodes)
+    try nodes.replaceThird()
     try nodes.expect(["a", "b"])
     #expect(try !nodes.ask("status").text.contains("refused"))
     // The others can go now: it has all that they have.
@@ -277,13 +297,6 @@ import Testing
     try others.awaitReady()
   }
 
-  private func replace(_ nodes: RealNodes) throws {
-    #expect(try nodes.ask("members", "replace", "3").code == 0)
-    try nodes.start(3, in: nodes.folder + "/new", joining: 1)
-    try nodes.awaitReady()
-    try nodes.awaitMoves()
-  }
-
   private func joins() throws {
     let nodes = try RealNodes()
     try nodes.startAll()
@@ -291,7 +304,7 @@ import Testing
     try nodes.stop(3)
     #expect(try nodes.ask("members", "replace", "3").code == 0)
     try expect(nodes.refusal(of: 3, in: nodes.folder + "/empty"), .joins)
-    try replace(nodes)
+    try nodes.replaceThird()
     try nodes.expect(["a"])
   }
 
@@ -300,7 +313,7 @@ import Testing
     try nodes.startAll()
     try nodes.put("a")
     try nodes.stop(3)
-    try replace(nodes)
+    try nodes.replaceThird()
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3), .replaced)
     try nodes.start(3, in: nodes.folder + "/new")

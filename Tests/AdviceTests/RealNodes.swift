@@ -27,7 +27,7 @@ final class RealNodes {
   }
 
   func directory(_ id: Int) -> String { "\(folder)/n\(id)" }
-  private func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
+  func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
 
   // MARK: Nodes
 
@@ -88,6 +88,15 @@ final class RealNodes {
     #expect(process.terminationStatus == 0, "\(text(of: id))")
   }
 
+  /// As a snapshot of its disk would be, whether it runs or not.
+  func copyDirectory(of id: Int, as name: String) throws -> String {
+    let running = processes[id].flatMap { $0.isRunning ? $0.processIdentifier : nil }
+    if let running { kill(running, SIGSTOP) }
+    defer { if let running { kill(running, SIGCONT) } }
+    try FileManager.default.copyItem(atPath: directory(id), toPath: "\(folder)/\(name)")
+    return "\(folder)/\(name)"
+  }
+
   func stopAll() throws { for id in ids where processes[id]?.isRunning == true { try stop(id) } }
 
   func awaitText(_ part: String, of id: Int) throws {
@@ -114,11 +123,16 @@ final class RealNodes {
   // MARK: kvctl
 
   func ask(_ words: String...) throws -> (code: Int32, text: String) {
+    let endpoints = ids.map(address).joined(separator: ",")
+    return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "20s"] + words)
+  }
+
+  /// To its end: what it wrote to both outputs.
+  static func run(_ name: String, _ words: [String]) throws -> (code: Int32, text: String) {
     let asking = Process()
     let output = Pipe()
-    asking.executableURL = try Self.tool("kvctl")
-    asking.arguments =
-      ["--endpoints", ids.map(address).joined(separator: ","), "--timeout", "20s"] + words
+    asking.executableURL = try tool(name)
+    asking.arguments = words
     asking.standardOutput = output
     asking.standardError = output
     try asking.run()
@@ -132,6 +146,23 @@ final class RealNodes {
     try wait("the end of all moves") {
       guard let said = try? ask("members"), said.code == 0 else { return false }
       return !said.text.contains("moving") && !said.text.contains("not met yet")
+    }
+  }
+
+  /// Node 3 comes back as a new incarnation, in the directory `new`.
+  func replaceThird() throws {
+    let replaced = try ask("members", "replace", "3")
+    try #require(replaced.code == 0, "\(replaced.text)")
+    try start(3, in: folder + "/new", joining: 1)
+    try awaitReady()
+    try awaitMoves()
+  }
+
+  /// Until every node says that all writes of ap keyspaces are stable.
+  func awaitStableTime() throws {
+    try wait("the stable time") {
+      let status = try? ask("status", "--output", "json")
+      return status?.text.ranges(of: #""stable_lag_ms":0"#).count == ids.count
     }
   }
 

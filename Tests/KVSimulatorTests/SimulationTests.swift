@@ -121,7 +121,10 @@ import Testing
     for seed: UInt64 in 1...9 {
       var random = SeededRandom(seed: seed)
       let plan = FaultPlan.make(.cp, in: 0..<20_000_000_000, random: &random)
+      let restored = SimulationProfile.cp.restoring(as: "restored")
+      let other = FaultPlan.make(restored, in: 0..<5_000_000_000, random: &random)
       kinds.formUnion(plan.faults.map(\.fault.kind))
+      kinds.formUnion(other.faults.map(\.fault.kind).filter { $0 == .restore })
     }
     #expect(kinds == Set(FaultKind.allCases))
   }

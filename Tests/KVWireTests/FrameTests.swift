@@ -56,13 +56,13 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
   }
 
   @Test func goawayReasonsKeepTheirNumbers() {
-    #expect(Goaway.Reason.allCases.map(\.rawValue) == Array(0...11))
+    #expect(Goaway.Reason.allCases.map(\.rawValue) == Array(0...12))
     #expect(Goaway.Reason.shuttingDown.rawValue == 1 && Goaway.Reason.wrongNode.rawValue == 11)
   }
 
   @Test func typesKeepTheirNumbers() {
     let numbers = FrameType.allCases.map(\.rawValue)
-    #expect(numbers == Array(1...12))
+    #expect(numbers == Array(1...13))
     #expect(FrameType.hello.rawValue == 1 && FrameType.peer.rawValue == 11)
   }
 
@@ -136,8 +136,8 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect(throws: WireError.unknownValue(what: "frame type", value: 0)) {
       try decodeFrames(damaged { $0[5] = 0 })
     }
-    #expect(throws: WireError.unknownValue(what: "frame type", value: 13)) {
-      try decodeFrames(damaged { $0[5] = 13 })
+    #expect(throws: WireError.unknownValue(what: "frame type", value: 14)) {
+      try decodeFrames(damaged { $0[5] = 14 })
     }
     #expect(throws: WireError.unknownValue(what: "frame flags", value: 3)) {
       try decodeFrames(damaged { $0[7] = 3 })

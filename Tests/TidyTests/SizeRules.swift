@@ -11,6 +11,8 @@ enum Sizes {
       "every kind of entry in one place; what each does is decided by its parts",
     "Sources/KVNodeCore/RaftGroup/RaftGroup.swift":
       "every input of an engine in one place; what each means is decided by its parts",
+    "Sources/KVNodeCore/Host/Host.swift":
+      "every input of a host in one place; what each means is decided by its parts",
     "Sources/KVNodeCore/Shard/Shard.swift":
       "every input of a shard in one place; the engines and the ap plane decide",
     "Sources/KVNodeCore/Quorum/QuorumReplica.swift":

@@ -97,6 +97,12 @@ enum SelfTestCatalogue {
       "lostDiskAdmitted", "a node that has lost its disk is let in under its id",
       [.simulation(profile: "disk")]),
     SelfTestFault(
+      "copyJudgedByStartCount", "a data directory is judged by the number of its starts alone",
+      [.simulation(profile: "restored")]),
+    SelfTestFault(
+      "positionsForgotten", "a node forgets at a restart how far the logs of others had come",
+      [.simulation(profile: "restored")]),
+    SelfTestFault(
       "formsWithoutAsking", "a blank node takes part without asking anybody",
       [.simulation(profile: "disk")]),
     SelfTestFault(

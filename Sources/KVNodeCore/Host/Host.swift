@@ -15,8 +15,6 @@ struct Host: Sendable {
   private static let maintenanceInterval = TimeAmount.milliseconds(100)
   /// Leaderships handed to their preferred nodes in one round of maintenance.
   private static let transfersPerRound = 4
-  /// Clients that have asked a node which is no member any more get their answers within this.
-  private static let farewell = TimeAmount.seconds(1)
 
   private let configuration: NodeConfiguration
   private var membership: Membership
@@ -33,8 +31,9 @@ struct Host: Sendable {
   private let startedAt: Instant
   private(set) var isShuttingDown = false
   private var hasStarted = false
-  /// Why the node has to end, and when.
-  private var ending: (at: Instant, reason: String)?
+  private var participation: Participation
+  private var copies: CopyWatch
+  private var positions = PositionReports()
   private var startWatch = StartWatch()
 
   init(
@@ -50,11 +49,15 @@ struct Host: Sendable {
     duties = MetaDuties(random: random.fork())
     members = MemberWatch(configuration, random: random)
     log = NodeLog(configuration)
+    copies = CopyWatch(configuration.history)
+    participation = Participation(
+      waitsForPeers: !recovery.isBlank && configuration.history.starts.count > 0)
     nextMaintenance = now
     startedAt = now
   }
 
-  var isAdmitted: Bool { formation.isAdmitted }
+  var isAdmitted: Bool { formation.isAdmitted && participation.runsReplicas }
+  var history: DirectoryHistory { copies.history }
   var holdsPartitions: Bool { formation.holdsPartitions }
   /// Where it is `begun` it stays so.
   var standing: Hello.Standing { membership.standing }
@@ -85,7 +88,10 @@ struct Host: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     if !hasStarted { start(now: now.instant, &orders, &outputs) }
-    if let ending, now.instant >= ending.at { outputs.fatal = ending.reason }
+    if let reason = participation.end(now: now.instant) { outputs.fatal = reason }
+    if participation.begins(peers, now: now.instant) { orders.append(.admitted) }
+    copies.saveIfDue(now: now.instant, &outputs)
+    positions.send(to: peers, atOnce: false, now: now.instant, &outputs)
     if gauges.isUnderPressure != self.gauges.isUnderPressure {
       orders.append(.pressure(gauges.isUnderPressure))
     }
@@ -99,6 +105,7 @@ struct Host: Sendable {
       inbound.hangUp(on: judged, now: now.instant, &outputs)
       setPeers(now: now.instant, &orders, &outputs)
     }
+    guard participation.runsReplicas else { return }
     let news = members.tick(load: gauges.load, now: now, peers, &outputs)
     apply(news, now: now.instant, &orders, &outputs)
     if formation.begins(&orders) { startWatch.mayHaveChanged() }
@@ -138,7 +145,7 @@ struct Host: Sendable {
   ) {
     hasStarted = true
     setPeers(now: now, &orders, &outputs)
-    guard formation.isAdmitted else { return }
+    guard isAdmitted else { return }
     orders.append(.admitted)
   }
 
@@ -174,6 +181,8 @@ struct Host: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     orders.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
+    // What a fenced directory holds stays as it is.
+    guard !participation.isFenced else { return orders.append(.handOver) }
     orders.append(isShuttingDown ? .handOver : .balance(transfers: Self.transfersPerRound))
     orders.append(.watchProgress)
     if pressure.lasts(now: now), !isShuttingDown { orders.append(.yield) }
@@ -203,6 +212,13 @@ struct Host: Sendable {
     log.nextPersisted(through: number, now: now)
   }
 
+  mutating func logIsDurable(to end: LogPosition, now: Instant, _ outputs: inout NodeOutputs) {
+    positions.persisted(end)
+    positions.send(to: peers, atOnce: isShuttingDown, now: now, &outputs)
+  }
+
+  mutating func historySaved() { copies.saved() }
+
   mutating func stateFlushed(_ groups: [FlushedGroup], _ orders: inout [ShardInput]) {
     log.stateFlushed(groups, gauges, &orders)
   }
@@ -213,11 +229,23 @@ struct Host: Sendable {
   mutating func mapApplied(
     _ map: ClusterMap, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
+    let own = configuration.node
+    if map.member(own)?.replaced.contains(configuration.incarnation) ?? false {
+      fence(because: Membership.replaced(own).message, finishesRequests: true, now: now, &orders)
+    }
+    guard !participation.isFenced else { return }
     membership.update(map)
     membership.tellClusterID(&outputs)
     startWatch.mayHaveChanged()
     orders.append(.map(map))
     setPeers(now: now, &orders, &outputs)
+    // A directory that was given up while it runs learns so when it dials again.
+    for member in map.members {
+      let isLinked = member.replaced.contains {
+        !inbound.connections(of: member.node, incarnation: $0).isEmpty
+      }
+      if isLinked { closeLinks(of: member.node, now: now, &orders, &outputs) }
+    }
   }
 
   // MARK: Members
@@ -233,6 +261,8 @@ struct Host: Sendable {
     gossip: Bytes, by transport: GossipOutputs.Transport, now: Now, _ orders: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
+    // A copy must not announce its address.
+    guard participation.runsReplicas else { return }
     let news = try members.receive(gossip, by: transport, now: now, peers, &outputs)
     apply(news, now: now.instant, &orders, &outputs)
   }
@@ -271,7 +301,11 @@ struct Host: Sendable {
     _ outputs: inout NodeOutputs
   ) -> InboundLinks.Delivery {
     guard peers.owns(connection) else {
-      return inbound.receive(frame, on: connection, now: now, &outputs)
+      let delivery = inbound.receive(frame, on: connection, now: now, &outputs)
+      if case .report(let node, let incarnation) = delivery {
+        copies.receive(frame, from: node, incarnation: incarnation, now: now)
+      }
+      return delivery
     }
     let change = peers.receive(
       frame, on: connection, hello: membership.hello, now: now, &outputs)
@@ -283,18 +317,42 @@ struct Host: Sendable {
   /// cluster had agreed on at this time; `nil`: not known.
   mutating func judge(
     _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
-    _ outputs: inout NodeOutputs
+    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     let problem =
       switch hello.role {
       case .client: membership.problem(withClient: hello)
-      case .node: membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
+      case .node:
+        membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
+          ?? compare(hello, now: now, &orders, &outputs)
       }
     let isLetIn = inbound.decide(
       connection, hello, problem, own: membership.hello, now: now, &outputs)
     if isLetIn, hello.role == .node {
       peers.appeared(hello, hello: membership.hello, now: now, &outputs)
     }
+  }
+
+  /// Why the data directory of a member can't be talked with, or `nil`.
+  private mutating func compare(
+    _ hello: Hello, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) -> Goaway? {
+    let open = inbound.connections(of: hello.node, incarnation: hello.incarnation)
+    switch copies.judge(hello, open: open, now: now, &outputs) {
+    case .refused(let problem): return problem
+    case .restarted: closeLinks(of: hello.node, now: now, &orders, &outputs)
+    case .known: break
+    }
+    return nil
+  }
+
+  /// Those that are ready, in both directions.
+  private mutating func closeLinks(
+    of node: NodeID, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    inbound.hangUp(on: [node], now: now, &outputs)
+    let change = peers.dialAgain(node, hello: membership.hello, now: now, &outputs)
+    apply(change, now: now, &orders, &outputs)
   }
 
   mutating func unreadable(
@@ -334,9 +392,10 @@ struct Host: Sendable {
     switch change {
     case .none: return
     case .judge(let node, let hello):
-      let decision = peers.decide(
-        node, hello, membership.problem(withDialed: hello, expected: node),
-        own: membership.hello, now: now, &outputs)
+      let problem =
+        membership.problem(withDialed: hello, expected: node)
+        ?? compare(hello, now: now, &orders, &outputs)
+      let decision = peers.decide(node, hello, problem, own: membership.hello, now: now, &outputs)
       let isNews = !formation.isUnaware(node)
       if case .up = decision { formation.met(node, hello.standing, now: now, &outputs) }
       apply(decision, isNews: isNews, now: now, &orders, &outputs)
@@ -344,28 +403,33 @@ struct Host: Sendable {
       orders.append(.peer(node, connection, isRefusing: false))
       if isNews { outputs.events.append(.peer(node, connected: true)) }
       startWatch.clear(node)
+      positions.linkOpened()
+      participation.answered(node)
     case .down(let node, let end):
       orders.append(.peer(node, nil, isRefusing: end.cause == .refused))
       if end.wasReady { outputs.events.append(.peer(node, connected: false)) }
-      note(end, of: node, because: because, now: now, &outputs)
+      note(end, of: node, because: because, now: now, &orders, &outputs)
     }
+    if participation.begins(peers, now: now) { orders.append(.admitted) }
   }
 
   private mutating func note(
     _ end: LinkEnd, of node: NodeID, because: String?, now: Instant,
-    _ outputs: inout NodeOutputs
+    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     var severity = NodeEvent.Severity.warning
     if case .goaway(let goaway) = end.cause, goaway.reason == .cannotJudgeYet {
       formation.refused(by: node)
       // It is asked again, and mostly says yes in a moment.
       severity = .info
+    } else {
+      participation.answered(node)
     }
     let warning = startWatch.ended(end, node, at: peers.address(of: node), because: because)
     guard let warning else { return }
     if case .goaway(let goaway) = end.cause, isFinal(goaway.reason) {
       guard membership.standing == .begun else { return outputs.fatal = warning }
-      ending = ending ?? (now + Self.farewell, warning)
+      fence(because: warning, finishesRequests: goaway.reason != .wentBack, now: now, &orders)
     } else {
       outputs.events.append(.note(severity, warning))
     }
@@ -373,12 +437,27 @@ struct Host: Sendable {
 
   /// Nothing that this process could wait for would change the answer.
   private func isFinal(_ reason: Goaway.Reason) -> Bool {
-    reason == .wipedDisk || reason == .notAMember
+    reason == .wipedDisk || reason == .notAMember || reason == .wentBack
   }
 
-  mutating func beginShutdown(_ orders: inout [ShardInput], _ outputs: inout NodeOutputs) {
+  /// The node serves no further request, and ends.
+  private mutating func fence(
+    because reason: String, finishesRequests: Bool, now: Instant, _ orders: inout [ShardInput]
+  ) {
+    guard !participation.isFenced else { return }
+    let reason = clusterID == 0 ? reason : "\(reason). \(DirectoryAdvice.setAside)"
+    participation.fence(because: reason, finishesRequests: finishesRequests, now: now)
+    // One that knows no cluster may only have been given the wrong --peers.
+    if clusterID != 0 { copies.fence(because: reason, now: now) }
+    orders.append(.fenced)
+  }
+
+  mutating func beginShutdown(
+    now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
     guard !isShuttingDown else { return }
     members.stop(peers, &outputs)
+    positions.send(to: peers, atOnce: true, now: now, &outputs)
     isShuttingDown = true
     orders.append(.shutdown)
     orders.append(.handOver)
@@ -387,6 +466,7 @@ struct Host: Sendable {
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) {
       peers.plant(fault)
+      copies.plantedFault = fault
       membership.plantedFault = fault
       formation.plantedFault = fault
       if fault == .formsWithoutAsking { formation.skipAsking() }

@@ -7,7 +7,7 @@ struct InboundLinks: Sendable {
   private enum Party: Sendable, Hashable {
     case unknown
     case client
-    case node(NodeID)
+    case node(NodeID, incarnation: UInt64)
   }
 
   private struct Inbound: Sendable {
@@ -36,6 +36,8 @@ struct InboundLinks: Sendable {
     case request
     case peer(NodeID)
     case gossip
+    /// For the `CopyWatch`.
+    case report(NodeID, incarnation: UInt64)
   }
 
   private let clientLimit: Int
@@ -64,6 +66,11 @@ struct InboundLinks: Sendable {
     return nil
   }
 
+  /// Those that this data directory has opened.
+  func connections(of node: NodeID, incarnation: UInt64) -> [ConnectionID] {
+    timed.filter { links[$0]?.party == .node(node, incarnation: incarnation) }
+  }
+
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
 
   // MARK: Events
@@ -83,11 +90,15 @@ struct InboundLinks: Sendable {
     // Changed where it stands: what a dictionary yields of itself is a copy on the heap.
     guard let at = links.index(forKey: connection) else { return .none }
     let (action, party) = links.values[at].receive(frame, now: now)
+    if frame.type == .pong || frame.type == .position, case .node(let node, let incarnation) = party
+    {
+      return .report(node, incarnation: incarnation)
+    }
     switch action {
     case .deliver:
       switch party {
       case .client where frame.type == .request: return .request
-      case .node(let node): return frame.type == .gossip ? .gossip : .peer(node)
+      case .node(let node, _): return frame.type == .gossip ? .gossip : .peer(node)
       case .client, .unknown: return .none
       }
     case .judge(let hello): return .judge(hello)
@@ -113,7 +124,7 @@ struct InboundLinks: Sendable {
     guard case .sendHello? = links[connection]?.link.accept(isWatched: isNode, now: now) else {
       return false
     }
-    links[connection]?.party = isNode ? .node(hello.node) : .client
+    links[connection]?.party = isNode ? .node(hello.node, incarnation: hello.incarnation) : .client
     if !isNode {
       clientCount += 1
       timed.removeAll { $0 == connection }
@@ -168,7 +179,9 @@ struct InboundLinks: Sendable {
   /// These nodes are to say HELLO again, and to be judged by it.
   mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
     for connection in timed {
-      guard case .node(let node)? = links[connection]?.party, nodes.contains(node) else { continue }
+      guard case .node(let node, _)? = links[connection]?.party, nodes.contains(node) else {
+        continue
+      }
       let action = links[connection]?.link.hangUp(now: now) ?? .none
       carryOut(action, connection, now: now, &outputs)
     }

@@ -19,6 +19,12 @@ extension NodeOutputs {
     send(.ping, stream: 0, Bytes(), on: connection)
   }
 
+  mutating func send(_ type: FrameType, number: UInt64, on connection: ConnectionID) {
+    var writer = ByteWriter()
+    writer.append(number)
+    send(type, stream: 0, writer.take(), on: connection)
+  }
+
   mutating func sendGossip(_ payload: Bytes, on connection: ConnectionID) {
     send(.gossip, stream: 0, payload, on: connection)
   }

@@ -65,6 +65,8 @@ struct Membership: Sendable {
       software: configuration.software, address: configuration.address)
     hello.standing = standing
     if configuration.joining != nil { hello.features |= Hello.joins }
+    hello.starts = configuration.history.starts
+    if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello
   }
 
@@ -200,12 +202,7 @@ struct Membership: Sendable {
           + "different --peers ids, --zones, --partitions, --replication or --mode: make them "
           + "equal")
     }
-    if isReplaced(hello) {
-      return Goaway(
-        .notAMember,
-        "this data directory of node \(hello.node.rawValue) was given up for lost, and another one "
-          + "has taken its place: \(DirectoryAdvice.replaced)")
-    }
+    if isReplaced(hello) { return Self.replaced(hello.node) }
     // One that holds replicas was let in with its disk: the map here may be from before that.
     if hello.standing != .begun, let member = map.member(hello.node), member.incarnation != 0,
       member.incarnation != hello.incarnation, !letsLostDisksIn
@@ -216,6 +213,13 @@ struct Membership: Sendable {
           + "the one it has now: \(DirectoryAdvice.lostDisk)")
     }
     return nil
+  }
+
+  static func replaced(_ node: NodeID) -> Goaway {
+    Goaway(
+      .notAMember,
+      "this data directory of node \(node.rawValue) was given up for lost: "
+        + "\(DirectoryAdvice.replaced)")
   }
 
   private func notAMember(_ hello: Hello) -> Goaway {

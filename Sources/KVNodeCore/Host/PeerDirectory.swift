@@ -20,10 +20,12 @@ struct PeerDirectory: Sendable {
     var refused: Instant?
     /// What its HELLO said of it; the incarnation is 0 before it was met.
     var announced: MemberRecord
+    var comparesStarts = false
 
     mutating func announce(_ hello: Hello) {
       announced.incarnation = hello.incarnation
       announced.address = hello.address
+      comparesStarts = hello.features & Hello.comparesStarts != 0
     }
   }
 
@@ -63,6 +65,11 @@ struct PeerDirectory: Sendable {
   /// That of a link that is ready; `nil`: there is none.
   func connection(to node: NodeID) -> ConnectionID? {
     peers.first { $0.node == node && $0.link.isReady }?.connection
+  }
+
+  /// The ready connections to nodes that understand POSITION frames.
+  var comparingStarts: [ConnectionID] {
+    peers.compactMap { $0.comparesStarts && $0.link.isReady ? $0.connection : nil }
   }
 
   /// Those that there is no link to.

@@ -28,6 +28,7 @@ struct RequestRouter: Sendable {
   private var partitions = 0
   /// The node may take part.
   private(set) var isAdmitted = false
+  private var isFenced = false
   /// What it waits for as long as it does not serve.
   private var waitsFor = "it has just been started"
 
@@ -43,6 +44,7 @@ struct RequestRouter: Sendable {
     partitions = map.partitions
   }
   mutating func admitted() { isAdmitted = true }
+  mutating func fenced() { isFenced = true }
   mutating func waits(for reason: String) { waitsFor = reason }
 
   private func partition(of key: Bytes) -> PartitionID {
@@ -57,6 +59,7 @@ struct RequestRouter: Sendable {
     switch request.body {
     case .status: return .status
     case .health: return .health
+    case _ where isFenced: return .refused(Refusals.shuttingDown(node))
     case .map where map.isFormed: return .map
     case .read(let command) where map.isFormed: return route(command, request, now: now)
     case .mutate(let command, let encoded) where map.isFormed:

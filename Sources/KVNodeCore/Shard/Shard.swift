@@ -234,6 +234,7 @@ struct Shard: Sendable {
   mutating func step(_ input: ShardInput, now: Now, _ outputs: inout NodeOutputs) {
     switch input {
     case .admitted: router.admitted()
+    case .fenced: router.fenced()
     case .waits(let reason): router.waits(for: reason)
     case .addReplica(let group, let id, let set):
       addReplica(group, id, set, now: now.instant, &outputs)
@@ -531,9 +532,7 @@ struct Shard: Sendable {
   var groupReports: [NodeReport.Group] { table.live.map { table[$0].report } }
   var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   var groupsWithLeader: Int { table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) } }
-  mutating func checkInvariants() {
-    for slot in table.live { table[slot].checkInvariants() }
-  }
+  mutating func checkInvariants() { for slot in table.live { table[slot].checkInvariants() } }
 
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) {

@@ -6,6 +6,8 @@ internal import KVCommand
 enum ShardInput: Sendable {
   /// The node may take part.
   case admitted
+  /// The node is no member any more, with this data directory: it refuses every request.
+  case fenced
   /// Why the node does not serve yet, in a sentence.
   case waits(for: String)
   /// A new replica of a new group, with an empty log and state: its group begins with this set,

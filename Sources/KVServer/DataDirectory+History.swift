@@ -1,0 +1,24 @@
+internal import KVBase
+internal import KVFiles
+internal import KVNodeCore
+
+extension DataDirectory {
+  /// More than the limits of a `DirectoryHistory` allow.
+  private static let historyBytes = 64 << 10
+
+  /// Empty where there is no such file yet.
+  func history() throws(StorageError) -> DirectoryHistory {
+    guard let bytes = try Files.read(path + "/history", limit: Self.historyBytes) else {
+      return DirectoryHistory()
+    }
+    do throws(WireError) {
+      return try DirectoryHistory(decoding: Bytes(bytes))
+    } catch {
+      throw .damaged("\(path)/history can't be read (\(error)): \(DirectoryAdvice.lostData)")
+    }
+  }
+
+  func save(_ history: DirectoryHistory) throws(StorageError) {
+    try Files.replace("history", in: path, with: history.encoded)
+  }
+}

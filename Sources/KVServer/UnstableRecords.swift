@@ -1,0 +1,58 @@
+package import KVBase
+internal import KVCommand
+internal import KVFiles
+internal import KVNodeCore
+package import KVQuorum
+internal import KVRocks
+internal import KVState
+
+/// What a stopped node's directory holds of an ap keyspace above the stable time. All replicas had
+/// what lies at or below it, and may have deleted it since.
+package struct UnstableRecords {
+  private let stores: OpenedStores
+  private let keyspace: KeyspaceID
+  private var partitions: ArraySlice<PartitionID>
+  private var from = Bytes()
+
+  /// Locks the directory until the process ends. `keyspace`: a name, or an id.
+  package init(directory: String, node: NodeID, keyspace name: String) throws(StorageError) {
+    guard DataDirectory.hasJoined(directory) else {
+      throw .foreign("\(directory) is not the data directory of a cluster's member")
+    }
+    var configuration = ServerConfiguration(
+      node: NodeConfiguration(node: node, members: [], incarnation: 0), dataDirectory: directory,
+      listen: "")
+    stores = try OpenedStores(&configuration) { _ in }
+    partitions = stores.recovery.partitions.map(\.partition)[...]
+    // After a crash the map may be older than the records.
+    let named = stores.recovery.groups.first { $0.group == .meta }?.status.meta?.keyspace(
+      named: name)
+    guard named?.mode != .cp else {
+      throw .foreign("'\(name)' is a cp keyspace: a majority has every acknowledged write")
+    }
+    guard let id = named?.id ?? UInt32(name).map({ KeyspaceID($0) }) else {
+      throw .foreign(
+        "the map in \(directory) has no keyspace '\(name)': give the id that 'kvctl keyspace ls' "
+          + "shows for it")
+    }
+    keyspace = id
+  }
+
+  /// The next page, which may be empty; `nil`: there is none. A key without values was deleted.
+  package mutating func next() throws(StorageError) -> [(key: Bytes, values: [VersionedValue])]? {
+    guard let partition = partitions.first else { return nil }
+    let range = RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)
+    let found = try stores.quorums.value.read(partition, .page(range), tier: .all)
+    guard let found, case .page(let records, _) = found.answer, let last = records.last else {
+      partitions.removeFirst()
+      from = Bytes()
+      return []
+    }
+    from = Bytes(last.name.key.array + [0])
+    return records.compactMap {
+      let values = $0.record.live.filter { $0.value != nil }
+      let unstable = values.filter { $0.version.time > found.stable }
+      return values.isEmpty || !unstable.isEmpty ? ($0.name.key, unstable) : nil
+    }
+  }
+}

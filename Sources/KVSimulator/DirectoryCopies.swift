@@ -1,0 +1,117 @@
+import KVBase
+import KVNodeCore
+import KVWire
+
+/// Copies of a node's data directory, as they were just before and just after its starts.
+struct DirectoryCopies {
+  struct Copy {
+    var recovery: NodeRecovery
+    var configuration: NodeConfiguration
+    var logEnd: LogPosition
+  }
+
+  private static let limit = 4
+
+  private(set) var taken: [Copy] = []
+  /// What the node starts on instead of its own directory.
+  var restored: Copy?
+  var isRefused = false
+
+  mutating func add(_ copy: Copy) { taken = (taken + [copy]).suffix(Self.limit) }
+}
+
+/// A node that runs on an older copy. Its core and its links are the real ones; what it asks of its
+/// disk is dropped, since nothing of it may ever reach another node.
+extension SimulatedNode {
+  func recordStart(_ recovery: NodeRecovery, _ options: SimulationOptions) {
+    guard options.comparesStarts else { return }
+    copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
+    configuration.history.starts.begin(nonce: UInt64(process.life), logEnd: log.endPosition)
+    copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
+  }
+
+  /// The node stops, and will start on a copy, where all others durably know of something later:
+  /// less is not promised to be recognized. Whether there is such a copy.
+  func restoreCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
+    let older = copies.taken.filter { copy in
+      nodes.allSatisfy { other in
+        other === self
+          || other.configuration.history.peers.contains {
+            $0.node == id
+              && ($0.position > copy.logEnd || $0.start > copy.configuration.history.starts.count)
+          }
+      }
+    }
+    guard !older.isEmpty, nodes.allSatisfy({ $0.copies.restored == nil }) else { return false }
+    stop(losesPower: random.chance(1, in: 2), &world)
+    copies.restored = older[Int(random.below(UInt64(older.count)))]
+    world.record(9, UInt64(index), 2, "\(id) has an older copy of its directory")
+    return true
+  }
+
+  /// False where the node has its own directory.
+  func startCopy(_ world: inout World) -> Bool {
+    guard var copy = copies.restored else { return false }
+    copy.configuration.history.starts.begin(nonce: UInt64(process.life), logEnd: copy.logEnd)
+    copies.restored = copy
+    process.run(
+      NodeCore(
+        configuration: copy.configuration, recovery: copy.recovery, random: random.fork(),
+        now: now(world.time)))
+    world.transports.processStarted(index)
+    world.schedule(.tick(life), at: world.time)
+    return true
+  }
+
+  /// False: the core is given nothing in return.
+  func carryOutOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
+    if !carried.peerFrames.isEmpty {
+      world.violate(.admission, "\(id) runs on an older copy, and takes part in the cluster")
+    }
+    sendFrames(carried, &world)
+    if let reason = carried.fatal {
+      world.record(8, UInt64(index), 2, "\(id) is refused: \(reason)")
+      copies.isRefused = true
+      process.holdDown()
+      stop(losesPower: false, &world)
+    }
+    return false
+  }
+
+  /// The node gets its own directory back. Whether the copy had been refused.
+  func removeCopy(_ world: inout World) -> Bool {
+    stop(losesPower: false, &world)
+    copies.restored = nil
+    guard copies.isRefused else { return false }
+    copies.isRefused = false
+    process.release()
+    start(&world)
+    return true
+  }
+
+  /// The files beside log and state.
+  func saveFiles(_ carried: NodeOutputs, _ world: inout World) {
+    if let number = carried.announcement {
+      configuration.announcement = number
+      world.schedule(
+        .answer(life, .core(.announced(number))), at: machine.disk.readEnds(world.time))
+    }
+    if let history = carried.history {
+      configuration.history = history
+      world.schedule(.answer(life, .core(.historySaved)), at: machine.disk.readEnds(world.time))
+    }
+  }
+}
+
+extension SimulationProfile {
+  /// The same workload, while nodes start on older copies of their directories and others restart.
+  func restoring(as name: String) -> SimulationProfile {
+    var profile = self
+    profile.name = name
+    profile.faults = [
+      (.restore, 8), (.crash, 4), (.crashAll, 3), (.halfOpen, 1), (.isolate, 1), (.pause, 1),
+    ]
+    profile.longestFaultNanoseconds = 1_000_000_000
+    return profile
+  }
+}

@@ -1,0 +1,65 @@
+import KVBase
+import KVCommandLine
+import KVQuorum
+import KVServer
+
+/// `kvnode export`: the writes of an ap keyspace that only a fenced directory may hold.
+enum ExportCommand {
+  static let spec = CommandSpec(
+    "kvnode export", "print the ap writes that only a stopped node may hold",
+    examples: [
+      ("kvnode export --id 3 --keyspace carts > left.jsonl", "lines for 'kvctl import'")
+    ],
+    flags: NodeFlags.flags.filter { ["id", "data-dir"].contains($0.name) } + [
+      Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
+    ],
+    notes: [
+      "It prints the values above the directory's stable time: all replicas had the others."
+        + " Keys that were deleted above it are named on standard error.",
+      "Review the lines first. An import is a new write: it replaces what the cluster has written"
+        + " to that key since, a deletion too. \"written_at_ms\" says when it was first written.",
+    ])
+
+  static func run(_ settings: Settings) throws(UsageError) {
+    guard let id = try settings.integer("id", in: UInt32(1)...65_535) else {
+      throw UsageError("--id is missing: give the number of the node whose directory it is")
+    }
+    do {
+      var records = try UnstableRecords(
+        directory: settings.text("data-dir") ?? "./kvnode-\(id)", node: NodeID(id),
+        keyspace: settings.text("keyspace") ?? "default")
+      var output = try FileWriter(path: "-")
+      var count = 0
+      while let page = try records.next() {
+        for (key, values) in page {
+          if values.isEmpty { Console.say("deleted: \(JSON.object(members("key", key)).line)") }
+          for value in values { try output.write(line: Array(json(key, value).line.utf8)) }
+          count += values.count
+        }
+      }
+      try output.commit()
+      Console.say("\(Measure.records(count)) exported")
+    } catch {
+      Console.complain("kvnode", "\(error)")
+      ExitCode.other.exitAtOnce()
+    }
+  }
+
+  private static func json(_ key: Bytes, _ value: VersionedValue) -> JSON {
+    var all = members("key", key) + members("value", value.value ?? Bytes())
+    all.append(.init("written_at_ms", .unsigned(value.version.time.milliseconds)))
+    if value.expiry > .zero {
+      all.append(.init("expires_at_ms", .unsigned(value.expiry.milliseconds)))
+    }
+    return .object(all)
+  }
+
+  private static func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
+    if let text = bytes.text {
+      return [.init(name, .text(text))]
+    }
+    return [
+      .init(name, .text(Encodings.base64(bytes.array))), .init("\(name)_base64", .bool(true)),
+    ]
+  }
+}

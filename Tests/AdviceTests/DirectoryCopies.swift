@@ -1,0 +1,114 @@
+import Foundation
+import KVBase
+import Testing
+
+/// Three real nodes with a cp and an ap keyspace, each with the key `old`; and what becomes of
+/// copies of their directories.
+struct DirectoryCopies {
+  private let nodes: RealNodes
+
+  init() throws {
+    nodes = try RealNodes()
+    try nodes.startAll()
+    try succeed(nodes.ask("keyspace", "create", "carts", "--mode", "ap"))
+    try nodes.put("old")
+    try succeed(nodes.ask("put", "old", "v-old", "--keyspace", "carts", "--consistency", "all"))
+  }
+
+  private func succeed(_ result: (code: Int32, text: String)) throws {
+    try #require(result.code == 0, "\(result.text)")
+  }
+
+  private func expect(_ text: String, _ parts: String...) {
+    for part in parts { #expect(text.contains(part), "\(text)") }
+  }
+
+  private func deleteOld() throws {
+    for name in ["default", "carts"] { try succeed(nodes.ask("del", "old", "--keyspace", name)) }
+  }
+
+  private func expectOldDeleted() throws {
+    for name in ["default", "carts"] {
+      let all = try nodes.ask("export", "--keyspace", name)
+      #expect(all.code == 0 && !all.text.contains("v-old"), "\(all.text)")
+    }
+  }
+
+  func wentBack() throws {
+    let advice = "\(DirectoryAdvice.wentBack)"
+    try nodes.stop(3)
+    let before = try nodes.copyDirectory(of: 3, as: "before")
+    try nodes.start(3)
+    try nodes.awaitReady()
+    let after = try nodes.copyDirectory(of: 3, as: "after")
+    // Twice at once, at another address: the first process goes on.
+    let twin = try nodes.copyDirectory(of: 3, as: "twin")
+    try expect(RealNodes(3...3).refusal(of: 3, in: twin), advice)
+    try deleteOld()
+    try succeed(nodes.ask("put", "new", "v", "--keyspace", "carts", "--consistency", "all"))
+    try nodes.stop(3)
+    try expect(nodes.refusal(of: 3, in: before), "older copy", advice)
+    // It stays refused, with nobody there to say so.
+    try nodes.stopAll()
+    try expect(nodes.refusal(of: 3, in: before), "fenced", advice)
+    // A peer remembers over its own restart, and gets no vote of the copy.
+    try nodes.start(1)
+    try expect(nodes.refusal(of: 3, in: after), "older copy", advice)
+    // The directory that it had last: two of three come up.
+    try nodes.start(3)
+    try nodes.put("a")
+    try nodes.start(2)
+    try nodes.awaitReady()
+    try nodes.stop(3)
+    try nodes.replaceThird()
+    try nodes.stop(1)
+    try nodes.expect(["a"])
+    try expectOldDeleted()
+  }
+
+  func setAside() throws {
+    try nodes.awaitStableTime()
+    for id in 1...2 { try nodes.stop(id) }
+    try succeed(nodes.ask("put", "only", "v-only", "--keyspace", "carts", "--consistency", "one"))
+    try succeed(nodes.ask("del", "gone", "--keyspace", "carts", "--consistency", "one"))
+    try nodes.stop(3)
+    for id in 1...2 { try nodes.start(id) }
+    try deleteOld()
+    try succeed(nodes.ask("members", "replace", "3"))
+    try expect(nodes.refusal(of: 3), "\(DirectoryAdvice.setAside)")
+    #expect(try nodes.ask("get", "only", "--keyspace", "carts").code != 0)
+    let export = try RealNodes.run(
+      "kvnode", ["export", "--id", "3", "--data-dir", nodes.directory(3), "--keyspace", "carts"])
+    try succeed(export)
+    expect(export.text, #"deleted: {"key":"gone"}"#)
+    let lines = export.text.split(separator: "\n").filter { $0.hasPrefix("{") }
+    #expect(lines.count == 1, "\(export.text)")
+    let file = nodes.folder + "/left.jsonl"
+    try Data(lines.joined(separator: "\n").utf8).write(to: URL(filePath: file))
+    try succeed(nodes.ask("import", file, "--keyspace", "carts"))
+    try expect(nodes.ask("get", "only", "--keyspace", "carts").text, "v-only")
+    try expectOldDeleted()
+  }
+
+  /// Copies of all directories, taken while all nodes were stopped.
+  func wholeCluster() throws {
+    try nodes.stopAll()
+    let copies = try nodes.ids.map { try nodes.copyDirectory(of: $0, as: "copy-\($0)") }
+    try nodes.startAll()
+    try deleteOld()
+    try nodes.stopAll()
+    for (id, copy) in zip(nodes.ids, copies) { try nodes.start(id, in: copy) }
+    try nodes.awaitReady()
+    try nodes.expect(["old"])
+    try expect(nodes.ask("get", "old", "--keyspace", "carts").text, "v-old")
+    // The last resort: without their histories the directories start, a fenced one too.
+    try nodes.stop(3)
+    try expect(nodes.refusal(of: 3), "older copy")
+    try nodes.stopAll()
+    for id in nodes.ids {
+      try FileManager.default.removeItem(atPath: nodes.directory(id) + "/history")
+    }
+    try nodes.startAll()
+    try expectOldDeleted()
+  }
+}

@@ -1,0 +1,157 @@
+import KVBase
+import KVCommand
+import KVLog
+import KVState
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+/// Data directories that are older copies, run twice, or were given up while they run.
+@Suite struct RestoredDirectoryTests {
+  private static func starts(_ all: [(nonce: UInt64, logEnd: UInt64)]) -> StartHistory {
+    var starts = StartHistory()
+    for start in all { starts.begin(nonce: start.nonce, logEnd: LogPosition(start.logEnd)) }
+    return starts
+  }
+
+  /// A peer that has seen node 3 in its second start, at position 500.
+  private struct Peer {
+    var watch = CopyWatch(DirectoryHistory())
+    var outputs = NodeOutputs()
+
+    init() {
+      _ = refusal([(1, 0), (2, 100)])
+      receive(.position, 500)
+    }
+
+    mutating func receive(_ type: FrameType, _ number: UInt64) {
+      var writer = ByteWriter()
+      writer.append(number)
+      let frame = Frame(type: type, stream: 0, payload: writer.take())
+      watch.receive(frame, from: NodeID(3), incarnation: 7, now: .zero)
+    }
+
+    mutating func refusal(
+      _ all: [(nonce: UInt64, logEnd: UInt64)], isOpen: Bool = false, after: TimeAmount = .zero
+    ) -> Goaway.Reason? {
+      var hello = Hello(
+        role: .node, clusterID: 1, creationDigest: 1, node: NodeID(3), incarnation: 7,
+        isBlank: false, software: "")
+      hello.starts = starts(all)
+      let verdict = watch.judge(
+        hello, open: isOpen ? [ConnectionID(1)] : [], now: Instant.zero + after, &outputs)
+      guard case .refused(let goaway) = verdict else { return nil }
+      return goaway.reason
+    }
+  }
+
+  @Test func aCopyIsRefusedWhateverItWritesAndHoweverOftenItStarts() {
+    var peer = Peer()
+    // Taken before the second start, and during it.
+    #expect(peer.refusal([(1, 0), (9, 100)]) == .wentBack)
+    #expect(peer.refusal([(1, 0), (9, 100), (10, 9000)]) == .wentBack)
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 499)]) == .wentBack)
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 499), (10, 9000)]) == .wentBack)
+    #expect(peer.refusal([(1, 0), (2, 100), (3, 500)]) == nil)
+  }
+
+  @Test func delayedFramesAndUnseenStartsRefuseNoRunningProcess() {
+    var peer = Peer()
+    _ = peer.refusal([(1, 0)])
+    peer.receive(.position, 200)
+    #expect(peer.watch.history.peers.map(\.position) == [LogPosition(500)])
+    #expect(peer.refusal([(1, 0), (2, 100)], isOpen: true) == nil)
+    #expect(peer.refusal([(1, 0), (2, 100)] + (3...200).map { ($0, 500) }) == nil)
+  }
+
+  @Test(arguments: [true, false])
+  func aSecondProcessIsRefusedOnlyWhereTheFirstAnswers(answers: Bool) {
+    var peer = Peer()
+    let second: [(UInt64, UInt64)] = [(1, 0), (2, 100), (3, 500)]
+    #expect(peer.refusal(second, isOpen: true) == .cannotJudgeYet)
+    #expect(peer.outputs.frames.map(\.type) == [.ping])
+    // The answer to an earlier PING proves nothing.
+    peer.receive(.pong, answers ? 3 : 77)
+    #expect(peer.refusal(second, isOpen: true, after: .seconds(1)) == (answers ? .wentBack : nil))
+    #expect(peer.refusal([(1, 0), (2, 100)]) == (answers ? nil : .wentBack))
+  }
+
+  @Test func theFileHasItsFormatAndDamageIsFound() throws {
+    var history = Peer().watch.history
+    history.starts = Self.starts([(5, 6)])
+    history.fencedBecause = "x"
+    let bytes = history.encoded
+    let expected = """
+      01 0000000000000001 0000000000000005 0000000000000006 0001 00000003 0000000000000007
+      0000000000000002 0000000000000002 00000000000001f4 0001 78
+      """
+    let written = bytes.dropLast(8).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    #expect(written == expected.filter(\.isHexDigit))
+    #expect(try DirectoryHistory(decoding: Bytes(bytes)) == history)
+    for at in bytes.indices {
+      var damaged = bytes
+      damaged[at] ^= 1
+      #expect(throws: WireError.self) { try DirectoryHistory(decoding: Bytes(damaged)) }
+    }
+  }
+
+  // MARK: Whole nodes
+
+  private func formed() throws -> TestCluster {
+    let cluster = try TestCluster(
+      partitions: 1, adjust: { $0.history.starts = Self.starts([(1, 0)]) })
+    try cluster.run(milliseconds: 1_000)
+    return cluster
+  }
+
+  private func serves(_ cluster: TestCluster, _ at: Int) throws -> Bool {
+    let reply = try #require(try cluster.ask(at, cluster.get("a", .stale)))
+    if case .failed = reply { return false } else { return true }
+  }
+
+  @Test func aCopyWaitsForThePeerThatKnowsBetter() throws {
+    let cluster = try formed()
+    try cluster.setDown(2)
+    // Node 2 knows nothing of node 3 any more, and node 1 is slow to answer.
+    let end = cluster.nodes[1].log.end
+    try cluster.restart(1) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    var sent = 0
+    cluster.loses = { from, to, frame in
+      if from == 2, frame.type == .peer { sent += 1 }
+      return from == 2 && to == 0
+    }
+    try cluster.restart(2) { $0.history.starts.begin(nonce: 2, logEnd: .zero) }
+    try cluster.run(milliseconds: 900)
+    #expect(try sent == 0 && !serves(cluster, 2))
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 3_000)
+    #expect(cluster.nodes[2].fatal?.contains("older copy") == true)
+    #expect(cluster.nodes[2].core.history.fencedBecause != nil)
+  }
+
+  @Test func aNodeThatStartsCutOffServesStaleReadsAfterASecond() throws {
+    let cluster = try formed()
+    cluster.loses = { from, to, _ in from == 2 || to == 2 }
+    let end = cluster.nodes[2].log.end
+    try cluster.restart(2) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    #expect(try !serves(cluster, 2))
+    try cluster.run(milliseconds: 1_020)
+    #expect(try serves(cluster, 2))
+  }
+
+  /// It learns so from the map, or else from the others' refusal.
+  @Test(arguments: [true, false])
+  func aRunningNodeThatIsGivenUpStopsServingAtOnce(getsMap: Bool) throws {
+    let cluster = try formed()
+    #expect(try serves(cluster, 2))
+    cluster.loses = { _, to, frame in !getsMap && to == 2 && frame.type == .peer }
+    let leader = try #require(cluster.leader(of: GroupID.meta))
+    let replace = cluster.mutation(.meta(.replaceMember(NodeID(3), incarnation: 3000)))
+    _ = try cluster.ask(leader, replace, timeout: 100)
+    try cluster.run(milliseconds: 100)
+    #expect(try !serves(cluster, 2))
+    try cluster.run(milliseconds: 1_100)
+    #expect(cluster.nodes[2].fatal?.contains("\(DirectoryAdvice.setAside)") == true)
+  }
+}
