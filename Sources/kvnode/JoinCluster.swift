@@ -18,6 +18,8 @@ struct JoinCluster: Sendable {
   /// `HOST:PORT` of any node of the cluster.
   let contact: String
   let member: MemberRecord
+  /// `ID=HOST:PORT`, from `--peer-address`: they take precedence over the addresses in the map.
+  let overrides: [String]
 
   /// Fills in what the node begins with. Blocks while the cluster is asked.
   func prepare(_ configuration: inout ServerConfiguration) throws(Problem) {
@@ -56,7 +58,7 @@ struct JoinCluster: Sendable {
   /// The map, once the node has its place in it.
   private func map() async -> Result<ClusterMap, Problem> {
     let client: Client
-    do { client = try Client(endpoints: [contact]) } catch {
+    do { client = try Client(endpoints: overrides + [contact]) } catch {
       return .failure(Problem(description: error.message))
     }
     let found = await map(client)

@@ -71,7 +71,8 @@ enum NodeSettings {
       contact: contact,
       member: MemberRecord(
         node: id, incarnation: 0, address: own?.address ?? configuration.listen,
-        zone: own?.zone ?? ""))
+        zone: own?.zone ?? ""),
+      overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
   }
 
   /// Where the node listens: what `--listen` says, else its own entry of `--peers`, else
@@ -202,11 +203,7 @@ enum NodeSettings {
           "--peer-address names node \(id) itself: it says where other nodes are reached, and "
             + "--listen where this one serves")
       }
-      // One that names itself alone is of a later start: the others are those of the map.
-      let peers = try peers(settings).map(\.id)
-      guard peers.count < 2 || peers.contains(node) else {
-        throw UsageError("--peer-address names node \(node), which --peers does not")
-      }
+      // `--peers` need not name it: it may join later.
       addresses.append((NodeID(node), address))
     }
     return addresses

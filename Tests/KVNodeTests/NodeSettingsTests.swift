@@ -115,7 +115,6 @@ import Testing
       (three + ["--replication", "5"], "--replication 5 needs at least 5 nodes"),
       (three + ["--zones", "1=a"], "--zones leaves out node 2"),
       (three + ["--zones", "1=a,2=a,3=b,9=d"], "--zones names node 9"),
-      (three + ["--peer-address", "9=h:9"], "--peer-address names node 9"),
       (["--id", "1", "--peers", ""], "--peers is empty"),
       (["--id", "1", "--peers", "1=h:1,2=h:1"], "gives nodes 1 and 2 one address, h:1"),
       (["--id", "1", "--mode", "foo"], "it must be one of cp, ap"),
@@ -123,6 +122,8 @@ import Testing
       let text = try refusal(arguments)
       #expect(text.contains(said), "\(text)")
     }
+    // A node that joins later may be behind a proxy, too.
+    #expect(try node(three + ["--peer-address", "9=h:9"]).peerAddresses.count == 1)
     // Later starts need not name the others.
     let later = ["--id", "1", "--replication", "3", "--peer-address", "2=h:9"]
     #expect(try node(later).replication == 3)
