@@ -1,0 +1,56 @@
+internal import Glibc
+internal import KVBase
+internal import KVLoop
+
+/// Lines that are typed, or written into a pipe.
+final class OrderSource: Sendable {
+  private let lines = Locked([String]())
+  private let path: String
+  private let pipe: Int32
+
+  /// Somebody reads what is written into it. One that has been killed has left a pipe without a
+  /// reader, which is removed.
+  static func isServed(pipe path: String) -> Bool {
+    let descriptor = unsafe open(path, O_WRONLY | O_NONBLOCK | O_CLOEXEC)
+    guard descriptor >= 0 else {
+      Scratch.remove(path)
+      return false
+    }
+    Glibc.close(descriptor)
+    return true
+  }
+
+  init(pipe path: String) throws {
+    self.path = path
+    Scratch.remove(path)
+    // Held open for writing, too: else it would end with its first writer.
+    guard unsafe mkfifo(path, 0o600) == 0 else {
+      throw StageFailure("the pipe \(path) can't be made")
+    }
+    pipe = unsafe open(path, O_RDWR | O_CLOEXEC)
+    guard pipe >= 0 else { throw StageFailure("the pipe \(path) can't be opened") }
+    for descriptor in [STDIN_FILENO, pipe] {
+      let lines = lines
+      // It ends with the process, or with its input.
+      _ = NamedThread(name: "orders") { Self.read(descriptor, into: lines) }
+    }
+  }
+
+  private static func read(_ descriptor: Int32, into lines: Locked<[String]>) {
+    var line: [UInt8] = []
+    var byte: UInt8 = 0
+    while unsafe Glibc.read(descriptor, &byte, 1) == 1 {
+      if byte == UInt8(ascii: "\n") {
+        let text = String(decoding: line, as: UTF8.self)
+        lines.withLock { $0.append(text) }
+        line = []
+      } else if line.count < 1000 {
+        line.append(byte)
+      }
+    }
+  }
+
+  func next() -> String? { lines.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
+
+  func close() { Scratch.remove(path) }
+}

@@ -1,0 +1,149 @@
+internal import Glibc
+internal import JepsenNetwork
+internal import KVBase
+internal import KVWire
+
+/// Does what is ordered.
+struct StageHand {
+  let stage: Stage
+  let system: KVSystem
+  private var layers: [Int] = []
+
+  init(stage: Stage, system: KVSystem) {
+    self.stage = stage
+    self.system = system
+  }
+
+  /// A command for each node: kvctl that reaches what the node reaches.
+  func makeCommands(in folder: RunFolder, bin: String) throws {
+    for node in 1...system.nodes {
+      let endpoints = stage.layout.placeLinks[node - 1].enumerated().map {
+        "\($0.offset + 1)=127.0.0.1:\($0.element)"
+      }
+      let text = """
+        #!/bin/sh
+        # kvctl beside n\(node)
+        KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec "\(bin)/kvctl" "$@"
+
+        """
+      let path = folder.file("n\(node)")
+      guard Scratch.write(text, to: path), unsafe chmod(path, 0o755) == 0 else {
+        throw StageFailure("\(path) can't be written")
+      }
+    }
+  }
+
+  /// Returns when it is told to quit.
+  mutating func obey(_ orders: OrderSource) async {
+    let isTyped = isatty(STDIN_FILENO) == 1
+    if isTyped { prompt() }
+    while !Interrupt.wasAsked {
+      guard let line = orders.next() else {
+        try? await Task.sleep(for: .milliseconds(20))
+        continue
+      }
+      do throws(FaultSchedule.Problem) {
+        if let order = try StageOrder(line, nodes: system.nodes) {
+          if order == .quit { return }
+          say(await carryOut(order))
+        }
+      } catch {
+        say(error.text)
+      }
+      if isTyped { prompt() }
+    }
+  }
+
+  private func prompt() {
+    _ = Scratch.write("> ", to: STDOUT_FILENO)
+  }
+
+  private func say(_ text: String) { SimulationCommand.show(text) }
+
+  /// What was done, in a sentence.
+  private mutating func carryOut(_ order: StageOrder) async -> String {
+    switch order {
+    case .cut(let partition):
+      let cuts = partition.cuts(nodes: system.nodes, leader: nil)
+      layers.append(
+        stage.board.lay(Dictionary(uniqueKeysWithValues: cuts.map { (Link($0), .cut) })))
+      return partition.text(nodes: system.nodes, leader: nil)
+    case .slow(let node, let milliseconds):
+      var rule = LinkRule()
+      rule.delayNanoseconds = UInt64(milliseconds) * 1_000_000
+      let links = NodeLink.all(system.nodes).filter { node == nil || $0.from == node }
+      layers.append(
+        stage.board.lay(Dictionary(uniqueKeysWithValues: links.map { (Link($0), rule) })))
+      return "what \(node.map { "n\($0) sends" } ?? "nodes send") takes \(milliseconds) ms longer"
+    case .heal:
+      for layer in layers { stage.board.lift(layer) }
+      layers = []
+      for node in stage.nodes { node.resume() }
+      let down = stage.nodes.filter { !$0.isRunning }.map(\.number)
+      return "all links are as before"
+        + (down.isEmpty ? "" : "; \(NodeChoice.list(down)) down: start brings a node back")
+    case .kill(let nodes):
+      let running = nodes.filter { stage.node($0).isRunning }
+      guard !running.isEmpty else { return "\(NodeChoice.list(nodes)) down already" }
+      _ = await FaultInjection.end(running.map { stage.node($0) })
+      return "\(NodeChoice.list(running)) killed"
+    case .start(let nodes):
+      for node in nodes {
+        do {
+          try await stage.launch(stage.node(node))
+        } catch {
+          return "n\(node) can't be started: \(error)"
+        }
+      }
+      return "\(NodeChoice.list(nodes)) started"
+    case .pause(let nodes):
+      for node in nodes { stage.node(node).pause() }
+      return "\(NodeChoice.list(nodes)) stopped"
+    case .resume(let nodes):
+      for node in nodes { stage.node(node).resume() }
+      return "\(NodeChoice.list(nodes)) \(nodes.count == 1 ? "goes" : "go") on"
+    case .status: return await status()
+    case .wait(let milliseconds):
+      try? await Task.sleep(for: .milliseconds(milliseconds))
+      return "waited"
+    case .help: return StageOrder.overview
+    case .quit: return ""
+    }
+  }
+
+  /// Milliseconds; `nil`: none.
+  private func delay(from node: Int) -> UInt64? {
+    let links = NodeLink.all(system.nodes).filter { $0.from == node }
+    let delay = links.map { stage.board.rule(Link($0)).delayNanoseconds }.max() ?? 0
+    return delay == 0 ? nil : delay / 1_000_000
+  }
+
+  private func status() async -> String {
+    var lines: [String] = []
+    let reports = await system.reports()
+    for node in stage.nodes {
+      node.notice()
+      var parts: [String] = []
+      if !node.isRunning {
+        parts.append("down")
+      } else if node.isPaused {
+        parts.append("stopped")
+      } else if let report = reports[node.number - 1] {
+        let leads = report.groups.count { $0.role == .leader }
+        parts.append("runs, leads \(leads) of \(report.groups.count) groups")
+      } else {
+        parts.append("runs, and does not answer")
+      }
+      let cut = stage.nodes.map(\.number).filter { other in
+        other != node.number
+          && stage.board.rule(Link(NodeLink(from: node.number, to: other))).isCut
+      }
+      if !cut.isEmpty { parts.append("what it sends \(NodeChoice.list(cut)) gets lost") }
+      if let delay = delay(from: node.number) {
+        parts.append("what it sends takes \(delay) ms more")
+      }
+      lines.append("n\(node.number)  " + parts.joined(separator: "; "))
+    }
+    return lines.joined(separator: "\n")
+  }
+}
