@@ -1,7 +1,8 @@
 /// When a direction of a connection is to be looked at again.
 struct Alarm {
   var time: UInt64
-  var connection: ConnectionID
+  /// `nil`: a delayed datagram is due.
+  var connection: ConnectionID?
   var isForward: Bool
 }
 

@@ -67,6 +67,33 @@ enum Descriptor {
     return (made, port)
   }
 
+  /// A listener and a UDP socket with the same port number.
+  static func listenWithDatagrams() throws(NetworkError) -> (
+    listener: Int32, datagrams: Int32, port: UInt16
+  ) {
+    for _ in 0..<NetworkLimits.portAttempts {
+      let (listener, port) = try listen()
+      if let datagrams = bindDatagrams(to: port) { return (listener, datagrams, port) }
+      Glibc.close(listener)
+    }
+    throw NetworkError("no port on 127.0.0.1 is free for both TCP and UDP")
+  }
+
+  /// A UDP socket; `nil` where the port is taken.
+  static func bindDatagrams(to port: UInt16) -> Int32? {
+    let kind = SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
+    let made = socket(AF_INET, Int32(kind), 0)
+    guard made >= 0 else { return nil }
+    if unsafe with(loopback, port, { unsafe bind(made, $0, $1) }) == 0 { return made }
+    Glibc.close(made)
+    return nil
+  }
+
+  static func send(_ descriptor: Int32, datagram: [UInt8], to port: UInt16) -> Bool {
+    unsafe with(loopback, port) { unsafe sendto(descriptor, datagram, datagram.count, 0, $0, $1) }
+      == datagram.count
+  }
+
   /// The next connection of a listener; with why there is none.
   static func accept(_ listener: Int32) -> (descriptor: Int32, error: Int32) {
     let flags = Int32(SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)

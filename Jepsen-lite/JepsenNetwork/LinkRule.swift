@@ -48,6 +48,9 @@ package struct LinkCounters: Hashable, Sendable {
   package var duplicatedFrames: UInt64 = 0
   package var reorderedFrames: UInt64 = 0
   package var flippedBits: UInt64 = 0
+  /// Datagrams are counted here only; the other counters are about connections.
+  package var forwardedDatagrams: UInt64 = 0
+  package var droppedDatagrams: UInt64 = 0
 
   package init() {}
 }

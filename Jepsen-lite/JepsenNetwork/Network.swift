@@ -31,10 +31,13 @@ package final class Network: Sendable {
   deinit { close() }
 
   /// A port on 127.0.0.1 at which `from` reaches `to`, which listens on `target`.
+  /// It forwards both TCP connections and UDP datagrams.
   package func openLink(from: Endpoint, to: Endpoint, target: UInt16) throws -> UInt16 {
-    let made = try Descriptor.listen()
-    let listener = Listener(descriptor: made.descriptor, to: to, target: target, from: from)
-    try core.board.withLock { board throws(NetworkError) in try board.listen(listener) }
+    let made = try Descriptor.listenWithDatagrams()
+    let listener = Listener(descriptor: made.listener, to: to, target: target, from: from)
+    try core.board.withLock { board throws(NetworkError) in
+      try board.listen(listener, datagrams: made.datagrams, from: from)
+    }
     return made.port
   }
 

@@ -19,6 +19,12 @@ package enum NetworkLimits {
   package static var movedFrameBytes: Int { 2 << 20 }
   /// A frame that is to change places with the next one goes alone where none comes for so long.
   package static var reorderTimeoutNanoseconds: UInt64 { 100_000_000 }
+  /// The longest datagram that UDP carries.
+  package static var datagramBytes: Int { 65_535 }
+  /// Delayed datagrams of all links; one more is dropped.
+  package static var delayedDatagrams: Int { 4096 }
+  /// TCP ports that are tried for one whose UDP port is free too; then the link is not opened.
+  package static var portAttempts: Int { 16 }
   /// Sockets that one turn serves before the rules may change.
   package static var readyPerTurn: Int { 64 }
   package static var listenBacklog: Int { 1024 }

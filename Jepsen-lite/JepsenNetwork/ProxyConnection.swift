@@ -44,6 +44,8 @@ struct ConnectionID: Hashable, Sendable {
     case onward = 1
     /// Not a connection: the slot is that of a listener.
     case listener = 2
+    /// Not a connection: the slot is one of the `DatagramRelay`.
+    case datagrams = 3
   }
 
   var slot: Int

@@ -19,6 +19,7 @@ final class Switchboard {
   var spare: Int32
   var alarms = AlarmQueue()
   var scratch: [UInt8]
+  private var relay: DatagramRelay
 
   init(poller: Poller, isFramed: Bool, seed: UInt64) {
     self.poller = poller
@@ -26,6 +27,7 @@ final class Switchboard {
     random = SeededRandom(seed: seed)
     scratch = [UInt8](repeating: 0, count: NetworkLimits.readBytes)
     spare = Descriptor.spare()
+    relay = DatagramRelay(seed: seed)
   }
 
   func link(_ name: LinkName) -> Link {
@@ -50,6 +52,21 @@ final class Switchboard {
     listeners.append(listener)
   }
 
+  /// Owns both sockets from now on, also where it throws.
+  func listen(_ listener: Listener, datagrams: Int32, from: Endpoint) throws(NetworkError) {
+    do {
+      try listen(listener)
+    } catch {
+      Descriptor.close(datagrams)
+      throw error
+    }
+    let link = link(LinkName(from: from, to: listener.to))
+    let id = ConnectionID(slot: relay.add(datagrams, link, target: listener.target), use: 0)
+    guard poller.add(datagrams, id.token(of: .datagrams), Readiness.readable) else {
+      throw NetworkError("can't wait for datagrams")
+    }
+  }
+
   func set(_ rule: LinkRule, for name: LinkName, now: UInt64) {
     guard !isClosed else { return }
     let link = link(name)
@@ -70,6 +87,7 @@ final class Switchboard {
     for case let connection? in connections { drop(connection, resets: true) }
     for listener in listeners { Descriptor.close(listener.descriptor) }
     listeners = []
+    relay.close()
     unidentified = []
     if spare >= 0 { Descriptor.close(spare) }
     spare = -1
@@ -85,6 +103,7 @@ final class Switchboard {
       case .listener: acceptAll(id.slot, now: now)
       case .opener: serve(id, readiness.events, now: now) { $0.opener }
       case .onward: serve(id, readiness.events, now: now) { $0.onward }
+      case .datagrams: relay.receive(at: id.slot, now: now, &alarms)
       case nil: break
       }
     }
@@ -107,7 +126,8 @@ final class Switchboard {
   }
 
   private func ring(_ alarm: Alarm, now: UInt64) {
-    guard let connection = connection(alarm.connection),
+    guard let id = alarm.connection else { return relay.forwardDue(now: now) }
+    guard let connection = connection(id),
       let pipe = alarm.isForward ? connection.forward : connection.backward,
       pipe.alarm == alarm.time
     else { return }

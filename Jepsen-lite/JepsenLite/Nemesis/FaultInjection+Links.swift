@@ -60,6 +60,8 @@ extension FaultInjection {
     let back = LinkTraffic(open.map(Link.init), on: stage.board)
     await hold()
     let passed = leaks.total(\.forwardedBytes)
+    let leaked = leaks.total(\.forwardedDatagrams)
+    let dropped = traffic.total(\.droppedDatagrams)
     let stopped = zip(traffic.since(\.blockedBytes), traffic.since(\.refusedConnections)).map(+)
     let blocked = traffic.since(\.blockedBytes)
     let passedBack = back.total(\.forwardedBytes)
@@ -70,6 +72,7 @@ extension FaultInjection {
       "bytes blocked: "
       + zip(cuts, blocked).map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", ")
       + "; \(Measure.grouped(passed)) bytes passed"
+    if dropped + leaked > 0 { text += "; \(dropped) datagrams dropped, \(leaked) passed" }
     if !silent.isEmpty {
       text +=
         "; nothing was blocked on \(silent.map(\.description).joined(separator: ", "))"
@@ -77,7 +80,8 @@ extension FaultInjection {
     }
     if !open.isEmpty { text += "; the other way \(Measure.grouped(passedBack)) bytes passed" }
     let isOneWay = open.isEmpty || passedBack > 0
-    return (text, stopped.contains { $0 > 0 } && passed == 0 && silent.isEmpty && isOneWay)
+    let isTight = passed == 0 && leaked == 0
+    return (text, stopped.contains { $0 > 0 } && isTight && silent.isEmpty && isOneWay)
   }
 
   /// Links in use before that were cut, and yet nothing was blocked between their two nodes. (A
