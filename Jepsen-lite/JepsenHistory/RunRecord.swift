@@ -82,6 +82,8 @@ package struct FaultRecord: Hashable, Sendable {
   package var didBite: Bool
   /// The same fault as a schedule has it, victims by name; empty where nothing was done.
   package var order = ""
+  /// A node joined, left, or was replaced.
+  package var changesMembers = false
 
   package init(
     nemesis: String, what: String, nodes: [Int], reason: String = "", startNanoseconds: UInt64,
@@ -108,6 +110,8 @@ package struct NodeState: Hashable, Sendable {
     case running
     case paused
     case down
+    /// It has not joined yet, or has left.
+    case absent
   }
 
   package var node: Int

@@ -17,6 +17,8 @@ enum HarnessLimits {
   /// How often nodes are asked again while the harness waits for a state of theirs.
   static let poll: Duration = .milliseconds(50)
   static let convergencePoll: Duration = .milliseconds(100)
+  /// A join, removal or replacement must be complete within this, its faults included.
+  static let memberChange: Duration = .seconds(180)
   /// A cluster that has restarted must serve, be led and be balanced within this.
   static let recovery: Duration = .seconds(60)
 }

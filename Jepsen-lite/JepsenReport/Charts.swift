@@ -19,7 +19,8 @@ struct Charts {
     for fault in run.faults {
       let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))
       drawing.rectangle(
-        from, top, to - from, bottom - top, kind: fault.didBite ? "fault" : "fault idle",
+        from, top, to - from, bottom - top,
+        kind: "fault" + (fault.changesMembers ? " members" : "") + (fault.didBite ? "" : " idle"),
         title: "\(fault.nemesis): \(fault.what)\n"
           + "\(Numbers.seconds(fault.startNanoseconds)) – "
           + "\(Numbers.seconds(fault.endNanoseconds))\n\(fault.proof)")
@@ -125,16 +126,17 @@ struct Charts {
   /// One lane a node: leading, following, paused, down.
   func nodes() -> String {
     let lane = 22.0
-    let bottom = 8 + Double(run.nodes) * lane
+    let lanes = max(run.nodes, run.nodeStates.map(\.node).max() ?? 1)
+    let bottom = 8 + Double(lanes) * lane
     var drawing = Drawing(height: bottom + 22, label: "What each node was doing")
     shade(&drawing, top: 6, bottom: bottom, isNamed: false)
     axis.draw(in: &drawing, top: 6, bottom: bottom)
-    for node in 1...max(1, run.nodes) {
+    for node in 1...lanes {
       drawing.text(
         "n\(node)", Drawing.left - 8, 8 + Double(node - 1) * lane + 13, kind: "name",
         anchor: "end")
     }
-    for state in run.nodeStates {
+    for state in run.nodeStates where state.condition != .absent {
       let from = axis.x(state.startNanoseconds)
       let width = axis.x(state.endNanoseconds) - from
       guard width > 0 else { continue }

@@ -39,6 +39,7 @@ enum Style {
     svg text.fault-name { fill: var(--fault); font-size: 10px; }
     .grid { stroke: var(--rule); stroke-width: 1; }
     .fault { fill: var(--fault); opacity: 0.16; } .fault.idle { opacity: 0.06; }
+    .fault.members { fill: var(--leader); }
     .bar.ok { fill: var(--ok); } .bar.unknown { fill: var(--unknown); }
     .bar.refused { fill: var(--refused); }
     .line { fill: none; stroke-width: 1.4; } .line.median { stroke: var(--ok); }

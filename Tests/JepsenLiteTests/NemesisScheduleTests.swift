@@ -94,7 +94,7 @@ import Testing
     #expect(NemesisCatalog.problem(["ring"], three)?.contains("needs 5 nodes") == true)
     #expect(NemesisCatalog.problem(["duplicate"], three)?.contains("frames") == true)
     #expect(NemesisCatalog.problem(["slow-disk"], three)?.contains("fault library") == true)
-    #expect(NemesisCatalog.problem(["membership"], Self.five)?.contains("not available") == true)
+    #expect(NemesisCatalog.problem(["membership"], Self.five)?.contains("only in") == true)
     #expect(NemesisCatalog.problem(["no-such"], three)?.contains("choose among none") == true)
     #expect(NemesisCatalog.problem([], three) != nil)
     // A mixture has only what the stage can do.
@@ -112,7 +112,7 @@ import Testing
       + "throttle duplicate reorder flip-bytes reset-connections kill-one kill-leader "
       + "kill-majority kill-all pause-leader pause-one clock-jump clock-strobe clock-rate "
       + "clock-rate-beyond power-loss-one power-loss-majority power-loss-all fsync-error full-disk "
-      + "slow-disk stalled-disk flip-bits membership mix partition"
+      + "slow-disk stalled-disk flip-bits grow shrink replace membership mix partition"
     #expect(Set(all.map(\.name)) == Set(wanted.split(separator: " ").map(String.init)))
   }
 }

@@ -25,10 +25,27 @@ private struct Sleepers: SystemUnderTest {
   }
   var leading: Int? = 2
   var hasLeaders = true
+  var memberControl: (any MemberControl)?
   func leader(of key: String) async -> Int? { leading }
   func trouble() async -> String? { nil }
   func inspect(_ layout: Layout) async -> [Inspection] { [] }
   func close() async {}
+}
+
+/// Accepts every change of members, and carries out none.
+private struct IdleControl: MemberControl {
+  func admit(_ node: Int) {}
+  func dismiss(_ node: Int) {}
+  func remove(_ node: Int) {}
+  func giveUp(incarnation: UInt64, of node: Int) {}
+  func view() -> MemberView? {
+    MemberView(
+      epoch: 1, members: [1: .init(incarnation: 7, replicas: 4)], moves: 0, isSettled: true)
+  }
+  func replicas(on node: Int) -> Int? { 4 }
+  func holders(of key: String) -> [Int]? { nil }
+  var endsAfterRemoval: [ExpectedEnd] { [] }
+  var endsOfFailedJoin: [ExpectedEnd] { [] }
 }
 
 @Suite(.serialized) struct NemesisStageTests {
@@ -59,6 +76,27 @@ private struct Sleepers: SystemUnderTest {
       seed: 1)
     var injection = FaultInjection(stage: stage, plan: plan, clock: RunClock())
     return await injection.carryOut()
+  }
+
+  @Test func aChangeOfMembersThatTheMapDoesNotShowDidNotBite() async throws {
+    try await withStage(Sleepers(nodes: 2, memberControl: IdleControl())) { stage in
+      for (kind, node) in [(MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1)] {
+        let change = MemberChange(kind: kind, node: node)
+        let effect = await MemberOperation(change, on: stage, within: .zero).carryOut()
+        #expect(!effect.didBite && effect.proof.hasPrefix("not complete"), "\(effect)")
+      }
+    }
+  }
+
+  @Test func anAbsentNodeIsNeitherHitNorStarted() async throws {
+    try await withStage(Sleepers(nodes: 3)) { stage in
+      stage.node(1).isPresent = false
+      _ = await stage.node(1).end(by: SIGKILL)
+      #expect(await inject(stage, .kill(.these([1])), milliseconds: 1).reason == "n1 was no member")
+      #expect(await inject(stage, .kill(.follower(0)), milliseconds: 1).nodes == [3])
+      #expect(await stage.heal().status == .passed)
+      #expect(!stage.node(1).isRunning)
+    }
   }
 
   @Test func withoutLeadersAVictimIsDrawn() async throws {

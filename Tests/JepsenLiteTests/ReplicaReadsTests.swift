@@ -35,6 +35,15 @@ import Testing
     #expect(judge(["a": ["\u{E9}", "e\u{301}", "\u{E9}"]]).status == .violated)
   }
 
+  @Test func aKeyIsComparedOnTheNodesThatReplicateIt() {
+    let found: [(node: Int, records: ReplicaReads.Found)] = [
+      (1, ["a": answer("1")]), (4, ["b": answer("2")]), (5, ["a": answer("1"), "b": answer("3")]),
+    ]
+    #expect(ReplicaReads.judge(found, keys: ["a"], leftOut: 0).status == .passed)
+    #expect(ReplicaReads.judge(found, keys: ["a", "b"], leftOut: 0).status == .violated)
+    #expect(ReplicaReads.judge(found, keys: ["a", "c"], leftOut: 0).status == .unknown)
+  }
+
   @Test func whatWasNotReadProvesNothing() {
     #expect(judge(["a": ["1", "1", "1"]], unread: 2).status == .unknown)
     #expect(judge([:]).status == .unknown)

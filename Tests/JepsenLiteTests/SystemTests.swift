@@ -157,6 +157,12 @@ import Testing
     #expect(!short.hasConverged && !short.convergence.isGood)
     #expect(short.convergence.text.contains("2 of 3 copies: on n1, n2"))
     #expect(KVReports(two, copies: 2).hasConverged)
+    // By the map: as it says, one missing, one left behind.
+    let before = [[NodeID]](repeating: [], count: Int(two[0].groups[0].group.rawValue))
+    let nodes = two.map(\.node)
+    #expect(KVReports(two).placement(before + [nodes]).isGood)
+    #expect(!KVReports(two).placement(before + [nodes + [NodeID(9)]]).isGood)
+    #expect(!KVReports(two).placement(before + [[nodes[0]]]).isGood)
     #expect(!KVReports([], copies: 3).hasConverged && !KVReports([]).convergence.isGood)
   }
 

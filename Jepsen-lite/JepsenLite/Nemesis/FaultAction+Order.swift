@@ -23,25 +23,29 @@ extension FaultAction {
   }
 
   /// The same with its victims by name, as they were where `leader` led.
-  func resolved(of nodes: Int, leader: Int?) -> FaultAction {
+  /// `present`: the nodes that were part of the cluster; `nil`: all.
+  func resolved(of nodes: Int, among present: [Int]? = nil, leader: Int?) -> FaultAction {
+    let present = present ?? Array(1...nodes)
     func named(_ choice: NodeChoice) -> NodeChoice {
-      .these(choice.nodes(of: nodes, leader: leader))
+      .these(choice.nodes(among: present, leader: leader))
     }
     func named(_ partition: Partition) -> Partition {
       switch partition {
       case .isolate(let choice): .isolate(named(choice))
       case .halves(let order):
-        .groups([order.prefix(nodes / 2).sorted(), order.dropFirst(nodes / 2).sorted()])
+        .groups([order.prefix(order.count / 2).sorted(), order.dropFirst(order.count / 2).sorted()])
       case .groups, .links: partition
       case .bridge, .ring, .deaf, .mute:
-        .links(partition.cuts(nodes: nodes, leader: leader).sorted())
+        .links(
+          partition.naming(among: present, leader: leader).cuts(nodes: nodes, leader: leader)
+            .sorted())
       }
     }
     return switch self {
     case .partition(let partition): .partition(named(partition))
     case .flapping(let partition, let period):
       .flapping(named(partition), periodMilliseconds: period)
-    case .swizzle, .traffic: self
+    case .swizzle, .traffic, .members: self
     case .kill(let choice): .kill(named(choice))
     case .pause(let choice): .pause(named(choice))
     case .clock(let choice, let fault): .clock(named(choice), fault)
@@ -62,6 +66,7 @@ extension FaultAction {
     case .swizzle(let cut, let heal):
       "cut-in-turn \(Partition.links(cut).order) heal \(Partition.links(heal).order)"
     case .traffic(let fault): fault.order
+    case .members(let change): "\(change)"
     case .kill(let choice): "kill \(choice.order)"
     case .pause(let choice): "pause \(choice.order)"
     case .clock(let choice, .jump(let amount)): "clock \(choice.order) by \(amount) ms"
@@ -104,6 +109,9 @@ extension FaultAction {
     ("slow-disk n1 by 20 ms", "each sync takes so much longer"),
     ("stalled-disk n1", "syncs do not end before the fault does"),
     ("flip-bits 3 on n1", "in its files, while it is down"),
+    ("join n4", "a new node; this and the next two last until all replicas have moved"),
+    ("remove n1", "it hands its replicas over, and ends"),
+    ("replace n1", "kill -9, its data directory is erased, and it joins with an empty one"),
   ]
 
   private static func verb(_ order: String) -> Substring { order.prefix { $0 != " " } }
@@ -168,7 +176,12 @@ extension FaultAction {
       try words.take("on")
       self = .flipBits(try NodeChoice(order: &words), bits: bits)
     default:
-      throw .init(text: "there is no order '\(verb)': choose among \(Self.orders)")
+      guard let kind = MemberChange.Kind(rawValue: String(verb)) else {
+        throw .init(text: "there is no order '\(verb)': choose among \(Self.orders)")
+      }
+      let nodes = try NodeChoice.nodes(try words.word("a node"))
+      guard nodes.count == 1 else { throw .init(text: "it is done to one node at a time") }
+      self = .members(MemberChange(kind: kind, node: nodes[0]))
     }
   }
 }

@@ -99,8 +99,8 @@ extension FaultInjection {
   mutating func driftApart(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {
-    let nodes = Array(1...stage.layout.nodes)
-    let text = rates.enumerated().map { "n\($0 + 1) at \($1)/1000" }.joined(separator: ", ")
+    let nodes = present.filter { $0 <= rates.count }
+    let text = nodes.map { "n\($0) at \(rates[$0 - 1])/1000" }.joined(separator: ", ")
     let hit = handles(nodes)
     guard hit.count == nodes.count else { return noHandle("clocks of \(text)", nodes) }
     let before = hit.map { RateLook($0.handle) }
@@ -111,16 +111,16 @@ extension FaultInjection {
     victimOfDrift =
       choice == .leader
       ? await stage.askForLeader()?.leader ?? leader
-      : choice.nodes(of: nodes.count, leader: leader).first
-    let present = victimOfDrift
-    let cuts = Partition.isolate(.leader).cuts(nodes: nodes.count, leader: present).sorted()
+      : choice.nodes(among: nodes, leader: leader).first
+    let victim = victimOfDrift
+    let cuts = Partition.isolate(.leader).cuts(nodes: stage.layout.nodes, leader: victim).sorted()
     let blocked = await block(cuts)
     let clocks = Self.readBack(hit, rates, before)
     for (_, handle) in hit { handle.healClocks() }
     finish()
     return FaultEffect(
       what:
-        "clocks run apart (\(text)), and \(present.map { "n\($0)" } ?? "nobody") cut off in the "
+        "clocks run apart (\(text)), and \(victim.map { "n\($0)" } ?? "nobody") cut off in the "
         + "second part",
       nodes: nodes, proof: "\(clocks.text); \(Measure.grouped(blocked)) bytes blocked",
       didBite: clocks.didBite && blocked > 0)

@@ -70,7 +70,8 @@ extension FaultInjection {
     let silent = silentPairs(inUse, cuts, stopped)
     var text =
       "bytes blocked: "
-      + zip(cuts, blocked).map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", ")
+      + zip(cuts, blocked).filter { present.contains($0.0.from) && present.contains($0.0.to) }
+      .map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", ")
       + "; \(Measure.grouped(passed)) bytes passed"
     if dropped + leaked > 0 { text += "; \(dropped) datagrams dropped, \(leaked) passed" }
     if !silent.isEmpty {
@@ -124,7 +125,7 @@ extension FaultInjection {
     let total = blocked.reduce(0, +)
     return FaultEffect(
       what: "\(order.count) links cut one by one and healed in another order",
-      nodes: Array(1...stage.layout.nodes),
+      nodes: present,
       proof: "bytes blocked: "
         + zip(order, blocked).map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", "),
       didBite: total > 0)
@@ -171,7 +172,7 @@ extension FaultInjection {
     finish()
     let (text, didBite) = Self.proof(of: fault, traffic)
     return FaultEffect(
-      what: "\(fault)", nodes: Array(1...stage.layout.nodes), proof: text, didBite: didBite)
+      what: "\(fault)", nodes: present, proof: text, didBite: didBite)
   }
 
   private static func proof(of fault: TrafficFault, _ traffic: LinkTraffic) -> (String, Bool) {
@@ -195,7 +196,7 @@ extension FaultInjection {
     let end = startNanoseconds + nanoseconds(1000)
     var times = 0
     while clock.now < end, !Task.isCancelled {
-      let endpoint = Endpoint.node(1 + Int(random.below(UInt64(count))))
+      let endpoint = Endpoint.node(present[Int(random.below(UInt64(present.count)))])
       let hit = all.filter { $0.from == endpoint || $0.to == endpoint }
       let token = stage.board.lay(Dictionary(uniqueKeysWithValues: hit.map { ($0, rule) }))
       _ = await clock.wait(until: clock.now + 30_000_000)
@@ -208,7 +209,7 @@ extension FaultInjection {
       traffic.total(\.resetConnections), traffic.total(\.refusedConnections)
     )
     return FaultEffect(
-      what: "all connections of a random node reset, \(times) times", nodes: Array(1...count),
+      what: "all connections of a random node reset, \(times) times", nodes: present,
       proof: "\(resets) connections reset, \(refused) refused", didBite: resets > 0)
   }
 }

@@ -25,6 +25,8 @@ struct FaultInjection: Sendable {
   var plannedNanoseconds: UInt64?
   /// Who was cut off while clocks ran apart.
   var victimOfDrift: Int?
+  /// The nodes that were part of the cluster when it began.
+  private(set) var present: [Int] = []
   private(set) var startNanoseconds: UInt64 = 0
   private var endNanoseconds: UInt64 = 0
 
@@ -44,19 +46,22 @@ struct FaultInjection: Sendable {
     }
     begin()
     let choice = plan.action.choice
-    if choice?.needsLeader ?? false, sighting == nil {
+    let leader = sighting?.leader
+    present = stage.present
+    if let obstacle = obstacle(leader) {
       return FaultRecord(
-        nemesis: plan.nemesis, what: "not done: \(plan.action)", nodes: [],
-        reason: "it is about the leader, and nobody was known to lead",
+        nemesis: plan.nemesis, what: "not done: \(plan.action)", nodes: [], reason: obstacle,
         startNanoseconds: startNanoseconds, endNanoseconds: clock.now,
         proof: "nothing was done", didBite: false)
     }
-    let leader = sighting?.leader
     let effect: FaultEffect
     switch plan.action {
-    case .partition(let partition): effect = await cut(partition, leader)
+    case .members(let change): effect = await MemberOperation(change, on: stage).carryOut()
+    case .partition(let partition):
+      effect = await cut(partition.naming(among: present, leader: leader), leader)
     case .swizzle(let order, let heal): effect = await swizzle(order, heal)
-    case .flapping(let partition, let period): effect = await flap(partition, leader, period)
+    case .flapping(let partition, let period):
+      effect = await flap(partition.naming(among: present, leader: leader), leader, period)
     case .traffic(let fault): effect = await disturb(fault)
     case .kill(let choice): effect = await kill(nodes(choice, leader))
     case .pause(let choice): effect = await pause(nodes(choice, leader))
@@ -74,14 +79,26 @@ struct FaultInjection: Sendable {
         ? "named by the schedule" : choice?.reason(sighting?.text ?? "") ?? "drawn from the seed",
       startNanoseconds: startNanoseconds, endNanoseconds: endNanoseconds, proof: effect.proof,
       didBite: effect.didBite)
+    record.changesMembers = plan.action.change != nil
+    let lasted = 1 + Int((endNanoseconds - startNanoseconds) / 1_000_000)
     record.order =
       ScheduledFault(
         startMilliseconds: Int((startNanoseconds + 500_000) / 1_000_000),
-        lengthMilliseconds: plan.lengthMilliseconds,
-        action: plan.action.resolved(of: stage.layout.nodes, leader: victimOfDrift ?? leader),
+        lengthMilliseconds: record.changesMembers ? lasted : plan.lengthMilliseconds,
+        action: plan.action.resolved(
+          of: stage.layout.nodes, among: present, leader: victimOfDrift ?? leader),
         seed: plan.seed
       ).description
     return record
+  }
+
+  /// Why the fault can't be done now.
+  private func obstacle(_ leader: Int?) -> String? {
+    guard let choice = plan.action.choice else { return nil }
+    if choice.needsLeader, leader == nil {
+      return "it is about the leader, and nobody was known to lead"
+    }
+    return nodes(choice, leader).first { !present.contains($0) }.map { "n\($0) was no member" }
   }
 
   /// Waits for the planned moment, or until so long before it.
@@ -109,13 +126,14 @@ struct FaultInjection: Sendable {
   var heldSeconds: Double { Double(clock.now - startNanoseconds) / 1e9 }
 
   private func nodes(_ choice: NodeChoice, _ leader: Int?) -> [Int] {
-    choice.nodes(of: stage.layout.nodes, leader: leader)
+    choice.nodes(among: present, leader: leader)
   }
 
   /// Who leads now, by the system's own word; asks again for a while where nobody is known to.
   private mutating func sighting() async -> LeaderSighting? {
     guard stage.system?.hasLeaders ?? true else {
-      let drawn = 1 + Int(random.below(UInt64(stage.layout.nodes)))
+      let nodes = stage.present
+      let drawn = nodes[Int(random.below(UInt64(nodes.count)))]
       return LeaderSighting(leader: drawn, text: "nobody leads, and n\(drawn) was drawn")
     }
     guard plan.action.choice?.needsLeader ?? false else { return nil }

@@ -41,6 +41,11 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case powerLoss(NodeChoice)
   case disk(NodeChoice, DiskFault)
   case flipBits(NodeChoice, bits: Int)
+  case members(MemberChange)
+
+  var change: MemberChange? {
+    if case .members(let change) = self { change } else { nil }
+  }
 
   /// Whom it hits, where that is chosen when it begins. Where clocks run apart that is who is cut
   /// off in the second part.
@@ -51,7 +56,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
       .disk(let choice, _), .flipBits(let choice, _), .rates(_, let choice),
       .slowClocks(let choice, _):
       choice
-    case .swizzle, .traffic: nil
+    case .swizzle, .traffic, .members: nil
     }
   }
 
@@ -72,6 +77,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .partition, .swizzle, .flapping, .traffic: [.network]
     case .kill, .pause, .powerLoss, .disk, .flipBits: [.process]
     case .clock: [.clock]
+    case .members: []
     case .rates, .slowClocks: [.clock, .network]
     }
   }
@@ -84,6 +90,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
         + heal.map(\.description).joined(separator: ", ")
     case .flapping(let partition, let period): "\(partition), every \(period) ms"
     case .traffic(let fault): "\(fault)"
+    case .members(let change): "\(change)"
     case .kill(let choice): "kill \(choice)"
     case .pause(let choice): "stop \(choice)"
     case .clock(let choice, let fault): "\(choice): \(fault)"

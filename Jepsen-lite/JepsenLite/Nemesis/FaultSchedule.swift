@@ -41,6 +41,7 @@ enum FaultSchedule {
     let slots = max(
       usable / 17_000, usable >= 45_000 ? 3 : 1, min(turns.count, usable / leastSlotMilliseconds))
     let slot = usable / slots
+    let nodes = Array(1...abilities.nodes)
     var rounds: [FaultRound] = []
     var deck: [Nemesis] = []
     for number in 0..<slots {
@@ -48,26 +49,32 @@ enum FaultSchedule {
       let calm = min(4_000 + Int(random.below(2_000)), slot * 3 / 10)
       let start = number * slot + calm
       let longest = max(slot - calm - min(2_500, slot / 10), 500)
-      if nemesis.name == NemesisCatalog.mix.name {
-        let plans = mixture(from: start, longest: longest, abilities, &deck, &random)
-        rounds.append(FaultRound(plans: plans))
-      } else if var plan = plan(nemesis, from: start, longest: longest, abilities, &random) {
-        if let groups, nemesis.name == NemesisCatalog.partition {
-          plan.action = .partition(.groups(groups))
-        }
-        rounds.append(FaultRound(plans: [plan]))
+      var dealt = round(nemesis, from: start, longest: longest, nodes, abilities, &deck, &random)
+      if let groups, nemesis.name == NemesisCatalog.partition {
+        dealt.plans[0].action = .partition(.groups(groups))
       }
+      rounds.append(dealt)
     }
     return rounds
   }
 
+  /// One turn of a nemesis among these nodes. `deck`: the kinds that `mix` deals next.
+  static func round(
+    _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
+    _ deck: inout [Nemesis], _ random: inout SeededRandom
+  ) -> FaultRound {
+    FaultRound(
+      plans: nemesis.name == NemesisCatalog.mix.name
+        ? mixture(from: start, longest: longest, nodes, abilities, &deck, &random)
+        : plan(nemesis, from: start, longest: longest, nodes, &random).map { [$0] } ?? [])
+  }
+
   private static func plan(
-    _ nemesis: Nemesis, from start: Int, longest: Int, _ abilities: StageAbilities,
-    _ random: inout SeededRandom
+    _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int], _ random: inout SeededRandom
   ) -> FaultPlan? {
     let span = UInt64(nemesis.length.upperBound - nemesis.length.lowerBound + 1)
     let length = nemesis.length.lowerBound + Int(random.below(span))
-    guard let action = nemesis.make(abilities.nodes, &random) else { return nil }
+    guard let action = nemesis.make(nodes, &random) else { return nil }
     return FaultPlan(
       nemesis: nemesis.name, startMilliseconds: start, lengthMilliseconds: min(length, longest),
       action: action, seed: random.next())
@@ -76,7 +83,8 @@ enum FaultSchedule {
   /// One to three faults of different families, one a little after the other. They are dealt from a
   /// shuffled deck, so that every kind has its turn before one comes again.
   private static func mixture(
-    from start: Int, longest: Int, _ abilities: StageAbilities, _ deck: inout [Nemesis],
+    from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
+    _ deck: inout [Nemesis],
     _ random: inout SeededRandom
   ) -> [FaultPlan] {
     let target = [1, 1, 1, 2, 2, 3][Int(random.below(6))]
@@ -91,7 +99,7 @@ enum FaultSchedule {
       let delay = plans.isEmpty ? 0 : Int(random.below(UInt64(max(longest / 4, 1))))
       guard
         let plan = plan(
-          deck[position], from: start + delay, longest: max(longest - delay, 500), abilities,
+          deck[position], from: start + delay, longest: max(longest - delay, 500), nodes,
           &random),
         taken.isDisjoint(with: plan.action.families)
       else {

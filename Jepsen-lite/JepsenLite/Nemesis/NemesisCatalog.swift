@@ -5,6 +5,7 @@ struct StageAbilities: Hashable, Sendable {
   var nodes: Int
   var hasFramedLinks: Bool
   var usesFaultLibrary: Bool
+  var changesMembers = false
 }
 
 /// A kind of fault by its name on the command line.
@@ -20,18 +21,18 @@ struct Nemesis: Sendable {
   var isApart = false
   /// How long one takes, in milliseconds.
   var length = 5_000...10_000
-  /// Decides one fault for a cluster of so many nodes; `nil`: none.
-  var make: @Sendable (Int, inout SeededRandom) -> FaultAction?
+  /// Decides one fault for a cluster of these nodes; `nil`: none.
+  var make: @Sendable ([Int], inout SeededRandom) -> FaultAction?
 }
 
 enum NemesisCatalog {
   /// For `--help`: name, one line, least number of nodes.
   static var all: [(name: String, text: String, nodes: Int)] {
     (nemeses + [mix]).map { ($0.name, $0.text, $0.nodes) }
-      + [(membership, "not available yet: kvnode can't change its members", 1)]
+      + MemberChanges.nemeses.map { ($0.name, $0.text, 3) }
   }
 
-  static let membership = "membership"
+  private static let fixedMembers = "members change only in `jepsen-lite run` of kvnode"
   /// The one that is told who is cut off.
   static let partition = "partition"
   /// The name under which faults of a file run.
@@ -71,9 +72,10 @@ enum NemesisCatalog {
         return "nothing would be cut"
       }
     case .swizzle(let cut, let heal): links = cut + heal
+    case .members where !abilities.changesMembers: return fixedMembers
     case .disk, .slowClocks:
       if named.count > 1 { return "it is done to one node at a time" }
-    case .rates(let rates, _) where rates.count != abilities.nodes:
+    case .rates(let rates, _) where rates.count != abilities.nodes && !abilities.changesMembers:
       return "there are \(abilities.nodes) nodes, and each needs a rate"
     default: break
     }
@@ -103,8 +105,9 @@ enum NemesisCatalog {
   static func problem(_ names: [String], _ abilities: StageAbilities) -> String? {
     if names.isEmpty { return "give at least one nemesis, or none by its name" }
     for name in names {
-      if name == membership {
-        return "the nemesis membership is not available: kvnode can't change its members yet"
+      if MemberChanges.isNemesis(name) {
+        guard abilities.changesMembers else { return fixedMembers }
+        continue
       }
       guard let nemesis = named(name) else {
         let known = all.map(\.name).joined(separator: ", ")
@@ -142,7 +145,7 @@ enum NemesisCatalog {
       make: { _, _ in .partition(.isolate(.leader)) }),
     Nemesis(
       name: "isolate-follower", text: "a follower is cut off from all other nodes", nodes: 2,
-      make: { nodes, random in .partition(.isolate(.follower(index(nodes - 1, &random)))) }),
+      make: { nodes, random in .partition(.isolate(.follower(index(nodes.count - 1, &random)))) }),
     Nemesis(
       name: "halves", text: "a minority and a majority are cut off from each other", nodes: 3,
       make: { nodes, random in .partition(.halves(order: order(nodes, &random))) }),
@@ -168,7 +171,7 @@ enum NemesisCatalog {
       name: "swizzle", text: "links are cut one by one, and healed in another order", nodes: 2,
       length: 6_000...10_000,
       make: { nodes, random in
-        let links = NodeLink.all(nodes).shuffled(using: &random)
+        let links = NodeLink.among(nodes).shuffled(using: &random)
         let cut = Array(links.prefix(max(2, links.count * 2 / 3)))
         return .swizzle(cut: cut, heal: cut.shuffled(using: &random))
       }),
@@ -211,7 +214,7 @@ enum NemesisCatalog {
   private static let processes: [Nemesis] = [
     Nemesis(
       name: "kill-one", text: "kill -9 of a node, which is started again", length: 1_000...6_000,
-      make: { nodes, random in .kill(.these([1 + index(nodes, &random)])) }),
+      make: { nodes, random in .kill(.these([nodes[index(nodes.count, &random)]])) }),
     Nemesis(
       name: "kill-leader", text: "kill -9 of the leader", length: 1_000...6_000,
       make: { _, _ in .kill(.leader) }),
@@ -221,14 +224,14 @@ enum NemesisCatalog {
       make: { nodes, random in .kill(.majority(order: order(nodes, &random))) }),
     Nemesis(
       name: "kill-all", text: "kill -9 of all nodes at once", length: 500...3_000,
-      make: { nodes, _ in .kill(.these(Array(1...nodes))) }),
+      make: { nodes, _ in .kill(.these(nodes)) }),
     Nemesis(
       name: "pause-leader", text: "the leader is stopped for longer than an election, and goes on",
       length: 2_000...8_000, make: { _, _ in .pause(.leader) }),
     Nemesis(
       name: "pause-one", text: "a node is stopped for a while, and goes on",
       length: 2_000...8_000,
-      make: { nodes, random in .pause(.these([1 + index(nodes, &random)])) }),
+      make: { nodes, random in .pause(.these([nodes[index(nodes.count, &random)]])) }),
   ]
 
   private static let clocks: [Nemesis] = [
@@ -254,7 +257,7 @@ enum NemesisCatalog {
       text: "clocks run apart by what leases allow for (up to 4 %), then the leader is cut off",
       nodes: 2, needsFaultLibrary: true,
       make: { nodes, random in
-        .rates((0..<nodes).map { _ in 960 + index(81, &random) }, .leader)
+        .rates((0..<(nodes.max() ?? 0)).map { _ in 960 + index(81, &random) }, .leader)
       }),
     Nemesis(
       name: "clock-rate-beyond",
@@ -274,7 +277,7 @@ enum NemesisCatalog {
       make: { nodes, random in .powerLoss(.majority(order: order(nodes, &random))) }),
     Nemesis(
       name: "power-loss-all", text: "the same for all nodes at once", needsFaultLibrary: true,
-      length: 500...3_000, make: { nodes, _ in .powerLoss(.these(Array(1...nodes))) }),
+      length: 500...3_000, make: { nodes, _ in .powerLoss(.these(nodes)) }),
     Nemesis(
       name: "fsync-error", text: "a node's fsync fails: it must stop, and is started again",
       needsFaultLibrary: true,
@@ -294,7 +297,7 @@ enum NemesisCatalog {
     Nemesis(
       name: "flip-bits", text: "bits are flipped in files of a minority of stopped nodes", nodes: 3,
       make: { nodes, random in
-        let some = order(nodes, &random).prefix(1 + index((nodes - 1) / 2, &random))
+        let some = order(nodes, &random).prefix(1 + index((nodes.count - 1) / 2, &random))
         return .flipBits(.these(some.sorted()), bits: 1 + index(4, &random))
       }),
   ]
@@ -305,12 +308,12 @@ enum NemesisCatalog {
     Int(random.below(UInt64(max(bound, 1))))
   }
 
-  private static func order(_ nodes: Int, _ random: inout SeededRandom) -> [Int] {
-    Array(1...nodes).shuffled(using: &random)
+  private static func order(_ nodes: [Int], _ random: inout SeededRandom) -> [Int] {
+    nodes.shuffled(using: &random)
   }
 
   /// Two times of three the leader: the more telling victim.
-  private static func leaderOrAny(_ nodes: Int, _ random: inout SeededRandom) -> NodeChoice {
-    random.chance(2, in: 3) ? .leader : .these([1 + index(nodes, &random)])
+  private static func leaderOrAny(_ nodes: [Int], _ random: inout SeededRandom) -> NodeChoice {
+    random.chance(2, in: 3) ? .leader : .these([nodes[index(nodes.count, &random)]])
   }
 }

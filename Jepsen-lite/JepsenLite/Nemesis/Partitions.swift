@@ -8,10 +8,11 @@ struct NodeLink: Hashable, Sendable, Comparable, CustomStringConvertible {
   static func < (a: Self, b: Self) -> Bool { (a.from, a.to) < (b.from, b.to) }
 
   /// Every link of a cluster, in order.
-  static func all(_ nodes: Int) -> [NodeLink] {
-    guard nodes > 1 else { return [] }
-    return (1...nodes).flatMap { from in
-      (1...nodes).filter { $0 != from }.map { NodeLink(from: from, to: $0) }
+  static func all(_ nodes: Int) -> [NodeLink] { nodes > 1 ? among(Array(1...nodes)) : [] }
+
+  static func among(_ nodes: [Int]) -> [NodeLink] {
+    nodes.flatMap { from in
+      nodes.filter { $0 != from }.map { NodeLink(from: from, to: $0) }
     }
   }
 }
@@ -36,17 +37,21 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   /// None where it takes a leader, and nobody is known to lead: to hit any other node would be
   /// another fault than the one that the schedule names.
   func nodes(of count: Int, leader: Int?) -> [Int] {
+    nodes(among: Array(1...count), leader: leader)
+  }
+
+  func nodes(among present: [Int], leader: Int?) -> [Int] {
     if case .these(let nodes) = self { return nodes }
-    guard let leading = count == 1 ? 1 : leader else { return [] }
+    guard let leading = present.count == 1 ? present[0] : leader else { return [] }
     switch self {
     case .leader: return [leading]
     case .follower(let number):
-      let others = (1...count).filter { $0 != leading }
+      let others = present.filter { $0 != leading }
       return others.isEmpty ? [leading] : [others[number % others.count]]
     case .these(let nodes): return nodes
     case .majority(let order):
-      let others = order.filter { $0 != leading }
-      return ([leading] + others.prefix(count / 2)).sorted()
+      let others = order.filter { $0 != leading && present.contains($0) }
+      return ([leading] + others.prefix(present.count / 2)).sorted()
     }
   }
 
@@ -99,7 +104,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     case .isolate(let choice):
       return crossing(nodes, Set(choice.nodes(of: nodes, leader: leader)))
     case .halves(let order):
-      return crossing(nodes, Set(order.prefix(nodes / 2)))
+      return crossing(nodes, Set(order.prefix(order.count / 2)))
     case .groups(let groups):
       return Set(
         NodeLink.all(nodes).filter { link in
@@ -147,15 +152,26 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
+  /// The same with its victims chosen among the present nodes.
+  func naming(among present: [Int], leader: Int?) -> Partition {
+    let victims = NodeChoice.these(choice?.nodes(among: present, leader: leader) ?? [])
+    return switch self {
+    case .isolate: .isolate(victims)
+    case .deaf: .deaf(victims)
+    case .mute: .mute(victims)
+    case .halves, .groups, .links, .bridge, .ring: self
+    }
+  }
+
   /// The nodes that it is about.
   func nodes(of count: Int, leader: Int?) -> [Int] {
     switch self {
     case .isolate(let choice), .deaf(let choice), .mute(let choice):
       choice.nodes(of: count, leader: leader)
-    case .halves(let order): order.prefix(count / 2).sorted()
+    case .halves(let order): order.prefix(order.count / 2).sorted()
     case .groups(let groups): groups.min { $0.count < $1.count } ?? []
     case .links(let links): Set(links.flatMap { [$0.from, $0.to] }).sorted()
-    case .bridge, .ring: Array(1...count)
+    case .bridge(let order), .ring(let order): order.sorted()
     }
   }
 
@@ -165,7 +181,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     switch self {
     case .isolate: return "\(hit) cut off from all others"
     case .halves(let order):
-      return "\(hit) cut off from \(NodeChoice.list(order.dropFirst(count / 2).sorted()))"
+      return "\(hit) cut off from \(NodeChoice.list(order.dropFirst(order.count / 2).sorted()))"
     case .groups(let groups):
       return groups.map { NodeChoice.list($0) }.joined(separator: " cut off from ")
     case .links(let links):

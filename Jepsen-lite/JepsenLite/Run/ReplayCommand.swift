@@ -112,8 +112,11 @@ package enum ReplayCommand {
   // MARK: Shrinking
 
   private static func shrink(
-    _ stored: StoredRun, _ faults: [ScheduledFault], _ request: Request
+    _ stored: StoredRun, _ all: [ScheduledFault], _ request: Request
   ) async throws(SystemProblem) -> SimulationCommand.ExitCode {
+    // Changes of members always stay: later orders name the nodes that they add.
+    let changes = all.filter { $0.action.change != nil }
+    let faults = all.filter { $0.action.change == nil }
     if Verdict.Status(of: try JudgeCommand.judge(request.folder)) == .passed {
       SimulationCommand.show("the run in \(request.folder) has passed: there is nothing to shrink")
       return .passed
@@ -123,7 +126,8 @@ package enum ReplayCommand {
       number += 1
       SimulationCommand.say("run \(number): \(some.count) of \(faults.count) faults")
       return await RunCommand.run(
-        try arguments(stored, some, out: "\(request.out)-\(number)", replacing: request.replaces))
+        try arguments(
+          stored, changes + some, out: "\(request.out)-\(number)", replacing: request.replaces))
     }
     var first = SimulationCommand.ExitCode.passed
     for _ in 0..<RealShrinker.tries where first != .violated && !Interrupt.wasAsked {
@@ -147,7 +151,7 @@ package enum ReplayCommand {
         ? "told to end: \(kept.count) of \(faults.count) faults are left so far"
         : "\(kept.count) of \(faults.count) faults are left: none of them could be left out in "
           + "\(RealShrinker.tries) tries")
-    for fault in kept { SimulationCommand.show("\(fault)") }
+    for fault in changes + kept { SimulationCommand.show("\(fault)") }
     return .violated
   }
 }

@@ -1,9 +1,9 @@
 internal import JepsenHistory
 internal import JepsenNetwork
 
-/// Reads every record from every node by itself, once all has healed: all copies must be equal,
-/// byte by byte, as clients see them. Meanwhile clients reach one node only, so that nobody else
-/// can answer a stale read.
+/// Reads every record from every node that the present map names for it, once all has healed: all
+/// copies must be equal, byte by byte, as clients see them. Meanwhile clients reach one node only,
+/// so that nobody else can answer a stale read.
 struct ReplicaReads {
   static let name = "every node holds the same records"
   /// More keys are not read, and the verdict says so.
@@ -24,7 +24,7 @@ struct ReplicaReads {
   /// `stale`: what the node itself has.
   var level = Call.Level.stale
 
-  /// What a node holds; `nil`: the read was not answered by it.
+  /// The keys that a node replicates; `nil`: the read was not answered by it.
   typealias Found = [String: Answer?]
 
   func verdict(_ history: [HistoryOperation]) async -> Verdict {
@@ -48,7 +48,12 @@ struct ReplicaReads {
 
   private func look(at keys: [String], leftOut: Int) async -> Verdict {
     var found: [(node: Int, records: Found)] = []
-    for node in 1...stage.layout.nodes { found.append((node, await read(keys, from: node))) }
+    let control = stage.system?.memberControl
+    _ = await control?.view()
+    for node in stage.present {
+      let held = keys.filter { control?.holders(of: $0)?.contains(node) ?? true }
+      found.append((node, await read(held, from: node)))
+    }
     return Self.judge(found, keys: keys, leftOut: leftOut)
   }
 
@@ -62,7 +67,7 @@ struct ReplicaReads {
     let token = stage.board.lay(rules)
     defer { stage.board.lift(token) }
     guard let client = try? await connect(firstClient + node) else {
-      return [:]
+      return Dictionary(uniqueKeysWithValues: keys.map { ($0, nil) })
     }
     var found: Found = [:]
     let deadline = ContinuousClock.now + Self.timeout
@@ -89,8 +94,10 @@ struct ReplicaReads {
     var unread = 0
     for key in keys {
       var first: (node: Int, values: [String])?
+      if !found.contains(where: { $0.records[key] != nil }) { unread += 1 }
       for (node, records) in found {
-        guard let answer = records[key] ?? nil else {
+        guard let read = records[key] else { continue }
+        guard let answer = read else {
           unread += 1
           continue
         }
@@ -106,17 +113,19 @@ struct ReplicaReads {
         }
       }
     }
+    let reads = found.reduce(0) { $0 + $1.records.count }
     let remaining = leftOut > 0 ? "; \(leftOut) keys more were left out" : ""
     guard unread == 0, !keys.isEmpty else {
       return Verdict(
         name, .unknown, method: method,
         text: keys.isEmpty
           ? "there is no key to read"
-          : "\(unread) of \(keys.count * found.count) reads were not answered" + remaining)
+          : "\(unread) of \(reads) reads were not answered" + remaining)
     }
     return Verdict(
       name, .passed, method: method,
-      text: "\(keys.count) keys read on each of \(found.count) nodes: all equal" + remaining)
+      text: "\(reads) copies of \(keys.count) keys read on \(found.count) nodes: all equal"
+        + remaining)
   }
 
   private static func shown(_ values: [String]) -> String {

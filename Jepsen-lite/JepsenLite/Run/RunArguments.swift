@@ -106,7 +106,8 @@ package struct RunArguments: Hashable, Sendable {
     }
     let end = Double(faults.map(\.endMilliseconds).max() ?? 0) / 1000
     if !isLengthGiven { seconds = (end + Self.calmAfterSchedule).rounded(.up) }
-    guard seconds > end else {
+    // The load goes on by itself while members change.
+    guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
       throw Problem(text: "the last fault ends at \(Self.short(end)) s: give --seconds more")
     }
     nemeses = [NemesisCatalog.schedule]
@@ -236,6 +237,12 @@ package struct RunArguments: Hashable, Sendable {
 
   /// Answered operations a second, below which a run is no test.
   package var leastRate: Double { minimumRate ?? (rate == 0 ? 10 : Double(rate) / 5) }
+
+  /// The nemeses that do something other than change members.
+  var faultNemeses: [String] {
+    if !faults.isEmpty, faults.allSatisfy({ $0.action.change != nil }) { return [] }
+    return nemeses.filter { $0 != "none" && !MemberChanges.isNemesis($0) }
+  }
 
   /// The keyspace that clients use.
   var keyspace: KVKeyspace {

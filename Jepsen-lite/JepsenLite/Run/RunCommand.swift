@@ -57,6 +57,9 @@ package enum RunCommand {
       settings.logKeep = arguments.logKeep
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
+      // What moves alone cost is measured as an application sees it, with no retry by the harness.
+      settings.rotatesCoordinators =
+        MemberChanges(arguments).all.isEmpty || !arguments.faultNemeses.isEmpty
       return try KVSystem(nodes: arguments.nodes, settings: settings)
     }
   }
@@ -75,7 +78,7 @@ package enum RunCommand {
     SimulationCommand.say(
       written ? "report: \(folder.file("report.html"))" : "the report could not be written")
     if record.status == .passed, !arguments.keepsData {
-      for node in 1...arguments.nodes {
+      for node in 1...MemberChanges(arguments).nodes {
         Scratch.remove(folder.file("node-\(node)"))
         Scratch.remove(folder.file("faults-\(node)"))
       }

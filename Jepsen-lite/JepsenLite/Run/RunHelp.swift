@@ -10,7 +10,7 @@ enum RunHelp {
       --nemesis N,…    what goes wrong (none); see below
       --groups G       who is cut off from whom by partition, as n1,n2/n3
       --schedule FILE  these faults instead: lines 'at 10 s: cut n3 for 5 s'
-      --seconds S      how long the load lasts (60)
+      --seconds S      how long the load lasts (60); longer while members change
       --rate N         operations a second of all clients; 0: no limit (200)
       --clients N      (10)
       --nodes N        (3)

@@ -8,24 +8,37 @@ struct RunPlan {
   let system: any SystemUnderTest
   let folder: RunFolder
   let workload: any Workload
+  private let changes: MemberChanges
 
   init(_ arguments: RunArguments, _ system: any SystemUnderTest, _ folder: RunFolder) {
     self.arguments = arguments
     self.system = system
     self.folder = folder
     workload = WorkloadCatalog.make(for: arguments)
+    changes = MemberChanges(arguments)
   }
 
   /// Why this can't be run, in a sentence.
   static func problem(_ arguments: RunArguments, _ system: any SystemUnderTest) -> String? {
-    let abilities = StageAbilities(
+    let changes = MemberChanges(arguments)
+    var abilities = StageAbilities(
       nodes: arguments.nodes, hasFramedLinks: system.hasFramedLinks,
-      usesFaultLibrary: usesFaultLibrary(arguments, system))
+      usesFaultLibrary: usesFaultLibrary(arguments, system),
+      changesMembers: !changes.all.isEmpty && system.memberControl != nil)
+    if let problem = changes.problem { return problem }
+    if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
+      return "a write at level one may be on the replaced disk alone, and is lost with it: use "
+        + "--level quorum, or the nemeses grow and shrink"
+    }
     guard arguments.faults.isEmpty else {
+      abilities.nodes = changes.nodes
       return NemesisCatalog.problem(with: arguments.faults, abilities)
     }
-    return NemesisCatalog.problem(arguments.nemeses, abilities)
-      ?? FaultSchedule.problem(arguments.nemeses, seconds: arguments.seconds)
+    if let problem = NemesisCatalog.problem(arguments.nemeses, abilities) { return problem }
+    guard changes.all.isEmpty else {
+      return arguments.groups.map { _ in "--groups needs members that stay: use --schedule" }
+    }
+    return FaultSchedule.problem(arguments.nemeses, seconds: arguments.seconds)
   }
 
   static func usesFaultLibrary(
@@ -43,7 +56,7 @@ struct RunPlan {
   /// Throws a sentence where the run could not be made.
   func carryOut() async throws -> RunRecord {
     let stage = try Stage.prepare(
-      folder: folder.path, system: arguments.nodes, hasDirectedPorts: system.hasDirectedPorts,
+      folder: folder.path, system: changes.nodes, hasDirectedPorts: system.hasDirectedPorts,
       hasFramedLinks: system.hasFramedLinks, hasSeparatePeerPorts: arguments.system == .etcd,
       usesFaultLibrary: Self.usesFaultLibrary(arguments, system))
     return try await stage.endAfter { try await carryOut(on: stage) }
@@ -93,6 +106,11 @@ struct RunPlan {
     record.verdicts = Judge(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
     record.asked = [healed] + copies + inside.map { Verdict($0) }
     if let ends = RunValidity.verdict(ofEnds: stage.unexpectedEnds()) { record.asked.append(ends) }
+    if !changes.all.isEmpty {
+      let members = MembershipVerdicts(changes, faults: record.faults)
+      record.asked.append(members.completion(needsOverlap: arguments.faults.isEmpty))
+      if let service = members.service(record.history) { record.verdicts.append(service) }
+    }
     record.asked.append(
       validity(recorder, loadCounts, record, finalFrom: finalFrom, stop).verdict)
     record.verdicts += record.asked
@@ -119,14 +137,15 @@ struct RunPlan {
   ) async -> [FaultRecord] {
     let clock = recorder.clock
     let end = UInt64(arguments.seconds * 1e9)
+    let isOver = StopFlag()
     let faults = Task {
-      guard arguments.faults.isEmpty else {
-        return await stage.carryOut(arguments.faults, clock: clock, hotKey: workload.hotKey)
+      let records = await inject(on: stage, clock)
+      if !changes.all.isEmpty {
+        // The load lasts as long as the changes do, and sees the last placement.
+        _ = await clock.wait(until: max(end, clock.now + Stage.leastCalmNanoseconds))
+        isOver.set()
       }
-      return await stage.runNemeses(
-        arguments.nemeses, groups: arguments.groups, seconds: arguments.seconds,
-        seed: arguments.seed, clock: clock,
-        hotKey: workload.hotKey)
+      return records
     }
     let watcher = Task {
       var lastSaid: UInt64 = 0
@@ -136,6 +155,7 @@ struct RunPlan {
         if Interrupt.wasAsked, !stop.isSet {
           say("told to end: healing, then judging what there is (once more ends at once)")
           stop.set()
+          isOver.set()
           faults.cancel()
         }
         let now = clock.now
@@ -152,10 +172,25 @@ struct RunPlan {
             + "\(counts.refused) refused, \(counts.unknown) unknown")
       }
     }
-    await load.run(workload, connections, recorder, until: end, stop)
+    await load.run(workload, connections, recorder, until: changes.all.isEmpty ? end : .max, isOver)
     let records = await faults.value
     watcher.cancel()
     return records
+  }
+
+  private func inject(on stage: Stage, _ clock: RunClock) async -> [FaultRecord] {
+    guard arguments.faults.isEmpty else {
+      return await stage.carryOut(arguments.faults, clock: clock, hotKey: workload.hotKey)
+    }
+    guard changes.all.isEmpty else {
+      stage.beginWatch(clock: clock, hotKey: workload.hotKey)
+      var nemesis = MembershipNemesis(
+        arguments.nemeses, seed: arguments.seed, on: stage, clock: clock)
+      return await nemesis.run(changes.all, seconds: arguments.seconds)
+    }
+    return await stage.runNemeses(
+      arguments.nemeses, groups: arguments.groups, seconds: arguments.seconds,
+      seed: arguments.seed, clock: clock, hotKey: workload.hotKey)
   }
 
   private var settings: [(name: String, value: String)] {
@@ -185,10 +220,11 @@ struct RunPlan {
       problems.append("\(system.name) has no such call: \(call)")
     }
     if let problem = recorder.fileProblem { problems.append(problem) }
-    let seconds = min(arguments.seconds, Double(record.loadEndNanoseconds) / 1e9)
+    let lasted = Double(record.loadEndNanoseconds) / 1e9
+    let seconds = changes.all.isEmpty ? min(arguments.seconds, lasted) : lasted
     return RunValidity(
       counts: counts, seconds: seconds, leastRate: arguments.leastRate,
-      nemeses: arguments.nemeses.filter { $0 != "none" }, faults: record.faults,
+      nemeses: arguments.faultNemeses, faults: record.faults.filter { !$0.changesMembers },
       finalReadsFailed: Self.unread(record.history, from: finalFrom),
       wasInterrupted: stop.isSet, wasFull: recorder.isFull, otherProblems: problems,
       history: record.history.filter { $0.startNanoseconds < record.loadEndNanoseconds },

@@ -35,6 +35,6 @@ extension Stage {
     }
     return Verdict(
       "heals", .passed, method: method,
-      text: "all faults were ended, and all \(nodes.count) nodes served within \(elapsed) s")
+      text: "all faults were ended, and all \(present.count) nodes served within \(elapsed) s")
   }
 }

@@ -10,17 +10,25 @@ extension Stage {
 
   var abilities: StageAbilities {
     StageAbilities(
-      nodes: layout.nodes, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary)
+      nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary)
   }
 
-  /// Carries out given faults, each at its time whatever became of those before it.
+  /// Carries out given faults, each at its time whatever became of those before it. Only a
+  /// change of members waits for the change before it.
   func carryOut(
     _ faults: [ScheduledFault], clock: RunClock, hotKey: String
   ) async -> [FaultRecord] {
     beginWatch(clock: clock, hotKey: hotKey)
-    let round = FaultRound(plans: faults.map(\.plan))
-    let done = await carryOut(
+    let plans = faults.map(\.plan)
+    let round = FaultRound(plans: plans.filter { $0.action.change == nil })
+    async let others = carryOut(
       round, startingAt: UInt64(round.startMilliseconds) * 1_000_000, clock)
+    var done: [FaultRecord] = []
+    for plan in plans where plan.action.change != nil && done.allSatisfy(\.didBite) {
+      done += await carryOut(
+        FaultRound(plans: [plan]), startingAt: UInt64(plan.startMilliseconds) * 1_000_000, clock)
+    }
+    done += await others
     for fault in done { log(fault) }
     return done.sorted { $0.startNanoseconds < $1.startNanoseconds }
   }
@@ -60,7 +68,7 @@ extension Stage {
     return records
   }
 
-  private func carryOut(
+  func carryOut(
     _ round: FaultRound, startingAt start: UInt64, _ clock: RunClock
   ) async -> [FaultRecord] {
     await withTaskGroup(of: (Int, FaultRecord?).self) { group in
@@ -83,7 +91,7 @@ extension Stage {
     }
   }
 
-  private func log(_ record: FaultRecord) {
+  func log(_ record: FaultRecord) {
     Scratch.append(record.jsonLine + "\n", to: layout.folder + "/faults.jsonl")
   }
 }

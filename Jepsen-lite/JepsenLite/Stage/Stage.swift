@@ -143,11 +143,15 @@ final class Stage: Sendable {
 
   func node(_ number: Int) -> StageNode { nodes[number - 1] }
 
+  /// The numbers of the nodes that are part of the cluster now.
+  var present: [Int] { nodes.filter(\.isPresent).map(\.number) }
+
   // MARK: The cluster's life
 
-  /// All nodes, until all serve.
+  /// The nodes that form the cluster, until all serve. The others are absent until they join.
   func start(_ system: any SystemUnderTest) async throws {
     cast.withLock { $0.system = system }
+    for node in nodes { node.isPresent = node.number <= system.nodes }
     for node in nodes { try await launch(node) }
     let deadline = ContinuousClock.now + Self.healthTimeout
     while let trouble = await system.trouble() {
@@ -158,23 +162,25 @@ final class Stage: Sendable {
       }
       try await Task.sleep(for: HarnessLimits.poll)
     }
-    if let without = nodes.first(where: { $0.faults.map { !$0.isLoaded } ?? false }) {
+    if let without = nodes.first(where: { $0.isPresent && $0.faults?.isLoaded == false }) {
       throw StageFailure(
         "n\(without.number) has not loaded the fault library: faults of its disk and its clocks "
           + "would have no effect")
     }
   }
 
-  /// Starts a node's process; nothing where it runs.
+  /// Starts a node's process; nothing where it runs or is absent.
   func launch(_ node: StageNode) async throws {
-    guard let system, !node.isRunning else { return }
-    let launch = system.launch(node.number, layout)
-    let loaded = node.faults?.environment ?? [:]
-    let sizeBefore = Scratch.size(node.log)
-    node.began(
-      try await spawner.start(
-        launch.command, environment: launch.environment.merging(loaded) { $1 }, output: node.log),
-      of: system, sayingFrom: sizeBefore)
+    guard let system else { return }
+    try await node.startOnce {
+      let launch = system.launch(node.number, layout)
+      let loaded = node.faults?.environment ?? [:]
+      let sizeBefore = Scratch.size(node.log)
+      node.began(
+        try await spawner.start(
+          launch.command, environment: launch.environment.merging(loaded) { $1 }, output: node.log),
+        of: system, sayingFrom: sizeBefore)
+    }
   }
 
   /// Ends all processes and proxies. What `nodeStates` and `unexpectedEnds` say stays.
@@ -234,7 +240,9 @@ final class Stage: Sendable {
   /// What is not well: a process that should run and does not, or what the system says.
   func trouble() async -> String? {
     for node in nodes { node.notice() }
-    if let down = nodes.first(where: { !$0.isRunning }) { return "n\(down.number) is down" }
+    if let down = nodes.first(where: { $0.isPresent && !$0.isRunning }) {
+      return "n\(down.number) is down"
+    }
     if let paused = nodes.first(where: { $0.processState == "T" }) {
       return "n\(paused.number) is stopped by a signal"
     }

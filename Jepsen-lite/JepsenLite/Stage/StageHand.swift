@@ -120,7 +120,7 @@ struct StageHand {
 
   private func status() async -> String {
     var lines: [String] = []
-    let reports = await system.reports()
+    let reports = await system.reports().all
     for node in stage.nodes {
       node.notice()
       var parts: [String] = []
@@ -128,7 +128,7 @@ struct StageHand {
         parts.append("down")
       } else if node.isPaused {
         parts.append("stopped")
-      } else if let report = reports[node.number - 1] {
+      } else if let report = reports.first(where: { $0.node.rawValue == node.number }) {
         let leads = report.groups.count { $0.role == .leader }
         parts.append("runs, leads \(leads) of \(report.groups.count) groups")
       } else {

@@ -48,6 +48,11 @@ final class StageNode: Sendable {
     /// How it ended while it was excused.
     var excusedEnd: ExitStatus?
     var findings: [NodeFinding] = []
+    var isPresent = true
+    var isStarting = false
+    /// How it may end because it joins or leaves, whatever fault it is under.
+    var memberEnds: [ExpectedEnd] = []
+    var hasMetMemberEnd = false
   }
 
   private let state = Locked(State())
@@ -71,6 +76,39 @@ final class StageNode: Sendable {
   var findings: [NodeFinding] { state.withLock { $0.findings } }
   var excusedEnd: ExitStatus? { state.withLock { $0.excusedEnd } }
 
+  /// It is part of the cluster. An absent node is not started, and no fault is done to it.
+  var isPresent: Bool {
+    get { state.withLock { $0.isPresent } }
+    set { state.withLock { $0.isPresent = newValue } }
+  }
+
+  /// While it joins or leaves it may end in these ways.
+  func allow(memberEnds ends: [ExpectedEnd]) {
+    notice()
+    state.withLock { $0.memberEnds = ends }
+  }
+
+  /// Its last process ended in a way that `allow(memberEnds:)` named.
+  var hasMetMemberEnd: Bool {
+    notice()
+    return state.withLock { $0.hasMetMemberEnd }
+  }
+
+  /// Runs `start` unless the node is absent, runs, or is being started by another task.
+  func startOnce(_ start: () async throws -> Void) async rethrows {
+    notice()
+    let mayStart = state.withLock { state in
+      guard state.isPresent, !state.isStarting, state.process?.isRunning != true else {
+        return false
+      }
+      state.isStarting = true
+      return true
+    }
+    guard mayStart else { return }
+    defer { state.withLock { $0.isStarting = false } }
+    try await start()
+  }
+
   /// The last lines of what it said, for a sentence.
   var lastWords: String {
     let lines = Scratch.read(log, from: max(0, Scratch.size(log) - 4096)).split(separator: "\n")
@@ -89,6 +127,7 @@ final class StageNode: Sendable {
       state.isEnding = false
       state.isPaused = false
       state.excusedEnd = nil
+      state.hasMetMemberEnd = false
     }
   }
 
@@ -118,7 +157,9 @@ final class StageNode: Sendable {
       }
       state.process = nil
       state.isPaused = false
-      if let excuse = state.excuse {
+      if state.memberEnds.contains(where: { $0.isMet(by: status, saying: said) }) {
+        state.hasMetMemberEnd = true
+      } else if let excuse = state.excuse {
         if excuse.ends.contains(where: { $0.isMet(by: status, saying: said) }) {
           state.excusedEnd = status
           return
@@ -181,7 +222,7 @@ final class StageNode: Sendable {
   var processState: Character? { process?.state }
 
   func condition(leader: Int?) -> NodeState.Condition {
-    guard isRunning else { return .down }
+    guard isRunning else { return isPresent ? .down : .absent }
     if isPaused { return .paused }
     guard let leader else { return .running }
     return leader == number ? .leader : .follower

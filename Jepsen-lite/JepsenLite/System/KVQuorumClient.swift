@@ -40,12 +40,15 @@ final class KVQuorumClient: SystemClient {
   /// What all of them have seen: to the nodes they are one client.
   private let session = Locked(SessionToken())
 
-  /// `ports`: where the nodes are reached. `home`: the node that it is beside, counted from 1.
+  /// The nodes that replicate a key; they are asked first. `nil`: all do.
+  private let holders: @Sendable (String) -> [Int]?
+
+  /// `clients`: one for each node, or one for all. `home`: the node that it is beside, from 1.
   init(
-    _ ports: [UInt16], _ keyspace: KVKeyspace, startingAt first: Int, beside home: Int? = nil
-  ) throws(KVError) {
-    var clients: [Client] = []
-    for own in ports.indices { clients.append(try Client(reaching: own + 1, of: ports)) }
+    _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0, beside home: Int? = nil,
+    holders: @escaping @Sendable (String) -> [Int]?
+  ) {
+    self.holders = holders
     self.clients = clients
     self.keyspace = keyspace
     let now = ContinuousClock.now
@@ -62,7 +65,9 @@ final class KVQuorumClient: SystemClient {
   func perform(_ call: Call, timeout: Duration) async -> Answer {
     let deadline = ContinuousClock.now + timeout
     var answer = Answer(.refused("no time was left"))
-    for at in turn.withLock({ $0.order() }) {
+    let order = turn.withLock { $0.order() }
+    let replicas = holders(of: call)?.map { $0 - 1 } ?? order
+    for at in order.filter(replicas.contains) + order.filter({ !replicas.contains($0) }) {
       let left = deadline - ContinuousClock.now
       guard left > .zero else { break }
       answer = await perform(call, by: clients[at], timeout: left)
@@ -74,6 +79,14 @@ final class KVQuorumClient: SystemClient {
       turn.withLock { $0.refused(at) }
     }
     return answer
+  }
+
+  private func holders(of call: Call) -> [Int]? {
+    switch call {
+    case .read(let key, _), .write(let key, _), .replace(let key, _, _), .delete(let key):
+      holders(key)
+    case .compareAndSet, .deleteVersion, .add, .scan, .run: nil
+    }
   }
 
   private func perform(_ call: Call, by client: Client, timeout: Duration) async -> Answer {
@@ -133,9 +146,11 @@ final class KVQuorumClient: SystemClient {
 extension Client {
   /// One that reaches a single node: where the others are said to be nobody listens.
   convenience init(reaching node: Int, of ports: [UInt16]) throws(KVError) {
-    try self.init(
-      endpoints: ports.enumerated().map { at, port in
-        "\(at + 1)=127.0.0.1:\(at + 1 == node ? port : UInt16(at + 1))"
-      })
+    try self.init(ports: ports.enumerated().map { $0 + 1 == node ? $1 : UInt16($0 + 1) })
+  }
+
+  /// One that reaches the nodes at these ports, whatever the map says.
+  convenience init(ports: [UInt16]) throws(KVError) {
+    try self.init(endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" })
   }
 }

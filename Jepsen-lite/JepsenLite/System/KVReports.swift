@@ -100,6 +100,23 @@ struct KVReports {
         + "applied the same ones, by their digest")
   }
 
+  /// No replica is missing, and none is left behind. `mapped`: by group, the nodes in the map.
+  func placement(_ mapped: [[NodeID]]) -> Inspection {
+    let name = "replicas are where the map says"
+    guard !mapped.isEmpty else {
+      return Inspection(name, isGood: false, couldCheck: false, text: "no node gave the map")
+    }
+    for (number, nodes) in mapped.enumerated() {
+      let found = groups.first { $0.group.rawValue == number }?.copies.map(\.node) ?? []
+      guard found.sorted() != nodes.sorted() else { continue }
+      return Inspection(
+        name, isGood: false,
+        text: "group \(number) is on \(found.sorted()), and the map names \(nodes.sorted())")
+    }
+    return Inspection(
+      name, isGood: true, text: "\(mapped.joined().count) replicas, and no others")
+  }
+
   var agreement: Inspection {
     let trouble = leaderTrouble
     return Inspection(

@@ -1,9 +1,7 @@
 internal import Glibc
 internal import KVBase
 internal import KVClient
-internal import KVClientCore
 internal import KVCommand
-internal import KVPlacement
 internal import KVWire
 
 /// `kvnode` under test: how a node is started, and what the nodes say of themselves.
@@ -20,26 +18,23 @@ package final class KVSystem: SystemUnderTest {
     package var plant: String?
     /// Those that clients use; the first is that of clients who are told nothing else.
     package var keyspaces = [KVKeyspace.first]
+    /// Each call to an ap keyspace begins at another replica. Else the client library chooses.
+    package var rotatesCoordinators = true
 
     package init() {}
-  }
-
-  private struct State: Sendable {
-    var layout: Layout?
-    var admin: Client?
-    var version = ""
-    var partitions = 0
   }
 
   package let nodes: Int
   package let settings: Settings
   private let program: String
-  private let state = Locked(State())
+  private let members: KVMembers
+  private let version = Locked("")
 
   /// Throws a sentence where there is no program.
   package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
     self.nodes = nodes
     self.settings = settings
+    members = KVMembers(founders: nodes)
     program = (settings.bin ?? Scratch.ownFolder) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
       throw SystemProblem("there is no program \(program): give its folder with --bin")
@@ -47,9 +42,10 @@ package final class KVSystem: SystemUnderTest {
   }
 
   package var name: String {
-    let version = state.withLock { $0.version }
+    let version = version.withLock { $0 }
     return version.isEmpty ? "kvnode" : "kvnode \(version)"
   }
+  package var memberControl: (any MemberControl)? { members }
   package var hasDirectedPorts: Bool { true }
   package var hasFramedLinks: Bool { true }
   /// An ap keyspace has none.
@@ -81,20 +77,24 @@ package final class KVSystem: SystemUnderTest {
   // MARK: Starting
 
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
-    state.withLock { $0.layout = layout }
-    let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
+    members.listen(on: layout.clientPorts)
     // A proxy stands on each directed link.
-    let proxies = (1...nodes).filter { $0 != node }.map {
-      "\($0)=127.0.0.1:\(layout.links[node - 1][$0 - 1])"
-    }
+    func proxy(to other: Int) -> String { "127.0.0.1:\(layout.links[node - 1][other - 1])" }
+    let proxies = (1...layout.nodes).filter { $0 != node }.map { "\($0)=\(proxy(to: $0))" }
     var command = [
-      program, "--id", "\(node)", "--peers", peers.joined(separator: ","), "--peer-address",
-      proxies.joined(separator: ","), "--listen", "127.0.0.1:\(layout.clientPorts[node - 1])",
+      program, "--id", "\(node)", "--peer-address", proxies.joined(separator: ","),
+      "--listen", "127.0.0.1:\(layout.clientPorts[node - 1])",
       "--data-dir", layout.directory(of: node),
       "--events", layout.events(of: node), "--linearizable-reads", settings.reads,
     ]
-    // More nodes should mean more copies: else most faults would miss most keys.
-    if nodes > 3 { command += ["--replication", "\(copies)"] }
+    if members.isJoiner(node), let contact = members.numbers.first(where: { $0 != node }) {
+      command += ["--join", proxy(to: contact)]
+    } else {
+      let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
+      command += ["--peers", peers.joined(separator: ",")]
+      // More nodes should mean more copies: else most faults would miss most keys.
+      if nodes > 3 { command += ["--replication", "\(copies)"] }
+    }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     let environment = settings.plant.map { ["KVNODE_PLANT": $0] } ?? [:]
     return Launch(command: command, environment: environment)
@@ -102,7 +102,7 @@ package final class KVSystem: SystemUnderTest {
 
   package func prepare() async throws {
     for keyspace in settings.keyspaces where keyspace != .first {
-      try await admin()?.createKeyspace(keyspace.name, mode: keyspace.mode)
+      try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
     }
   }
 
@@ -115,152 +115,112 @@ package final class KVSystem: SystemUnderTest {
     client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {
     let ports = place.map { layout.placeLinks[$0 - 1] } ?? layout.clientLinks
-    guard keyspace.level == nil else {
-      return try KVQuorumClient(ports, keyspace, startingAt: number, beside: place)
+    guard keyspace.level != nil else {
+      return KVSystemClient(try Client(ports: ports), keyspace: keyspace.name)
     }
-    return KVSystemClient(
-      try Client(endpoints: ports.enumerated().map { "\($0.offset + 1)=127.0.0.1:\($0.element)" }),
-      keyspace: keyspace.name)
+    guard settings.rotatesCoordinators else {
+      return KVQuorumClient([try Client(ports: ports)], keyspace) { _ in nil }
+    }
+    return KVQuorumClient(
+      try (1...ports.count).map { try Client(reaching: $0, of: ports) }, keyspace,
+      startingAt: number, beside: place
+    ) { [members] in members.holders(of: $0) }
   }
 
   // MARK: Asking
 
-  /// A client of the nodes themselves, past the proxies.
-  private func admin() -> Client? {
-    state.withLock { state in
-      if let known = state.admin { return known }
-      guard let layout = state.layout else { return nil }
-      let made = try? Client(
-        endpoints: layout.clientPorts.enumerated().map {
-          "\($0.offset + 1)=127.0.0.1:\($0.element)"
-        })
-      state.admin = made
-      return made
-    }
-  }
-
-  func report(of node: Int, within timeout: TimeAmount = HarnessLimits.report) async -> NodeReport?
-  {
-    guard let admin = admin() else { return nil }
-    let options = CallOptions(timeout: timeout)
-    guard case .status(let report) = await admin.perform(.status(NodeID(UInt32(node))), options)
-    else { return nil }
-    state.withLock { $0.version = report.version }
-    return report
-  }
-
-  /// By node; `nil` for one that does not answer.
+  /// What the present members say, by node, and which of them do not answer.
   @concurrent
-  func reports(within timeout: TimeAmount = HarnessLimits.report) async -> [NodeReport?] {
-    var found = [NodeReport?](repeating: nil, count: nodes)
+  func reports(
+    within timeout: TimeAmount = HarnessLimits.report
+  ) async -> (all: [NodeReport], silent: [Int]) {
+    let asked = members.numbers
+    var found: [Int: NodeReport] = [:]
     await withTaskGroup(of: (Int, NodeReport?).self) { group in
-      for node in 1...nodes {
-        group.addTask { (node, await self.report(of: node, within: timeout)) }
+      for node in asked {
+        group.addTask { (node, await self.members.report(of: node, within: timeout)) }
       }
-      for await (node, report) in group { found[node - 1] = report }
+      for await (node, report) in group { found[node] = report }
     }
-    return found
-  }
-
-  /// The group of a key; `nil` where no node has said yet how many partitions there are.
-  private func group(of key: String) async -> GroupID? {
-    var partitions = state.withLock { $0.partitions }
-    if partitions == 0, let admin = admin() {
-      guard let view = try? await admin.map(CallOptions(timeout: HarnessLimits.report)) else {
-        return nil
-      }
-      let count = view.map.partitions
-      partitions = count
-      state.withLock { $0.partitions = count }
-    }
-    guard Ring.isValid(partitions: partitions) else { return nil }
-    return GroupID(partition: Ring.partition(of: Bytes(key), partitions: partitions))
+    if let some = found.values.first { version.withLock { $0 = some.version } }
+    return (asked.compactMap { found[$0] }, asked.filter { found[$0] == nil })
   }
 
   package func leader(of key: String) async -> Int? {
-    guard let group = await group(of: key) else { return nil }
-    var newest: (term: Term, node: Int)?
-    for (position, report) in await reports(within: HarnessLimits.quickReport).enumerated() {
-      guard let found = report?.groups.first(where: { $0.group == group }), found.role == .leader
+    if members.group(of: key) == nil { _ = await members.map() }
+    guard let group = members.group(of: key) else { return nil }
+    var newest: (term: Term, node: NodeID)?
+    for report in await reports(within: HarnessLimits.quickReport).all {
+      guard let found = report.groups.first(where: { $0.group == group }), found.role == .leader
       else { continue }
       // A leader that was cut off still believes; the newer term is right.
-      if newest.map({ $0.term < found.term }) ?? true { newest = (found.term, position + 1) }
+      if newest.map({ $0.term < found.term }) ?? true { newest = (found.term, report.node) }
     }
-    return newest?.node
+    return newest.map { Int($0.node.rawValue) }
   }
 
   package func trouble() async -> String? {
     let before = await reports()
-    for (position, report) in before.enumerated() where report == nil {
-      return "node \(position + 1) does not answer"
-    }
-    if let problem = KVReports(before.compactMap { $0 }).leaderTrouble { return problem }
-    if let problem = QuorumReports(before.compactMap { $0 }).quarantine { return problem }
+    if let node = before.silent.first { return "node \(node) does not answer" }
+    if let problem = KVReports(before.all).leaderTrouble { return problem }
+    if let problem = QuorumReports(before.all).quarantine { return problem }
     // What was committed a moment ago must have been applied by all since.
-    let committed = KVReports(before.compactMap { $0 }).committed
+    let committed = KVReports(before.all).committed
     try? await Task.sleep(for: HarnessLimits.poll)
-    for (position, report) in await reports().enumerated() {
-      guard let report else { return "node \(position + 1) does not answer any more" }
+    let after = await reports()
+    if let node = after.silent.first { return "node \(node) does not answer any more" }
+    for report in after.all {
       for group in report.groups {
         let target = committed[group.group] ?? .zero
         guard group.applied < target else { continue }
-        return "node \(position + 1) has applied \(group.applied.rawValue) of \(target.rawValue) "
-          + "entries of group \(group.group.rawValue)"
+        return "node \(report.node.rawValue) has applied \(group.applied.rawValue) of "
+          + "\(target.rawValue) entries of group \(group.group.rawValue)"
       }
     }
-    return nil
+    return await members.view()?.isSettled ?? false ? nil : "replicas are still moving"
   }
 
   package func inspect(_ layout: Layout) async -> [Inspection] {
-    var found: [Inspection] = []
-    let deadline = ContinuousClock.now + HarnessLimits.convergence
-    while true {
-      let reports = await reports()
-      let all = KVReports(reports.compactMap { $0 }, copies: copies)
-      let isLast = ContinuousClock.now >= deadline
-      if reports.contains(where: { $0 == nil }) {
-        guard isLast else {
-          try? await Task.sleep(for: HarnessLimits.convergencePoll)
-          continue
-        }
-        let silent = reports.indices.filter { reports[$0] == nil }.map { "n\($0 + 1)" }
-        found.append(
-          Inspection(
-            "all replicas equal", isGood: false, couldCheck: false,
-            text: "\(silent.joined(separator: ", ")) did not say what they have applied"))
-        break
-      }
-      if all.hasUnequalDigests || all.hasConverged || isLast {
-        found += [all.convergence, all.agreement]
-        break
-      }
-      try? await Task.sleep(for: HarnessLimits.convergencePoll)
-    }
+    var found = await replicasAtRest()
     var events = KVEvents()
-    for node in 1...nodes { events.read(layout.events(of: node), node: node) }
+    // Also of those that have left: they led in their terms.
+    for node in 1...layout.nodes where node <= nodes || members.isJoiner(node) {
+      events.read(layout.events(of: node), node: node)
+    }
     if settings.keyspaces.contains(where: { $0.level != nil }) {
       found.append(await quorumsAtRest())
     }
     return found + events.inspections
   }
 
+  private func replicasAtRest() async -> [Inspection] {
+    let deadline = ContinuousClock.now + HarnessLimits.convergence
+    while true {
+      let (reports, silent) = await reports()
+      let all = KVReports(reports, copies: copies)
+      let placed = all.placement(await members.map()?.replicaSets.map(\.nodes) ?? [])
+      let isLast = ContinuousClock.now >= deadline
+      if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isGood) || isLast {
+        return [all.convergence, all.agreement, placed]
+      }
+      if isLast {
+        let text = "\(NodeChoice.list(silent)) did not say what they have applied"
+        return [Inspection("all replicas equal", isGood: false, couldCheck: false, text: text)]
+      }
+      try? await Task.sleep(for: HarnessLimits.convergencePoll)
+    }
+  }
+
   private func quorumsAtRest() async -> Inspection {
     let deadline = ContinuousClock.now + HarnessLimits.convergence
     while true {
-      let found = QuorumReports(await reports().compactMap { $0 }).inspection(of: nodes)
+      let found = QuorumReports(await reports().all).inspection(of: members.numbers.count)
       if found.isGood || ContinuousClock.now >= deadline { return found }
       try? await Task.sleep(for: HarnessLimits.convergencePoll)
     }
   }
 
-  package func close() async {
-    let admin = state.withLock { state in
-      let admin = state.admin
-      state.admin = nil
-      return admin
-    }
-    await admin?.close()
-  }
+  package func close() async { await members.close() }
 }
 
 /// Why a system can't be tested, in a sentence.

@@ -6,6 +6,7 @@
 package protocol SystemUnderTest: Sendable {
   /// Name and version, for the report.
   var name: String { get }
+  /// The nodes that form the cluster.
   var nodes: Int { get }
 
   /// Whether a connection between nodes shows by its port which node it comes from. Where not (all
@@ -55,6 +56,9 @@ package protocol SystemUnderTest: Sendable {
   /// that: it trapped, or refused data that are its own. Else the reason lies outside of it.
   func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool
 
+  /// `nil`: its members are fixed.
+  var memberControl: (any MemberControl)? { get }
+
   /// Lets go of connections of its own.
   func close() async
 }
@@ -73,6 +77,7 @@ extension SystemUnderTest {
   }
   package var loadsLibraries: Bool { true }
   package var hasLeaders: Bool { true }
+  package var memberControl: (any MemberControl)? { nil }
   package func prepare() async throws {}
   package func holdsData(_ file: String) -> Bool { true }
 }
@@ -110,6 +115,7 @@ package struct Launch: Hashable, Sendable {
 package struct Layout: Sendable {
   /// The run's folder.
   package var folder: String
+  /// Including those that join later.
   package var nodes: Int
   /// By node: the port that the node itself listens on for clients (and, where the system has one
   /// port for both, for nodes).

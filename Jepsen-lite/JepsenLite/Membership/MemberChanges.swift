@@ -1,0 +1,90 @@
+internal import KVBase
+
+/// A node joins, is removed, or is replaced.
+struct MemberChange: Hashable, Sendable, CustomStringConvertible {
+  /// By its verb in a schedule.
+  enum Kind: String, Sendable { case join, remove, replace }
+
+  var kind: Kind
+  var node: Int
+
+  var description: String { "\(kind.rawValue) n\(node)" }
+
+  func apply(to members: inout [Int]) {
+    if kind == .join { members.append(node) }
+    if kind == .remove { members.removeAll { $0 == node } }
+  }
+}
+
+/// All changes of members in a run, in order: from its nemeses and seed, or from its schedule.
+struct MemberChanges: Hashable, Sendable {
+  static let nemeses: [(name: String, text: String, kinds: [MemberChange.Kind])] = [
+    ("grow", "a node joins; the other nemeses act while replicas move", [.join]),
+    ("shrink", "a node is removed, likewise; needs a grow before it", [.remove]),
+    ("replace", "a node is killed, loses its disk, and is replaced, likewise", [.replace]),
+    ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
+  ]
+  /// Each pair of nodes takes two proxies.
+  private static let mostNodes = 9
+
+  static func isNemesis(_ name: String) -> Bool { nemeses.contains { $0.name == name } }
+
+  let founders: Int
+  private(set) var all: [MemberChange]
+
+  init(_ arguments: RunArguments) {
+    founders = arguments.nodes
+    all = arguments.faults.compactMap(\.action.change)
+    var random = SeededRandom(seed: arguments.seed)
+    var members = Array(1...founders)
+    for name in arguments.nemeses {
+      for kind in Self.nemeses.first(where: { $0.name == name })?.kinds ?? []
+      where !members.isEmpty {
+        // The first to go is a founder: else the cluster might only return to where it began.
+        let candidates = all.contains { $0.kind == .remove } ? members.count : founders
+        let node = kind == .join ? nodes + 1 : members[Int(random.below(UInt64(candidates)))]
+        let change = MemberChange(kind: kind, node: node)
+        change.apply(to: &members)
+        all.append(change)
+      }
+    }
+  }
+
+  /// Nodes that are members at some time.
+  var nodes: Int { founders + all.count { $0.kind == .join } }
+
+  /// Why they can't be done, in a sentence.
+  var problem: String? {
+    guard !all.isEmpty else { return nil }
+    guard founders >= 3 else { return "members change in a cluster of 3 or more: add --nodes 3" }
+    guard nodes <= Self.mostNodes else {
+      return "a run has \(Self.mostNodes) nodes at most, including those that join"
+    }
+    var members = Array(1...founders)
+    var next = founders + 1
+    for change in all {
+      if change.kind == .join {
+        guard change.node == next else { return "\(change): the next node to join is n\(next)" }
+        next += 1
+      } else if !members.contains(change.node) {
+        return "\(change): it is no member by then"
+      }
+      change.apply(to: &members)
+      guard members.count >= founders else {
+        return "\(change) leaves fewer nodes than the \(founders) at the start: grow first"
+      }
+    }
+    return nil
+  }
+
+  /// `3 → 4 → 3`
+  var sizes: String {
+    var members = Array(1...founders)
+    var text = "\(founders)"
+    for change in all where change.kind != .replace {
+      change.apply(to: &members)
+      text += " → \(members.count)"
+    }
+    return text
+  }
+}

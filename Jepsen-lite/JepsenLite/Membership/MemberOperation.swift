@@ -1,0 +1,129 @@
+internal import Glibc
+internal import JepsenFaults
+
+/// Carries out one change of members as an operator would, and waits until it is complete.
+///
+/// Other faults act meanwhile, so requests are retried until the deadline. The change has bitten
+/// where both the map and the node itself show its result.
+struct MemberOperation {
+  private let change: MemberChange
+  private let stage: Stage
+  private let node: StageNode
+  private let deadline: ContinuousClock.Instant
+
+  init(_ change: MemberChange, on stage: Stage, within limit: Duration = HarnessLimits.memberChange)
+  {
+    self.change = change
+    self.stage = stage
+    node = stage.node(change.node)
+    deadline = .now + limit
+  }
+
+  func carryOut() async -> FaultEffect {
+    var effect = FaultEffect(what: "\(change)", nodes: [change.node], proof: "", didBite: false)
+    do {
+      guard let control = stage.system?.memberControl else {
+        throw StageFailure("the system's members are fixed")
+      }
+      let before = try await settled(control) { _ in true }
+      let proof =
+        switch change.kind {
+        case .join: try await join(control, replacing: 0)
+        case .remove: try await remove(control)
+        case .replace: try await replace(control, before)
+        }
+      let after = try await settled(control) { _ in true }
+      effect.proof =
+        "\(proof); \(after.moves - before.moves) moves, epoch \(before.epoch) to \(after.epoch); "
+        + "replicas before: \(before.shares); after: \(after.shares)"
+      effect.didBite = after.moves > before.moves
+    } catch {
+      effect.proof = "not complete: \(error)"
+    }
+    return effect
+  }
+
+  private func join(_ control: any MemberControl, replacing lost: UInt64) async throws -> String {
+    control.admit(node.number)
+    node.allow(memberEnds: control.endsOfFailedJoin)
+    node.isPresent = true
+    try await stage.launch(node)
+    let replicas = try await retry {
+      if node.hasMetMemberEnd { try await stage.launch(node) }
+      let view = await control.view()
+      guard let view, view.isSettled, let member = view.members[node.number],
+        ![0, lost].contains(member.incarnation), member.replicas > 0
+      else { throw Self.unsettled(view) }
+      guard await control.replicas(on: node.number) == member.replicas else {
+        throw StageFailure("n\(node.number) does not report its \(member.replicas) replicas")
+      }
+      return member.replicas
+    }
+    node.allow(memberEnds: [])
+    return "n\(node.number) began empty and reports \(replicas) replicas"
+  }
+
+  private func remove(_ control: any MemberControl) async throws -> String {
+    node.allow(memberEnds: control.endsAfterRemoval)
+    try await retry {
+      // An earlier try may have taken effect unanswered.
+      if await control.view()?.members[node.number] != nil { try await control.remove(node.number) }
+    }
+    _ = try await settled(control) { $0.members[node.number] == nil }
+    control.dismiss(node.number)
+    defer { node.isPresent = false }
+    try await retry {
+      guard node.hasMetMemberEnd else { throw StageFailure("n\(node.number) has not ended") }
+    }
+    return "n\(node.number) is out of the map and ended by itself"
+  }
+
+  private func replace(_ control: any MemberControl, _ before: MemberView) async throws -> String {
+    guard let lost = before.members[node.number]?.incarnation else { throw Self.unsettled(before) }
+    node.isPresent = false
+    _ = await node.end(by: SIGKILL)
+    // Empties the journal of unsynced writes: a later power loss must not restore old files.
+    if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
+    let directory = stage.layout.directory(of: node.number)
+    for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
+    try await retry { try await control.giveUp(incarnation: lost, of: node.number) }
+    return "killed and erased; under a new incarnation \(try await join(control, replacing: lost))"
+  }
+
+  // MARK: Waiting
+
+  private func settled(
+    _ control: any MemberControl, where holds: (MemberView) -> Bool
+  ) async throws -> MemberView {
+    try await retry {
+      let view = await control.view()
+      guard let view, view.isSettled, holds(view) else { throw Self.unsettled(view) }
+      return view
+    }
+  }
+
+  private static func unsettled(_ view: MemberView?) -> StageFailure {
+    StageFailure(view.map { "the map stands at epoch \($0.epoch), with \($0.shares)" } ?? "no map")
+  }
+
+  /// Throws the last error at the deadline, or once a node has ended that must not.
+  private func retry<Value>(_ attempt: () async throws -> Value) async throws -> Value {
+    while true {
+      do {
+        return try await attempt()
+      } catch {
+        guard .now < deadline, !Task.isCancelled, stage.unexpectedEnds().isEmpty else {
+          throw error
+        }
+      }
+      try? await Task.sleep(for: HarnessLimits.poll)
+    }
+  }
+}
+
+extension MemberView {
+  /// `n1 24, n2 24`
+  fileprivate var shares: String {
+    members.sorted { $0.key < $1.key }.map { "n\($0) \($1.replicas)" }.joined(separator: ", ")
+  }
+}

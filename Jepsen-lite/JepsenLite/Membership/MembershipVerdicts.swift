@@ -1,0 +1,97 @@
+internal import JepsenHistory
+
+/// What a run says of its changes of members: that they took place, and what they cost callers.
+struct MembershipVerdicts {
+  /// The target for the 99th percentile of latency during moves, as a multiple of that before.
+  private static let slowdownTarget = 3.0
+  /// Clients connect and open sessions in this time, which would inflate the latency before.
+  private static let warmUpNanoseconds: UInt64 = 1_000_000_000
+
+  private let planned: MemberChanges
+  private let changes: [FaultRecord]
+  private let others: [FaultRecord]
+
+  init(_ planned: MemberChanges, faults: [FaultRecord]) {
+    self.planned = planned
+    changes = faults.filter(\.changesMembers)
+    others = faults.filter { !$0.changesMembers }
+  }
+
+  /// Every change must be complete. `needsOverlap`: and some other fault must have hit one.
+  func completion(needsOverlap: Bool) -> Verdict {
+    func verdict(_ status: Verdict.Status, _ text: String) -> Verdict {
+      Verdict("members changed", status, method: "the map and the nodes' reports", text: text)
+    }
+    if let failed = changes.first(where: { !$0.didBite }) {
+      return verdict(.invalid, "\(failed.what): \(failed.proof)")
+    }
+    guard changes.count == planned.all.count else {
+      return verdict(.invalid, "only \(changes.count) of \(planned.all.count) changes were begun")
+    }
+    let times = changes.map {
+      "\($0.what) in \(Tenths.text(Double($0.endNanoseconds - $0.startNanoseconds) / 1e9)) s"
+    }
+    let text = "\(planned.sizes) nodes: " + times.joined(separator: ", ")
+    guard !others.isEmpty else { return verdict(.passed, text) }
+    let hits = others.count { fault in
+      fault.didBite && changes.contains { $0.span.overlaps(fault.span) }
+    }
+    return verdict(
+      hits == 0 && needsOverlap ? .invalid : .passed,
+      "\(text); \(hits) of \(others.count) other faults bit during a change")
+  }
+
+  /// Latency and failures during joins and removals. A measurement that depends on the machine, so
+  /// it does not decide the run. `nil` where other faults would be measured with it.
+  func service(_ history: [HistoryOperation]) -> Verdict? {
+    let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
+    let moves = changes.filter { !kills.contains($0) }
+    guard others.isEmpty, !moves.isEmpty, let first = changes.first else { return nil }
+    func begun(during changes: [FaultRecord]) -> Sample {
+      Sample(
+        history.filter { done in changes.contains { $0.span.contains(done.startNanoseconds) } })
+    }
+    let before = Sample(
+      history.filter {
+        $0.startNanoseconds >= Self.warmUpNanoseconds
+          && $0.startNanoseconds < first.startNanoseconds
+      })
+    let during = begun(during: moves)
+    guard before.p99 > 0 else { return nil }
+    let slowdown = during.p99 / before.p99
+    var text =
+      "before: \(before); during joins and removals: \(during); "
+      + "\(Tenths.text(slowdown)) times the p99 before"
+    if !kills.isEmpty { text += "; during the kill and replacement: \(begun(during: kills))" }
+    let isMet = slowdown <= Self.slowdownTarget && during.refused + during.unknown == 0
+    var verdict = Verdict(
+      "service while replicas move", isMet ? .passed : .violated, method: "counting", text: text)
+    verdict.isPromised = false
+    return verdict
+  }
+
+  private struct Sample: CustomStringConvertible {
+    let answered: Int
+    let refused: Int
+    let unknown: Int
+    /// Milliseconds; 0 where nothing was answered.
+    let p99: Double
+
+    init(_ operations: [HistoryOperation]) {
+      let latencies = operations.filter { $0.outcome == .ok || $0.outcome == .mismatch }
+        .map { ($0.endNanoseconds ?? $0.startNanoseconds) - $0.startNanoseconds }.sorted()
+      answered = latencies.count
+      unknown = operations.count { $0.outcome == .unknown }
+      refused = operations.count - answered - unknown
+      p99 = latencies.isEmpty ? 0 : Double(latencies[latencies.count * 99 / 100]) / 1e6
+    }
+
+    var description: String {
+      "p99 \(Tenths.text(p99)) ms of \(answered) answered, \(refused) refused, \(unknown) unknown"
+    }
+  }
+}
+
+extension FaultRecord {
+  fileprivate var span: Range<UInt64> { startNanoseconds..<endNanoseconds }
+}

@@ -1,0 +1,116 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVPlacement
+internal import KVState
+internal import KVWire
+
+/// The members of a `kvnode` cluster, and an administrator's connection to them past the proxies.
+final class KVMembers: MemberControl {
+  private struct State: Sendable {
+    var numbers: Set<Int>
+    var joiners: Set<Int> = []
+    var ports: [UInt16] = []
+    var admin: Client?
+    var map: ClusterMap?
+  }
+
+  private let state: Locked<State>
+
+  init(founders: Int) { state = Locked(State(numbers: Set(1...founders))) }
+
+  /// The present members, in order.
+  var numbers: [Int] { state.withLock { $0.numbers.sorted() } }
+
+  /// Its present data directory was made by joining.
+  func isJoiner(_ node: Int) -> Bool { state.withLock { $0.joiners.contains(node) } }
+
+  // MARK: Asking
+
+  func listen(on ports: [UInt16]) { state.withLock { $0.ports = ports } }
+
+  func admin() throws -> Client {
+    try state.withLock { state in
+      let client = try state.admin ?? Client(ports: state.ports)
+      state.admin = client
+      return client
+    }
+  }
+
+  func close() async { await state.withLock { $0.admin.take() }?.close() }
+
+  func report(of node: Int, within timeout: TimeAmount) async -> NodeReport? {
+    let options = CallOptions(timeout: timeout)
+    guard case .status(let report)? = try? await admin().perform(.status(id(node)), options)
+    else { return nil }
+    return report
+  }
+
+  /// Asks for the map, and returns the newest seen so far: the node that answers may lag.
+  func map() async -> ClusterMap? {
+    let found = try? await admin().map(CallOptions(timeout: HarnessLimits.report)).map
+    return state.withLock { state in
+      if let found, found.epoch > state.map?.epoch ?? Epoch(0) { state.map = found }
+      return state.map
+    }
+  }
+
+  /// `nil`: no map was seen yet.
+  func group(of key: String) -> GroupID? {
+    state.withLock { $0.map?.partitions }.map {
+      GroupID(partition: Ring.partition(of: Bytes(key), partitions: $0))
+    }
+  }
+
+  // MARK: MemberControl
+
+  func admit(_ node: Int) {
+    state.withLock { state in
+      state.numbers.insert(node)
+      state.joiners.insert(node)
+    }
+  }
+
+  func dismiss(_ node: Int) { state.withLock { _ = $0.numbers.remove(node) } }
+
+  func remove(_ node: Int) async throws { try await change(.removeMember(id(node))) }
+
+  func giveUp(incarnation: UInt64, of node: Int) async throws {
+    try await change(.replaceMember(id(node), incarnation: incarnation))
+  }
+
+  func view() async -> MemberView? {
+    guard let map = await map() else { return nil }
+    var members: [Int: MemberView.Member] = [:]
+    for member in map.members {
+      members[Int(member.node.rawValue)] = MemberView.Member(
+        incarnation: member.incarnation,
+        replicas: map.replicaSets.dropFirst().count { $0.nodes.contains(member.node) })
+    }
+    return MemberView(
+      epoch: map.epoch.rawValue, members: members, moves: Int(map.lastMove),
+      isSettled: !map.isChangingMembers)
+  }
+
+  func replicas(on node: Int) async -> Int? {
+    await report(of: node, within: HarnessLimits.report)?.groups.count { $0.group != .meta }
+  }
+
+  func holders(of key: String) -> [Int]? {
+    guard let group = group(of: key) else { return nil }
+    return state.withLock { $0.map?.replicaSet(of: group) }?.nodes.map { Int($0.rawValue) }
+  }
+
+  var endsAfterRemoval: [ExpectedEnd] {
+    [ExpectedEnd(code: 1, message: "\(DirectoryAdvice.notAMember)")]
+  }
+  var endsOfFailedJoin: [ExpectedEnd] { [ExpectedEnd(code: 1, message: "can't join the cluster")] }
+
+  private func change(_ command: MetaCommand) async throws {
+    let outcome = try await admin().perform(.changeMembers(command), CallOptions())
+    guard case .applied(.done, _) = outcome else { throw KVError(outcome) }
+  }
+
+  private func id(_ node: Int) -> NodeID { NodeID(UInt32(node)) }
+}
