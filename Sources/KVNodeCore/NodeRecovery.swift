@@ -64,12 +64,13 @@ package struct NodeRecovery: Sendable {
 }
 
 extension NodeRecovery.Group {
-  /// The replica id under which the group's configurations know this node: the newest one.
+  /// The id of this node's replica: the highest that any configuration of the log has for the node.
+  ///
+  /// The latest configuration does not suffice. A new replica catches up through entries from
+  /// before it was added, and those may name an earlier replica of the same node. The log's base
+  /// names the new one meanwhile (see `LogRetention`).
   func identity(on node: NodeID) -> ReplicaID {
-    let configurations = log.configurations.map(\.configuration)
-    for configuration in configurations.reversed() {
-      if let id = configuration.members.last(where: { $0.node == node }) { return id }
-    }
-    return ReplicaID(node: node)
+    log.configurations.flatMap(\.configuration.members).filter { $0.node == node }.max()
+      ?? ReplicaID(node: node)
   }
 }

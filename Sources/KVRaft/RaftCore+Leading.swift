@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// Leading: the followers' answers, the commit index, membership and transfers. Every function here
 /// is called on a leader, or returns at once.
@@ -16,6 +16,12 @@ extension RaftCore {
   /// Nobody can take back any more who is in the group.
   package var isConfigurationCommitted: Bool {
     persistent.configurationIndex <= volatile.commitIndex
+  }
+
+  /// Whether the configuration in force at an entry of the log names this replica.
+  package func isMember(at index: LogIndex) -> Bool {
+    let inForce = persistent.log.outline.configurations.last { $0.index <= index }
+    return inForce?.configuration.contains(id) ?? false
   }
 
   mutating func tickAsLeader(now: Instant, into outputs: inout RaftOutputs) {

@@ -19,7 +19,8 @@ enum LogRetention {
     if let needed, let first = flushed.firstForTransfers {
       through = min(through, max(needed, first.previous))
     }
-    return through
+    // A restart reads the replica's id from the log, so the new base must name it.
+    return raft.isMember(at: through) ? through : raft.baseIndex
   }
 
   /// The entry up to which no follower needs the log, `first` being the first of the group's share.
