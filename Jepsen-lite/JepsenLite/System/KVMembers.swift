@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommand
+internal import KVMoves
 internal import KVPlacement
-internal import KVState
 internal import KVWire
 
 /// The members of a `kvnode` cluster, and an administrator's connection to them past the proxies.
@@ -90,7 +90,7 @@ final class KVMembers: MemberControl {
     }
     return MemberView(
       epoch: map.epoch.rawValue, members: members, moves: Int(map.lastMove),
-      isSettled: !map.isChangingMembers)
+      isSettled: MovePlan.isSettled(map))
   }
 
   func replicas(on node: Int) async -> Int? {
