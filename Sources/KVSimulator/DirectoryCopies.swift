@@ -79,7 +79,14 @@ extension SimulatedNode {
   }
 
   /// The node gets its own directory back. Whether the copy had been refused.
-  func removeCopy(_ world: inout World) -> Bool {
+  func removeCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
+    // Nonces are the numbers of lives: higher ones are the copy's.
+    let own = configuration.history.starts.latest.last?.nonce ?? 0
+    for other in nodes {
+      let history = other.process.core?.history ?? other.configuration.history
+      guard history.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
+      world.violate(.admission, "\(other.id) has accepted an older copy of \(id)")
+    }
     stop(losesPower: false, &world)
     copies.restored = nil
     guard copies.isRefused else { return false }

@@ -203,7 +203,7 @@ struct FaultInjector {
       }
       return "\(died) of \(ended.ended.count) processes that ran ended"
     case .restore:
-      for node in ended.nodes { ended.didBite = nodes[node].removeCopy(&world) }
+      for node in ended.nodes { ended.didBite = nodes[node].removeCopy(among: nodes, &world) }
       return ended.didBite ? "it was refused with an older copy" : "it was not refused"
     case .wipe:
       for node in ended.nodes { ended.didBite = nodes[node].giveDiskBack(&world) }
