@@ -12,6 +12,7 @@ let usage = """
     check       a verdict on a recorded history
     sim         the production cores in a simulation from a seed
     self-test   whether planted faults are caught
+    moves       a crash of each node at each step of a move, in simulation
     gossip      how soon up to thousands of nodes know who is up, in simulation
     bench       how long the checkers take
     crash       kills, stops, wiped disks and bad bytes, one scenario after another
@@ -27,6 +28,7 @@ case "judge": exit(JudgeCommand.run(remaining).rawValue)
 case "check": exit(CheckCommand.run(remaining).rawValue)
 case "sim": exit(await SimulationCommand.run(remaining).rawValue)
 case "self-test": exit(await SelfTestCommand.run(remaining).rawValue)
+case "moves": exit(MovesCommand.run(remaining).rawValue)
 case "gossip": exit(GossipCommand.run(remaining).rawValue)
 case "bench": exit(BenchCommand.run(remaining).rawValue)
 case "crash": exit(await CrashCommand.run(remaining).rawValue)

@@ -185,6 +185,16 @@
     case joinerNotFilled
     /// A new disk makes the replicas that the lost one had.
     case lostReplicasMadeAnew
+    /// Elections go by the last configuration that was applied, not the last one appended.
+    case configurationAtApply
+    /// A replica that was removed is still asked for its vote, and the vote counts.
+    case removedReplicaVotes
+    /// Members that gossip reports as down are left out of the replica sets of ap partitions.
+    case gossipDecidesOwnership
+    /// Nobody compares cluster ids: a node of another cluster at a member's address is let in.
+    case clustersMerged
+    /// While ap replicas move, a quorum of the old replicas is enough in the joint phase.
+    case jointQuorumIgnored
 
     // Sagas.
 

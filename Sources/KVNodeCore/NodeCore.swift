@@ -57,6 +57,9 @@ package struct NodeCore: Sendable {
       // Replicas come and go by it: it must be as recent as it is said to be.
       updateMap(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &orders, &outputs)
+      #if PlantedFaults
+        if plantedFault == .gossipDecidesOwnership { disownMembersDown(now: now.instant) }
+      #endif
       carryOutOrders(now: now, &outputs)
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
@@ -197,6 +200,11 @@ package struct NodeCore: Sendable {
   /// The map as the node has it.
   package var map: ClusterMap { host.map }
 
+  /// The other members that gossip reports in this state. For simulations.
+  package func members(thatAre liveness: Liveness, now: Instant) -> [NodeID] {
+    host.peerReports(now: now).filter { $0.member.liveness == liveness }.map(\.node)
+  }
+
   /// Has the meta group decide on a change, where its leader is here. For simulations.
   package mutating func propose(_ command: MetaCommand, now: Now, into outputs: inout NodeOutputs) {
     shard.step(.propose(command), now: now, &outputs)
@@ -215,8 +223,20 @@ package struct NodeCore: Sendable {
   }
 
   #if PlantedFaults
+    private var plantedFault: PlantedFault?
+
+    private mutating func disownMembersDown(now: Instant) {
+      let down = members(thatAre: .down, now: now)
+      var map = host.map
+      for at in map.replicaSets.indices {
+        map.replicaSets[at].voters.removeAll { down.contains($0.node) }
+      }
+      orders.append(.map(map))
+    }
+
     /// Builds a fault into this node and every part of it.
     package mutating func plant(_ fault: PlantedFault) {
+      plantedFault = fault
       shard.plant(fault)
       host.plant(fault)
     }

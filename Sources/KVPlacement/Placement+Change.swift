@@ -3,8 +3,8 @@ package import KVBase
 /// Later placements are computed from the present one. A replica moves only to the node that joins
 /// or off the node that leaves, never between two that stay.
 extension Placement {
-  /// The placement with one node more. It takes its share from the nodes that hold most over
-  /// theirs, at most one replica a partition, and never so that a partition is in fewer zones.
+  /// The placement with one node more. It takes its share from the nodes that hold most, at most
+  /// one replica a partition, and never so that a partition is in fewer zones.
   ///
   /// Where there were fewer nodes than `replication`, it joins every partition and nothing moves.
   package func adding(

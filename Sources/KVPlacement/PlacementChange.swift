@@ -57,11 +57,11 @@ struct PlacementChange {
     loads[joiner] += 1
   }
 
-  /// From the node with most over its share, a partition whose other nodes have least over theirs,
+  /// From the node that holds most, a partition whose other nodes have least over their shares,
   /// so that those with several such nodes are left for later.
   private func nextGift(to joiner: Int) -> (number: Int, donor: Int)? {
     let donors = loads.indices.filter { $0 != joiner }
-      .sorted { excess($0) != excess($1) ? excess($0) > excess($1) : $0 < $1 }
+      .sorted { (loads[$0], excess($0), $1) > (loads[$1], excess($1), $0) }
     for donor in donors {
       var best: (number: Int, others: Int)?
       for number in lists.indices where mayGive(number, from: donor, to: joiner) {

@@ -40,7 +40,7 @@ extension RaftCore {
       return
     }
     becomePreCandidate(now: now, into: &outputs)
-    if election.outcome(in: persistent.configuration) == .won {
+    if electionOutcome == .won {
       startElection(isTransfer: false, now: now, into: &outputs)
     } else {
       requestVotes(isPreVote: true, isTransfer: false, into: &outputs)
@@ -70,7 +70,7 @@ extension RaftCore {
     let request = RaftMessage.VoteRequest(
       isPreVote: isPreVote, lastIndex: persistent.log.lastIndex,
       lastTerm: persistent.log.lastTerm, isTransfer: isTransfer)
-    let configuration = persistent.configuration
+    let configuration = electorate
     for voter in configuration.voters where voter != id {
       requestVote(of: voter, request, into: &outputs)
     }
@@ -191,7 +191,7 @@ extension RaftCore {
   }
 
   private mutating func decidePreVote(now: Instant, into outputs: inout RaftOutputs) {
-    switch election.outcome(in: persistent.configuration) {
+    switch electionOutcome {
     case .won: startElection(isTransfer: false, now: now, into: &outputs)
     case .lost: loseElection(now: now, into: &outputs)
     case .pending: break
@@ -202,7 +202,7 @@ extension RaftCore {
     #if PlantedFaults
       if has(.electionWithoutMajority) { return becomeLeader(now: now, into: &outputs) }
     #endif
-    switch election.outcome(in: persistent.configuration) {
+    switch electionOutcome {
     case .won: becomeLeader(now: now, into: &outputs)
     case .lost: loseElection(now: now, into: &outputs)
     case .pending: break

@@ -22,6 +22,33 @@ extension RaftCore {
     return persistent.durability.outstandingHardState == nil
   }
 
+  /// Whose votes a candidate asks for: the voters of the last configuration in its log, committed
+  /// or not (Raft paper §6).
+  var electorate: GroupConfiguration {
+    #if PlantedFaults
+      let known = persistent.log.outline.configurations
+      if has(.configurationAtApply), let applied = known.last(where: { $0.index <= appliedIndex }) {
+        return applied.configuration
+      }
+      if has(.removedReplicaVotes), !configuration.isJoint {
+        return GroupConfiguration(
+          voters: configuration.voters + known.flatMap(\.configuration.outgoing))
+      }
+    #endif
+    return persistent.configuration
+  }
+
+  var electionOutcome: VoteTally.Outcome {
+    #if PlantedFaults
+      if has(.removedReplicaVotes), !configuration.isJoint,
+        election.grantedBy.count >= Quorum.size(of: configuration.voters.count)
+      {
+        return .won
+      }
+    #endif
+    return election.outcome(in: electorate)
+  }
+
   /// What is committed may be applied up to here.
   var applicableThrough: LogIndex {
     #if PlantedFaults

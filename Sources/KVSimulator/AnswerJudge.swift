@@ -47,6 +47,10 @@ struct AnswerJudge {
       world.observer.quorums.acknowledged(
         pending.operation, receipt, shown: pending.shown, known: pending.known,
         isPeriodic: world.options.profile.quorum?.isPeriodic ?? false)
+      let holders = world.observer.quorums.holders(of: receipt.version, KeyName(operation.key))
+      if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
+        world.violate(.acknowledgedWrite, "\(operation.key): \(problem)")
+      }
       operation.outcome = .ok
     case .values(let found, let receipt):
       judge(found, receipt, pending, client, &world)

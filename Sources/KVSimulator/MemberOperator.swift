@@ -4,7 +4,7 @@ import KVNodeCore
 
 /// A person who has nodes join, leave, and come back with another disk, while clients and faults go
 /// on. One change at a time: the next begins when all replicas have moved. After the load everyone
-/// joins again.
+/// joins again. Where the profile names one change, only that is made.
 struct MemberOperator {
   private static let pause: UInt64 = 100_000_000
 
@@ -22,22 +22,42 @@ struct MemberOperator {
   /// Nothing is decided by an older map, as a node may have after a crash.
   private var seen = Epoch(0)
 
-  init(_ nodes: [SimulatedNode], forming: Int, random: SeededRandom) {
+  private let onlyChange: MoveScenario?
+  /// The node that `onlyChange` is about.
+  private let subject: Int
+  private var hasBegun = false
+  /// The abort or the replacement that follows the join is still to come.
+  private var awaitsFollowUp: Bool
+
+  init(_ nodes: [SimulatedNode], _ options: SimulationOptions) {
     self.nodes = nodes
-    self.random = random
+    random = SeededRandom(seed: options.seed)
+    onlyChange = options.profile.onlyChange
+    awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
+    let forming = options.profile.formingNodes
+    subject = onlyChange?.addsNode ?? false ? forming : Int(options.seed % UInt64(forming))
     places = nodes.indices.map { $0 < forming ? .member : .outside }
   }
 
-  /// Everyone is a member, and nothing moves.
+  /// All changes are complete, and nothing moves.
   var isSettled: Bool {
-    guard let map = newestMap else { return false }
-    return places.allSatisfy { $0 == .member } && !map.isChangingMembers
-      && nodes.allSatisfy { $0.process.map?.epoch == map.epoch }
+    guard let map = nodes.newestMap else { return false }
+    let gone = onlyChange?.removesNode ?? false ? subject : nil
+    if onlyChange != nil {
+      guard hasBegun, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
+      else { return false }
+    }
+    return !map.isChangingMembers
+      && nodes.indices.allSatisfy { at in
+        at == gone
+          ? places[at] == .outside
+          : places[at] == .member && nodes[at].process.map?.epoch == map.epoch
+      }
   }
 
   /// For people: what is not done.
   var unsettled: String {
-    guard let map = newestMap else { return "there is no map" }
+    guard let map = nodes.newestMap else { return "there is no map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
       set.move.map { "g\(at) from \(set.voters) to \($0.voters), \($0.stage)" }
     }
@@ -45,19 +65,60 @@ struct MemberOperator {
     return "no members: \(others), map \(map.epoch), moves \(moves)"
   }
 
-  private var newestMap: ClusterMap? {
-    nodes.compactMap { $0.process.map }.max { $0.epoch < $1.epoch }
-  }
-
   mutating func act(_ world: inout World) {
     world.schedule(.operatorTurn, at: world.time + Self.pause)
-    guard let map = newestMap, map.isFormed, map.epoch >= seen else { return }
+    guard let map = nodes.newestMap, map.isFormed, map.epoch >= seen else { return }
     seen = map.epoch
     for at in nodes.indices { goOn(at, map, &world) }
+    if let onlyChange { return make(onlyChange, map, &world) }
     guard !map.isChangingMembers, places.allSatisfy({ $0 == .member || $0 == .outside }),
       world.time > 2_000_000_000
     else { return }
     begin(map, &world)
+  }
+
+  private mutating func make(_ change: MoveScenario, _ map: ClusterMap, _ world: inout World) {
+    if map.movePolicy.isPaused {
+      awaitsFollowUp = false
+      if !map.isChangingMembers { propose(.pauseMoves(false), &world) }
+    }
+    if places[subject] == .member, map.holdsPartition(nodes[subject].id) {
+      followJoin(change, map, &world)
+    }
+    guard !hasBegun, map.members.allSatisfy({ $0.incarnation != 0 }) else { return }
+    hasBegun = true
+    world.observer.counts.memberChanges += 1
+    world.observer.moveSteps.begin()
+    switch change {
+    case .join, .joinAndRemove, .joinAndAbort, .joinAndReplace: places[subject] = .joining
+    case .remove: places[subject] = .leaving
+    case .replace: replace(subject, &world)
+    }
+  }
+
+  /// A partition is moving to the joiner, or has moved there.
+  private mutating func followJoin(
+    _ change: MoveScenario, _ map: ClusterMap, _ world: inout World
+  ) {
+    if change == .joinAndRemove { places[subject] = .leaving }
+    if change == .joinAndAbort, awaitsFollowUp,
+      !map.replicaSets.contains(where: { [.announced, .copying].contains($0.move?.stage) })
+    {
+      propose(.abortMoves, &world)
+    }
+    guard change == .joinAndReplace, awaitsFollowUp, !map.isChangingMembers else { return }
+    let joiner = nodes[subject].id
+    let moved = map.replicaSets.last { $0.nodes.contains(joiner) }
+    guard let other = moved?.nodes.first(where: { $0 != joiner }) else { return }
+    awaitsFollowUp = false
+    world.observer.moveSteps.begin()
+    replace(Int(other.rawValue) - 1, &world)
+  }
+
+  private mutating func replace(_ at: Int, _ world: inout World) {
+    nodes[at].process.holdDown()
+    nodes[at].giveDiskUp(&world)
+    places[at] = .joining
   }
 
   private mutating func begin(_ map: ClusterMap, _ world: inout World) {
@@ -77,9 +138,7 @@ struct MemberOperator {
       map.member(nodes[chosen].id)?.incarnation == nodes[chosen].configuration.incarnation
     {
       world.observer.counts.memberChanges += 1
-      nodes[chosen].process.holdDown()
-      nodes[chosen].giveDiskUp(&world)
-      places[chosen] = .joining
+      replace(chosen, &world)
     }
   }
 

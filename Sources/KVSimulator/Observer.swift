@@ -13,6 +13,9 @@ struct Observer {
   /// What the sagas of a script have made.
   var sagaRecords: [String: String] = [:]
   var raft: RaftChecks
+  var votes = VoteChecks()
+  var jointQuorums: JointQuorumChecks
+  var moveSteps = MoveSteps()
   var effects: EffectChecks
   var states = StateChecks()
   var staleness: StalenessChecks
@@ -28,6 +31,7 @@ struct Observer {
       changesMembers: options.profile.changesMembers)
     quorumLogs = QuorumLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
+    jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
     raft.backlogBytes = options.profile.backlogBytes
     effects = EffectChecks(groups: options.profile.groups)
     staleness = StalenessChecks(

@@ -59,16 +59,18 @@ package enum Planting {
         .writeWithoutClocks, .readWithoutWriteBack:
         "ap"
       case .hintCountedAsCopy, .deletionForgottenByAge, .committedBeforeExchange, .fenceIgnored,
-        .exchangeDeletes, .commitNotTakenFirst, .updateCountedForever:
+        .exchangeDeletes, .commitNotTakenFirst, .updateCountedForever, .gossipDecidesOwnership:
         "ap-away"
       case .contextCoversUnseen, .claimCoversUnseen, .floorNotSeen, .pieceMergedAsWhole:
         "ap-siblings"
       case .futureClockAccepted: "ap-clocks"
       case .readBeforeApplied: "ap-periodic"
       case .sagasJudgedEarly, .sagaStepRepeated: "sagas"
-      case .staleMapObeyed, .lostReplicasMadeAnew: "members"
+      case .staleMapObeyed, .lostReplicasMadeAnew, .configurationAtApply, .removedReplicaVotes:
+        "members"
       case .replicaTakenForAnother: "replaced"
-      case .epochIgnored, .joinerNotFilled: "ap-members"
+      case .epochIgnored, .joinerNotFilled, .jointQuorumIgnored: "ap-members"
+      case .clustersMerged: "addresses"
       }
     }
 
@@ -94,7 +96,6 @@ package enum Planting {
         [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
       // A log that lacks entries that the state has applied is refused as it is opened.
       case .skippedSync, .failedSyncIgnored: [.durability, .nodeStopped, .sentBeforeDurable]
-      case .neededSegmentRecycled: [.nodeStopped]
       case .leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit,
         .readFromFollower:
         [.realTime]
@@ -102,28 +103,29 @@ package enum Planting {
       case .sessionsIgnored: [.exactlyOnce, .commandIdentity]
       case .evictedWithoutFloor: [.exactlyOnce]
       // Replicas that evict different clients answer them differently.
-      case .lastUseForgotten: [.stateMachineSafety, .equalState]
+      case .lastUseForgotten, .forgetSessionsInSnapshot: [.stateMachineSafety, .equalState]
       case .creationTimeUnchecked: [.creationTime]
       case .fingerprintIgnored: [.commandIdentity]
       case .ageFromArrival, .echoBeforeConfirmation: [.staleness]
       case .conditionIgnored: [.stateMachineSafety]
-      case .forgetSessionsInSnapshot: [.stateMachineSafety, .equalState]
       case .snapshotMissesRecords, .snapshotsMixed, .entrySkippedOnOneReplica,
         .deleteLostOnRestart, .appliedTwice:
         [.stateMachineSafety, .readContent, .equalState]
       case .oneEffectLost: [.equalState]
       // The log begins after what the state has after a crash.
-      case .compactedPastFlush, .installBeforeDurable: [.nodeStopped]
+      case .compactedPastFlush, .installBeforeDurable, .neededSegmentRecycled: [.nodeStopped]
       // What it acknowledged before may be missed before it is seen to be let in.
       case .lostDiskAdmitted, .formsWithoutAsking: [.admission, .stateMachineSafety]
       case .linkNeverReconnects, .silentPeerUnnoticed: [.connection]
       case .linkWithoutBackoff: [.backoff]
       case .helloAwaitedTooLong: [.linkInvariant]
       case .helloInsteadOfPing: [.peerProtocol]
-      case .hintCountedAsCopy: [.acknowledgedWrite]
+      case .hintCountedAsCopy, .jointQuorumIgnored: [.acknowledgedWrite]
       case .updateCountedForever: [.leftOver]
       case .sagasJudgedEarly, .sagaStepRepeated: [.sagas]
-      case .replicaTakenForAnother, .copyJudgedByStartCount, .positionsForgotten: [.admission]
+      case .copyJudgedByStartCount, .positionsForgotten: [.admission]
+      case .replicaTakenForAnother, .clustersMerged: [.admission]
+      case .configurationAtApply, .removedReplicaVotes: [.electionQuorum]
       case .epochIgnored, .joinerNotFilled:
         [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
       case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
@@ -134,7 +136,7 @@ package enum Planting {
         [.stableTime]
       case .fencedBeforeDurable: [.sentBeforeDurable]
       case .fenceJudgedAtReplay: [.durability]
-      case .exchangeDeletes: [.stableTime, .acknowledgedWrite]
+      case .exchangeDeletes, .gossipDecidesOwnership: [.stableTime, .acknowledgedWrite]
       case .versionGivenAgain, .futureClockAccepted: [.versions]
       case .contextCoversUnseen, .claimCoversUnseen: [.acknowledgedWrite]
       case .floorNotSeen, .pieceMergedAsWhole: [.acknowledgedWrite, .stableTime]

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLink
+import KVNodeCore
 
 /// What must be true after the load, when all faults are healed: the cluster serves, its nodes are
 /// connected, and its replicas become equal.
@@ -9,6 +10,7 @@ struct Recovery {
   /// first, and what they write in an ap keyspace is settled after that.
   static func limit(_ profile: SimulationProfile) -> UInt64 {
     if profile.changesMembers { return 60_000_000_000 }
+    if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.quorum != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
   /// After the end of the faults until every node has a connection to every other: silence is
@@ -22,17 +24,29 @@ struct Recovery {
 
   init(_ nodes: [SimulatedNode]) { self.nodes = nodes }
 
+  /// Without the nodes that are no members by the newest map.
+  private var members: [SimulatedNode] {
+    guard let map = nodes.newestMap, map.isFormed else { return nodes }
+    return nodes.filter { map.member($0.id) != nil }
+  }
+
   func isComplete(_ clients: ClientRunner, _ world: World) -> Bool {
     guard clients.unreadKeys == 0, clients.openOperations == 0,
-      nodes.allSatisfy({ $0.isRunning }), missingConnections(world).isEmpty
+      members.allSatisfy({ $0.isRunning }), missingConnections(world).isEmpty
     else { return false }
     return divergedGroups(world).isEmpty && unsettled(world).isEmpty
       && nodes.allSatisfy { $0.process.leftOver == nil && $0.sagaInProgress == nil }
+      && leftByMoves(world).isEmpty && members.undiscovered(at: world.time).isEmpty
+  }
+
+  private func leftByMoves(_ world: World) -> [String] {
+    guard world.options.profile.changesMembers, let map = nodes.newestMap else { return [] }
+    return members.flatMap { MoveRemains.find(on: $0, map, world.observer.raft) }
   }
 
   private func unsettled(_ world: World) -> [String] {
     guard world.options.profile.quorum != nil else { return [] }
-    let map = nodes.compactMap { $0.process.map }.max { $0.epoch < $1.epoch }
+    let map = nodes.newestMap
     return world.observer.quorums.unsettled(nodes: nodes.map { "\($0.id)" }) { node, partition in
       map?.replicaSets[Int(partition.rawValue) + 1].replica(on: nodes[node].id) != nil
     }
@@ -49,8 +63,8 @@ struct Recovery {
 
   /// Says what is not true at the limit.
   func reportMissing(_ clients: ClientRunner, _ world: inout World) {
-    if world.options.profile.changesMembers { checkConnections(&world) }
-    for node in nodes where !node.isRunning {
+    checkConnections(&world)
+    for node in members where !node.isRunning {
       world.violate(.liveness, "\(node.id) does not run after all faults were healed")
     }
     if clients.openOperations > 0 || clients.unreadKeys > 0 {
@@ -69,14 +83,17 @@ struct Recovery {
     for node in nodes {
       if let saga = node.sagaInProgress { world.violate(.sagas, "\(node.id): \(saga)") }
     }
+    for what in leftByMoves(world) { world.violate(.leftOver, what) }
+    for what in members.undiscovered(at: world.time) { world.violate(.liveness, what) }
     for (group, applied) in divergedGroups(world) {
       world.violate(.convergence, "the replicas of g\(group) have applied \(applied)")
     }
   }
 
   private func missingConnections(_ world: World) -> [(from: Int, to: Int)] {
-    nodes.indices.flatMap { from in
-      nodes.indices.filter {
+    let indexes = members.map(\.index)
+    return indexes.flatMap { from in
+      indexes.filter {
         $0 != from && !world.transports.network.isConnected(from: from, to: $0)
       }.map { (from, $0) }
     }
@@ -89,6 +106,19 @@ struct Recovery {
       let indexes = raft.appliedIndexes(of: group)
       let applied = raft.groups[group].voters.map { indexes[$0] }
       return Set(applied).count > 1 ? (group, applied) : nil
+    }
+  }
+}
+
+extension [SimulatedNode] {
+  var newestMap: ClusterMap? { compactMap { $0.process.map }.max { $0.epoch < $1.epoch } }
+
+  /// Which of these nodes do not know by gossip that all the others are up, in words.
+  func undiscovered(at time: UInt64) -> [String] {
+    compactMap { node in
+      let up = node.process.core?.members(thatAre: .up, now: node.now(time).instant) ?? []
+      let missing = map(\.id).filter { $0 != node.id && !up.contains($0) }
+      return missing.isEmpty ? nil : "\(node.id) does not know that \(missing) are up"
     }
   }
 }

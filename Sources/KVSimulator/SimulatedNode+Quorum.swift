@@ -76,7 +76,11 @@ extension SimulatedNode {
 
   /// What the node gives its log is looked at before anything else is done with it.
   func observeQuorums(_ carried: NodeOutputs, now: Now, _ world: inout World) {
-    guard world.options.profile.quorum != nil, !carried.persists.isEmpty else { return }
+    guard world.options.profile.quorum != nil else { return }
+    if world.options.profile.changesMembers, let map = process.map {
+      world.observer.jointQuorums.holds(map, node: index, at: world.time)
+    }
+    guard !carried.persists.isEmpty else { return }
     var written: [WrittenQuorumEntries] = []
     for persist in carried.persists {
       for case .data(.ap, let partition, let payload) in persist.records {

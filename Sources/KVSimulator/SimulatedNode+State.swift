@@ -101,8 +101,10 @@ extension SimulatedNode {
 
   /// What the frames to other nodes promise is on the disk when they leave.
   func checkPromises(of carried: NodeOutputs, _ world: inout World) {
-    let isAp = world.options.profile.quorum != nil
-    guard !carried.peerFrames.isEmpty, isAp || world.observer.raft.awaitsDisk(index) else { return }
+    let readsAll = world.options.profile.quorum != nil || world.options.profile.changesMembers
+    guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
+      return
+    }
     carried.peerFrames.forEach { _, writer, range in
       var reader = ByteReader(Bytes(Array(writer.bytes[range])))
       var envelope: PeerEnvelope?
@@ -111,13 +113,30 @@ extension SimulatedNode {
           return world.violate(.peerProtocol, "\(id) sends a frame that can't be read")
         }
         switch payload {
-        case .group(let message): world.observer.raft.sends(message, from: index)
+        case .group(let message):
+          world.observer.raft.sends(message, from: index)
+          world.observer.votes.sent(message)
         case .partition(let message): world.observer.quorumLogs.sends(message, from: index)
         case .clock, .saga, .move: continue
         }
       }
     }
     world.collectFindings()
+  }
+
+  /// Shows the checks what the node writes and announces in a turn.
+  func observe(_ carried: NodeOutputs, _ world: inout World) {
+    world.observer.raft.turn(
+      of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
+    for event in carried.events { world.announced(event, by: index) }
+    world.collectFindings()
+    guard world.options.profile.changesMembers else { return }
+    world.observer.moveSteps.written(carried.persists, by: index, at: world.time)
+    for case .role(let group, .leader, let term, _) in carried.events {
+      let problem = world.observer.votes.problem(
+        withLeader: index, of: group, in: term, world.observer.raft)
+      if let problem { world.violate(.electionQuorum, problem) }
+    }
   }
 
   /// Every link has just been ticked: none has a deadline that has passed. In some of the ticks.

@@ -149,6 +149,7 @@ extension SimulatedNode {
       if case .persisted(let number, _) = input {
         world.observer.raft.persisted(number, by: id)
         world.observer.quorumLogs.persisted(number, by: index)
+        world.observer.moveSteps.persisted(number, by: index, at: world.time)
       }
       process.step(input, now: now, &outputs)
     }
@@ -211,13 +212,6 @@ extension SimulatedNode {
       stop(because: error, &world)
       return false
     }
-  }
-
-  private func observe(_ carried: NodeOutputs, _ world: inout World) {
-    world.observer.raft.turn(
-      of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
-    for event in carried.events { world.announced(event, by: index) }
-    world.collectFindings()
   }
 
   /// Lets the log thread begin where it is idle.

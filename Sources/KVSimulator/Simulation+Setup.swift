@@ -82,7 +82,9 @@ extension Simulation {
   private static func lateNode(
     _ profile: SimulationProfile, _ random: inout SeededRandom
   ) -> (node: Int, delay: UInt64)? {
-    guard profile.formingNodes == 5, random.chance(1, in: 2) else { return nil }
+    guard profile.formingNodes == 5, !profile.changesMembers, random.chance(1, in: 2) else {
+      return nil
+    }
     return (Int(random.below(5)), 1_000_000_000 + random.below(5_000_000_000))
   }
 

@@ -13,6 +13,7 @@ import KVWire
 /// | `SimulatedNode` | the core of a node, its turns, log, state, crashes and starts | `World` |
 /// | `ClientRunner` | clients, their lanes, and the judgement of answers | `World` |
 /// | `FaultInjector` | the fault plan | `World`, nodes |
+/// | `MemberOperator`, `AddressOperator` | changes of members and addresses | `World`, nodes |
 /// | `Recovery` | what must be true after healing | looks at all |
 ///
 /// Nodes and clients know of each other only by what the network brings.
@@ -23,10 +24,11 @@ package final class Simulation {
   private static let recoveryPoll: UInt64 = 50_000_000
 
   var world: World
-  private let nodes: [SimulatedNode]
+  let nodes: [SimulatedNode]
   private var clients: ClientRunner
   private var faults: FaultInjector
   private var members: MemberOperator
+  private var addresses: AddressOperator?
 
   package init(_ options: SimulationOptions) throws {
     let profile = options.profile
@@ -50,7 +52,8 @@ package final class Simulation {
     nodes = try Self.makeNodes(&world, &random)
     clients = Self.makeClients(&world, &random)
     members = MemberOperator(
-      nodes, forming: profile.formingNodes, random: SeededRandom(seed: options.seed))
+      nodes, options)
+    if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
 
@@ -66,6 +69,11 @@ package final class Simulation {
       world.schedule(.formationDue, at: span.upperBound + limit)
     }
     if profile.changesMembers { world.schedule(.operatorTurn, at: 1_000_000_000) }
+    if profile.changesAddresses { world.schedule(.addressTurn, at: 1_000_000_000) }
+    if let (node, time) = world.options.powerLoss {
+      runUntil(time)
+      nodes[node].stop(losesPower: true, &world)
+    }
     runUntil(world.loadEnds)
     if !world.isOver {
       faults.heal(&world)
@@ -99,7 +107,9 @@ package final class Simulation {
     {
       let before = world.time
       runUntil(before + Self.recoveryPoll)
-      if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers {
+      if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers,
+        addresses == nil
+      {
         recovery.checkConnections(&world)
       }
     }
@@ -138,13 +148,14 @@ package final class Simulation {
     case .unmute(let node): world.unmute(node)
     case .formationDue: checkFormation()
     case .operatorTurn: members.act(&world)
-    case .datagram(let node, let payload):
-      nodes[node].receive(.core(.datagram(payload)), &world)
+    case .addressTurn: addresses?.act(&world)
+    case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, &world)
     }
   }
 
   private func receive(_ arrival: Arrival) {
+    if addresses?.intercept(arrival, &world) ?? false { return }
     switch arrival {
     case .client(let index, let arrival): clients.receive(arrival, at: index, &world)
     case .node(let index, .closed(let connection, let isRefused, _)):

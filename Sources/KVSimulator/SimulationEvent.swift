@@ -20,6 +20,7 @@ enum SimulationEvent: Sendable {
   case unmute(node: Int)
   case formationDue
   case operatorTurn
+  case addressTurn
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }

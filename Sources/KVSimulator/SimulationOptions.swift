@@ -17,6 +17,8 @@ package struct SimulationOptions: Sendable {
   /// The node that applies the entry of this number, counted over all nodes from 1, loses power
   /// before it can say so.
   package var powerLossAtEntry: UInt64?
+  /// This node loses power at this time, after all events of that time.
+  var powerLoss: (node: Int, time: UInt64)?
   /// A fault that is built in; only where the build has planted faults.
   package var plant: String?
 

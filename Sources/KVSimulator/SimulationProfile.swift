@@ -7,6 +7,10 @@ package struct SimulationProfile: Sendable {
   package var nodes = 3
   /// Nodes join, leave and are replaced: those beyond the first three come later.
   package var changesMembers = false
+  /// With `changesMembers`: this one change is made instead of random ones.
+  var onlyChange: MoveScenario?
+  /// Nodes move to other addresses, and nodes of another cluster take the old ones.
+  var changesAddresses = false
   package var partitions = 4
   package var workload = Workload()
   /// The clients' keyspace is ap, with these settings; `nil`: it is cp.
@@ -54,7 +58,10 @@ package struct SimulationProfile: Sendable {
   package enum Reads: Sendable { case readIndex, lease, mixed }
 
   /// Those that the cluster is formed of.
-  var formingNodes: Int { changesMembers ? min(3, nodes) : nodes }
+  var formingNodes: Int {
+    if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
+    return changesMembers ? min(3, nodes) : nodes
+  }
   /// The meta group and the partitions.
   package var groups: Int { partitions + 1 }
 
@@ -78,32 +85,6 @@ extension SimulationProfile {
       })
   }
 
-  /// Nodes join, leave and come back with another disk, under everything.
-  package static var members: SimulationProfile {
-    var profile = cp
-    profile.name = "members"
-    profile.nodes = 5
-    profile.changesMembers = true
-    profile.faults.removeAll { $0.kind == .wipe }
-    return profile
-  }
-
-  /// The same transfers, while their homes and accounts move to other nodes.
-  package static var sagaMembers: SimulationProfile {
-    var profile = members
-    profile.name = "saga-members"
-    profile.workload.sagasOfTwenty = sagas.workload.sagasOfTwenty
-    return profile
-  }
-
-  /// Three nodes that get new disks, under everything.
-  package static var replaced: SimulationProfile {
-    var profile = members
-    profile.name = "replaced"
-    profile.nodes = 3
-    return profile
-  }
-
   /// Transfers between a few accounts, under everything.
   package static var sagas: SimulationProfile {
     var profile = cp
@@ -121,16 +102,6 @@ extension SimulationProfile {
     profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 600_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
-    return profile
-  }
-
-  /// The same, while nodes join, leave and come back with another disk.
-  package static var apMembers: SimulationProfile {
-    var profile = ap
-    profile.name = "ap-members"
-    profile.nodes = 5
-    profile.changesMembers = true
-    profile.faults.removeAll { $0.kind == .wipe }
     return profile
   }
 

@@ -31,6 +31,8 @@ struct Transports {
 
   var network: SimulatedNetwork
   private var machines: [Machine]
+  /// By node, oldest first.
+  private var addresses: [[String]]
   private var dials: DialChecks
   private(set) var framesWithoutConnection: UInt64 = 0
 
@@ -38,13 +40,23 @@ struct Transports {
     network = SimulatedNetwork(
       endpoints: nodes + clients, latenessNanoseconds: latenessNanoseconds, random: random)
     machines = Array(repeating: Machine(), count: nodes)
+    addresses = (0..<nodes).map { [Self.address(of: $0)] }
     dials = DialChecks(endpoints: nodes + clients)
   }
 
   static func address(of node: Int) -> String { "127.0.0.1:\(7401 + node)" }
 
-  func node(at address: String) -> Int? {
-    machines.indices.first { Self.address(of: $0) == address }
+  /// The node that has this address, or had it. Clients reach a node by any of them.
+  func node(at address: String) -> Int? { addresses.firstIndex { $0.contains(address) } }
+
+  /// Other nodes reach a node at its latest address only.
+  func listens(_ node: Int, at address: String) -> Bool { addresses[node].last == address }
+
+  /// Gives a node an address that nobody had before.
+  mutating func changeAddress(of node: Int) -> String {
+    let address = "127.0.0.\(addresses[node].count + 1):\(7401 + node)"
+    addresses[node].append(address)
+    return address
   }
 
   func isRunning(_ node: Int) -> Bool { machines[node].isRunning }

@@ -88,6 +88,7 @@ struct World {
       guard let peer = transports.node(at: address) else {
         return violate(.peerProtocol, "n\(node + 1) dials \(address), where nobody is")
       }
+      guard transports.listens(peer, at: address) else { return }
       let id = dial(from: node, to: peer)
       transports.dialed(connection, as: id, by: node)
     case .close(let connection): transports.close(connection, of: node, time: time)
@@ -103,6 +104,7 @@ struct World {
     if datagram.payload.count > Limits.datagramBytes {
       violate(.peerProtocol, "n\(node + 1) sends a datagram of \(datagram.payload.count) bytes")
     }
+    guard transports.listens(peer, at: datagram.address) else { return }
     let link = transports.network.link(from: node, to: peer)
     if let at = datagrams.arrival(over: link, time: time) {
       schedule(.datagram(to: peer, datagram.payload), at: at)

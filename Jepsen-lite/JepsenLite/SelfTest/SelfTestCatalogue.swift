@@ -304,6 +304,21 @@ enum SelfTestCatalogue {
     SelfTestFault(
       "lostReplicasMadeAnew", "a new disk makes the replicas that the lost one had",
       [.simulation(profile: "members")]),
+    SelfTestFault(
+      "configurationAtApply", "elections go by the configuration that was last applied",
+      [.simulation(profile: "members")]),
+    SelfTestFault(
+      "removedReplicaVotes", "the vote of a removed replica counts",
+      [.simulation(profile: "members")]),
+    SelfTestFault(
+      "gossipDecidesOwnership", "members that gossip reports down are left out of quorums",
+      [.simulation(profile: "ap-away")]),
+    SelfTestFault(
+      "clustersMerged", "a node of another cluster at a member's address is let in",
+      [.simulation(profile: "addresses")]),
+    SelfTestFault(
+      "jointQuorumIgnored", "a quorum of the old ap replicas is enough in the joint phase",
+      [.simulation(profile: "ap-members")]),
   ]
 
   private static let sagas = [

@@ -234,6 +234,7 @@ struct Host: Sendable {
       fence(because: Membership.replaced(own).message, finishesRequests: true, now: now, &orders)
     }
     guard !participation.isFenced else { return }
+    log.mapChanged(from: membership.map, to: map)
     membership.update(map)
     membership.tellClusterID(&outputs)
     startWatch.mayHaveChanged()

@@ -85,7 +85,7 @@ struct Membership: Sendable {
 
   /// Why a client can't be served here, or `nil`.
   func problem(withClient hello: Hello) -> Goaway? {
-    guard hello.clusterID == 0 || clusterID == 0 || hello.clusterID == clusterID else {
+    guard !isOfAnotherCluster(hello) else {
       return Goaway(
         .wrongCluster, "this node is of another cluster than the client expects")
     }
@@ -180,7 +180,7 @@ struct Membership: Sendable {
       return Goaway(.wrongNode, "both sides are node \(hello.node.rawValue)")
     }
     // Comes before the list of members, which is another one in each cluster.
-    guard hello.clusterID == 0 || clusterID == 0 || hello.clusterID == clusterID else {
+    guard !isOfAnotherCluster(hello) else {
       return Goaway(
         .wrongCluster,
         "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) belong to different "
@@ -238,6 +238,13 @@ struct Membership: Sendable {
       "node \(node.rawValue) \(hasLeft ? "has left" : "is not a member of") the cluster of node "
         + "\(configuration.node.rawValue), which has nodes \(members): "
         + "\(DirectoryAdvice.notAMember)")
+  }
+
+  private func isOfAnotherCluster(_ hello: Hello) -> Bool {
+    #if PlantedFaults
+      if plantedFault == .clustersMerged { return false }
+    #endif
+    return hello.clusterID != 0 && clusterID != 0 && hello.clusterID != clusterID
   }
 
   private var letsLostDisksIn: Bool {

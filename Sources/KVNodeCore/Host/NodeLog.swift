@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLog
 
 /// What a host does about the node's log: the writes on their way, the watch over the disk that
@@ -44,6 +45,12 @@ struct NodeLog: Sendable {
     if writes.oldest == nil, cover.isDue(now: now) { outputs.coversLog = true }
   }
 
+  /// A node starts with the map of its last flush, and needs a leader to apply a later one. A map
+  /// with other addresses is flushed at once: else the node might know of no member's present one.
+  mutating func mapChanged(from old: ClusterMap, to new: ClusterMap) {
+    if old.isFormed, old.members.map(\.address) != new.members.map(\.address) { flushes.request() }
+  }
+
   mutating func flushIfDue(_ gauges: NodeGauges, _ outputs: inout NodeOutputs) {
     if flushes.isDue(gauges) { outputs.flushState = true }
   }
@@ -82,11 +89,15 @@ struct FlushSchedule: Sendable {
   private var leftBytes: UInt64?
   private var flushedAtLogBytes: UInt64 = 0
   private var isFlushing = false
+  private var isRequested = false
 
   init(_ configuration: NodeConfiguration) {
     flushBytes = UInt64(configuration.flushBytes)
     roomBytes = configuration.logKeepBytes / 2
   }
+
+  /// The next flush is due however little was written.
+  mutating func request() { isRequested = true }
 
   /// Whether to flush the state now.
   mutating func isDue(_ gauges: NodeGauges) -> Bool {
@@ -94,7 +105,8 @@ struct FlushSchedule: Sendable {
     let left = leftBytes ?? UInt64(max(0, gauges.logRetainedBytes))
     leftBytes = left
     let since = left + written - min(flushedAtLogBytes, written)
-    guard !isFlushing, since >= flushBytes else { return false }
+    guard !isFlushing, isRequested || since >= flushBytes else { return false }
+    isRequested = false
     isFlushing = true
     leftBytes = 0
     flushedAtLogBytes = written

@@ -48,6 +48,9 @@ struct QuorumPlane: Sendable {
       let partition = PartitionID(UInt16(at))
       let set = map.replicaSet(of: GroupID(partition: partition))
         .flatMap { QuorumSet($0, members: map.members, own: own) }
+        #if PlantedFaults
+          .map { $0.planting(node.plantedFault) }
+        #endif
       guard let set else {
         replicas[at]?.leave()
         continue

@@ -25,7 +25,7 @@ struct QuorumSet: Sendable {
   let era: Epoch
   /// `nil`: nobody moves.
   let stage: MoveStage?
-  private let sides: [Side]
+  private var sides: [Side]
 
   /// `members`: they say which replicas are lost. `nil`: the node has no part in it.
   init?(_ set: ReplicaSet, members: [MemberRecord] = [], own node: NodeID) {
@@ -95,6 +95,14 @@ struct QuorumSet: Sendable {
     }
     return reachable
   }
+
+  #if PlantedFaults
+    func planting(_ fault: PlantedFault?) -> QuorumSet {
+      var set = self
+      if fault == .jointQuorumIgnored, isJoint { set.sides[1] = sides[0] }
+      return set
+    }
+  #endif
 }
 
 extension ReplicaSet {

@@ -10,7 +10,7 @@ struct ConfigurationLedger: Sendable {
 
   /// By rising index; the first is that of the group's creation.
   private var committed: [Change] = []
-  /// Entries that were written and may be committed one day.
+  /// All configuration entries that were written, committed or not.
   private var written: [(mark: EntryMark, change: Change)] = []
 
   var isEmpty: Bool { committed.isEmpty }
@@ -32,7 +32,13 @@ struct ConfigurationLedger: Sendable {
       return
     }
     committed.append(first.change)
-    written.removeAll { $0.change.index <= index }
+  }
+
+  /// The last configuration in a replica's log.
+  func inForce(at replica: ReplicaView) -> GroupConfiguration? {
+    let held = written.filter { replica.mark(at: $0.change.index) == $0.mark }.map(\.change)
+    let last = held.max { $0.index < $1.index } ?? committed.last { $0.index <= replica.base }
+    return last?.configuration
   }
 
   /// Somebody says what the configuration is as of a committed index. Answers what it is instead,

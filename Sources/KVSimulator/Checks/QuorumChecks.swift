@@ -258,8 +258,7 @@ struct QuorumChecks {
     var stays = operation.timeToLive == nil
     if case .delete = operation.kind { stays = false }
     siblings.acknowledged(key, stays ? version : nil, shown: shown)
-    let holders = at.flatMap { updates[key]?[$0].holders.count } ?? 0
-    checkCopies(holders, key, receipt, isPeriodic: isPeriodic)
+    checkCopies(holders(of: version, key).count, key, receipt, isPeriodic: isPeriodic)
     guard let known else { return }
     highest[key] = max(highest[key] ?? .zero, version)
     if version <= known.acknowledged {
@@ -269,6 +268,11 @@ struct QuorumChecks {
           "\(version) of \(key.key) was given after \(known.acknowledged) had been acknowledged"
         ))
     }
+  }
+
+  /// The nodes that have applied a write.
+  func holders(of version: Version, _ key: KeyName) -> Set<Int> {
+    updates[key]?.first { $0.version == version }?.holders ?? []
   }
 
   private mutating func checkCopies(

@@ -4,6 +4,9 @@ package import JepsenHistory
 package enum Check: String, Sendable, CaseIterable {
   /// One leader per group and term (Raft paper §5.2).
   case electionSafety = "election safety"
+  /// A leader has the votes of a majority of each voter set of the last configuration in its log
+  /// (§6).
+  case electionQuorum = "election quorum"
   /// A replica gives one vote a term, and its term never goes back.
   case oneVote = "one vote a term"
   /// A leader never overwrites or deletes entries of its log (§5.3).
@@ -58,7 +61,7 @@ package enum Check: String, Sendable, CaseIterable {
   case linkInvariant = "link invariant"
   /// A node stops only where its disk gives it a reason.
   case nodeStopped = "node stopped"
-  /// A node that has lost its disk takes no part.
+  /// A node that has lost its disk, or belongs to another cluster, takes no part.
   case admission = "admission"
   /// A version of an ap keyspace names one write.
   case versions
@@ -68,7 +71,7 @@ package enum Check: String, Sendable, CaseIterable {
   /// What an ap keyspace acknowledged is there, or superseded by a write that has seen it.
   case acknowledgedWrite = "acknowledged write"
   /// Of an operation that has ended nothing is counted any more: what is not given back lowers a
-  /// bound for ever.
+  /// bound for ever. Nothing is stored of a replica that has moved away.
   case leftOver = "left over"
   /// A saga ends whole or undone, each of its effects once, and nothing of it is left at its keys.
   case sagas

@@ -1,0 +1,92 @@
+internal import KVSimulator
+
+/// `jepsen-lite moves`: runs `MoveCrashSweep` for each change of members, in both modes.
+package struct MovesCommand {
+  private static let changeNames = MoveScenario.allCases.map(\.rawValue).joined(separator: ", ")
+  private static let usage = """
+    usage: jepsen-lite moves [options]
+    A simulated cluster of five changes its members under load, once for each node and
+    each log write of the change. In each run that node loses power at that write.
+      --change NAME    \(changeNames) (all)
+      --mode cp|ap     of the keyspace (both)
+      --seed N         also chooses the node that leaves or is replaced (1)
+      --every N        run only every Nth crash; N should be no multiple of 5 (1)
+      --trace N        run only crash N, and print its events
+    exit codes: 0 passed, 1 violated, 2 usage
+    """
+
+  private var changes = MoveScenario.allCases
+  private var modes = ["cp", "ap"]
+  private var seed: UInt64 = 1
+  private var every = 1
+  private var traced: Int?
+
+  package static func run(_ arguments: [String]) -> SimulationCommand.ExitCode {
+    var command = MovesCommand()
+    var remaining = arguments[...]
+    while let flag = remaining.popFirst() {
+      if flag == "--help" || flag == "-h" {
+        SimulationCommand.show(usage)
+        return .passed
+      }
+      let value = remaining.popFirst() ?? ""
+      guard command.apply(flag, value) else {
+        SimulationCommand.say("'\(flag) \(value)' is not a valid option\n" + usage)
+        return .usage
+      }
+    }
+    var failures = 0
+    do {
+      for change in command.changes {
+        for mode in command.modes { failures += try command.sweep(change, mode) }
+      }
+    } catch {
+      SimulationCommand.say("the simulation can't be set up: \(error)")
+      return .violated
+    }
+    SimulationCommand.show(failures == 0 ? "PASSED" : "VIOLATED")
+    return failures == 0 ? .passed : .violated
+  }
+
+  /// False where the option is not valid.
+  private mutating func apply(_ flag: String, _ value: String) -> Bool {
+    switch (flag, UInt32(value)) {
+    case ("--change", _): changes.removeAll { $0.rawValue != value }
+    case ("--mode", _): modes.removeAll { $0 != value }
+    case ("--seed", let number?): seed = UInt64(number)
+    case ("--every", let number?): every = Int(number)
+    case ("--trace", let number?): traced = Int(number)
+    default: return false
+    }
+    return !changes.isEmpty && !modes.isEmpty && every > 0
+  }
+
+  /// The number of runs that failed. A sweep without any run fails.
+  private func sweep(_ change: MoveScenario, _ mode: String) throws -> Int {
+    let name = "--change \(change.rawValue) --mode \(mode) --seed \(seed)"
+    let sweep = try MoveCrashSweep(change, isAp: mode == "ap", seed: seed)
+    if traced == nil, let violation = sweep.violations.first {
+      SimulationCommand.show("\(name): without a crash: \(violation.what)")
+      return 1
+    }
+    let crashes = sweep.crashes.filter { traced == nil ? $0 % every == 0 : $0 == traced }
+    var failures = 0
+    var longest: UInt64 = 0
+    for crash in crashes {
+      let report = try sweep.run(crash: crash, keepsTrace: traced != nil)
+      for line in report.traceLines { SimulationCommand.show(line) }
+      longest = max(longest, report.simulatedNanoseconds)
+      let problems =
+        report.violations.map { "\($0.check.rawValue): \($0.what)" }
+        + report.undecided.map { "the history of \($0) is undecided" }
+      guard let problem = problems.first else { continue }
+      failures += 1
+      SimulationCommand.show("jepsen-lite moves \(name) --trace \(crash): \(problem)")
+    }
+    SimulationCommand.show(
+      "\(change.rawValue), \(mode): \(crashes.count) of \(sweep.crashes.count) crashes run, "
+        + "\(failures) failed; the longest run took \(Tenths.text(Double(longest) / 1e9)) "
+        + "simulated seconds")
+    return crashes.isEmpty ? 1 : failures
+  }
+}

@@ -1,0 +1,75 @@
+import KVBase
+import KVCommand
+import KVNodeCore
+
+/// Moves one node after the other to a new address. The node stops; for a second the node with the
+/// same id of another cluster runs at its old address; then it starts at the new one. The next
+/// change begins half a second after all nodes have found each other, and the map has the address.
+struct AddressOperator {
+  /// From a node's start at a new address until all nodes must have found each other.
+  static let discoveryLimit: UInt64 = 30_000_000_000
+  private static let foreignStay: UInt64 = 1_000_000_000
+  private static let pause: UInt64 = 500_000_000
+
+  private let nodes: [SimulatedNode]
+  /// Formed with the same ids, addresses and settings.
+  private let otherCluster: Simulation
+  private var foreign: ForeignNode?
+  private var changedAt: UInt64 = 0
+  private var nextChangeAt: UInt64 = 0
+  private var changes = 0
+
+  init(_ nodes: [SimulatedNode], _ options: SimulationOptions) throws {
+    self.nodes = nodes
+    var other = options
+    other.seed = ~options.seed
+    other.seconds = 1
+    other.profile.changesAddresses = false
+    otherCluster = try Simulation(other)
+    _ = otherCluster.run()
+  }
+
+  private var next: SimulatedNode { nodes[changes % nodes.count] }
+
+  mutating func act(_ world: inout World) {
+    world.schedule(.addressTurn, at: world.time + NodeCore.tickInterval.nanoseconds)
+    if foreign != nil {
+      foreign?.step(.tick(NodeGauges()), &world)
+      if world.time >= changedAt + Self.foreignStay { startAtNewAddress(&world) }
+    } else if let problem = undiscovered(at: world.time) {
+      nextChangeAt = world.time + Self.pause
+      if world.time > changedAt + Self.discoveryLimit { world.violate(.liveness, problem) }
+    } else if world.time >= nextChangeAt, world.time < world.loadEnds {
+      next.process.holdDown()
+      next.stop(losesPower: false, &world)
+      foreign = ForeignNode(next.index, of: otherCluster, &world)
+      changedAt = world.time
+    }
+  }
+
+  /// Whether it was for the address that the foreign node has now.
+  mutating func intercept(_ arrival: Arrival, _ world: inout World) -> Bool {
+    guard foreign != nil, case .node(next.index, let input) = arrival else { return false }
+    foreign?.step(input, &world)
+    return true
+  }
+
+  private mutating func startAtNewAddress(_ world: inout World) {
+    foreign = nil
+    world.transports.processEnded(next.index, losesPower: false, time: world.time)
+    world.drainNetwork()
+    next.configuration.address = world.transports.changeAddress(of: next.index)
+    next.process.release()
+    next.start(&world)
+    world.observer.counts.memberChanges += 1
+    changedAt = world.time
+    changes += 1
+  }
+
+  private func undiscovered(at time: UInt64) -> String? {
+    let map = nodes.newestMap
+    let stale = nodes.first { map?.member($0.id)?.address != $0.configuration.address }
+    return nodes.undiscovered(at: time).first
+      ?? stale.map { "the map lacks the address of \($0.id)" }
+  }
+}

@@ -1,0 +1,58 @@
+import KVBase
+import KVNodeCore
+import KVState
+import KVWire
+
+/// A node of another cluster, started at the address of a member that is down. It dials the
+/// members, and they dial it. No replica may send to it or hear from it, so it needs no disk.
+struct ForeignNode {
+  private let index: Int
+  private var core: NodeCore
+  private let clock: SimulatedClock
+  /// The time of its own cluster's run at which it started.
+  private let startedAt: UInt64
+  private let arrivedAt: UInt64
+
+  init?(_ index: Int, of cluster: Simulation, _ world: inout World) {
+    let node = cluster.nodes[index]
+    try? node.state.machines.store.flush()
+    node.stop(losesPower: false, &cluster.world)
+    node.start(&cluster.world)
+    guard let core = node.process.core else { return nil }
+    self.index = index
+    self.core = core
+    clock = node.machine.clock
+    startedAt = cluster.world.time
+    arrivedAt = world.time
+    world.transports.powerOn(index)
+    world.transports.processStarted(index)
+  }
+
+  mutating func step(_ input: NodeInput, _ world: inout World) {
+    if case .frame(_, let frame) = input, frame.type == .peer {
+      return report("is sent messages of replicas", &world)
+    }
+    let now = clock.now(at: startedAt + world.time - arrivedAt)
+    var outputs = NodeOutputs()
+    core.step(input, now: now, into: &outputs)
+    if let number = outputs.announcement { core.step(.announced(number), now: now, into: &outputs) }
+    if outputs.history != nil { core.step(.historySaved, now: now, into: &outputs) }
+    core.finishTurn(now: now, into: &outputs)
+    if !outputs.peerFrames.isEmpty { report("sends messages of replicas", &world) }
+    if let reason = outputs.fatal { report("is made to stop: \(reason)", &world) }
+    let up = core.members(thatAre: .up, now: now.instant)
+    if !up.isEmpty { report("takes \(up) for its own members", &world) }
+    for frame in outputs.frames {
+      world.transports.send(
+        Frame(type: frame.type, stream: frame.stream, payload: frame.payload),
+        on: frame.connection, of: index, time: world.time)
+    }
+    for order in outputs.connections { world.carryOut(order, of: index) }
+    for datagram in outputs.datagrams { world.send(datagram, of: index) }
+    world.drainNetwork()
+  }
+
+  private func report(_ what: String, _ world: inout World) {
+    world.violate(.admission, "n\(index + 1) of another cluster \(what)")
+  }
+}

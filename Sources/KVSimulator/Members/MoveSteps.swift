@@ -1,0 +1,51 @@
+import KVBase
+import KVLog
+import KVNodeCore
+import KVQuorum
+
+/// The steps of a change of members: the times at which any node begins a log write that holds more
+/// than clients' writes, and at which it learns that this write is durable.
+struct MoveSteps {
+  private(set) var times: [UInt64] = []
+  private var isRecording = false
+  private var inFlight: [(node: Int, number: UInt64)] = []
+
+  /// Earlier steps are forgotten.
+  mutating func begin() {
+    isRecording = true
+    times = []
+  }
+
+  mutating func written(_ persists: [NodeOutputs.Persist], by node: Int, at time: UInt64) {
+    guard isRecording else { return }
+    for persist in persists where persist.records.contains(where: Self.isStep) {
+      inFlight.append((node, persist.number))
+      record(time)
+    }
+  }
+
+  mutating func persisted(_ number: UInt64, by node: Int, at time: UInt64) {
+    let before = inFlight.count
+    inFlight.removeAll { $0.node == node && $0.number <= number }
+    if inFlight.count < before { record(time) }
+  }
+
+  private mutating func record(_ time: UInt64) {
+    if times.last != time { times.append(time) }
+  }
+
+  private static func isStep(_ record: LogRecord) -> Bool {
+    switch record {
+    case .reset, .removed, .hardState: true
+    case .entries(let group, let entries):
+      group == .meta || entries.contains { $0.kind != .command }
+    case .data(_, _, let payload):
+      (try? QuorumEntries(decoding: payload))?.entries.contains {
+        switch $0 {
+        case .update, .hint, .ceiling: false
+        default: true
+        }
+      } ?? false
+    }
+  }
+}
