@@ -325,7 +325,10 @@ struct Shard: Sendable {
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
     for slot in table.live { setPreferredLeader(slot) }
-    if map.isFormed { quorums.update(map, own: context.node) }
+    // A new disk replays maps from before the move that added it. The ap replicas that these name
+    // here were on an earlier disk, and an empty one must not answer for them.
+    let addedBy = table.slot(of: .meta).map { table[$0].identity.id.ordinal } ?? 0
+    if map.isFormed, map.lastMove >= addedBy { quorums.update(map, own: context.node) }
   }
 
   private mutating func setPreferredLeader(_ slot: Int) {
