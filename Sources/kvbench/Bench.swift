@@ -9,7 +9,7 @@ enum Bench {
   static let environmentPrefix = "KVBENCH_"
 
   static let spec = CommandSpec(
-    "kvbench", "put a closed-loop load on a cluster and print what it did",
+    "kvbench", "put a load on a cluster and print what it did",
     examples: [
       ("kvbench --op put --seconds 10", "puts, 64 clients over 8 connections"),
       ("kvbench --op get --clients 256 --conns 16", "loads all keys, then reads them"),
@@ -25,6 +25,9 @@ enum Bench {
       Flag("steps", value: "N", default: "2", "of a saga: so many counters are added to"),
       Flag("lock", "each step of a saga takes a lock, but for the last"),
       Flag("clients", value: "N", default: "64", "calls in progress at any time"),
+      Flag(
+        "rate", value: "N",
+        "so many calls a second; the latency of one that waits for a client includes the wait"),
       Flag("conns", value: "N", default: "8", "connections to each node, shared by the clients"),
       Flag("threads", value: "N", default: "1", "threads of the generator"),
       Flag(

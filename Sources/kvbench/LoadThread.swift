@@ -30,6 +30,10 @@ final class LoadThread: @unchecked Sendable {
   private var measureUntil = Instant.zero
   private var nextToLoad = 0
   private var running = 0
+  /// With `--rate`: and the clients that have no call.
+  private var pace: Pace?
+  private var paceTimer: LoopTimer?
+  private var idle: [Int] = []
   private var result = LoadResult()
 
   init(index: Int, plan: Plan, keys: KeyTable) throws(LoopError) {
@@ -56,6 +60,7 @@ final class LoadThread: @unchecked Sendable {
   func stop() {
     _ = loop.post {
       for driver in self.drivers { driver.shutDown() }
+      self.paceTimer?.close()
       self.loop.stop()
     }
     thread.join()
@@ -85,6 +90,11 @@ final class LoadThread: @unchecked Sendable {
       let now = SystemClock.instant()
       measureFrom = now + TimeAmount(nanoseconds: UInt64(plan.warmup * 1e9))
       measureUntil = measureFrom + TimeAmount(nanoseconds: UInt64(plan.seconds * 1e9))
+      if let rate = plan.rate {
+        pace = Pace(callsPerSecond: Double(rate) / Double(plan.threads), from: now)
+        paceTimer = LoopTimer(loop: loop) { [unowned self] in beginDueCalls() }
+        paceTimer?.start(after: Pace.resolution, every: Pace.resolution)
+      }
     }
     began = Array(repeating: .zero, count: clients)
     isPut = Array(repeating: false, count: clients)
@@ -105,7 +115,16 @@ final class LoadThread: @unchecked Sendable {
     switch phase {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
-    case .measure: measureNext(client)
+    case .measure: if pace == nil { measureNext(client) } else { idle.append(client) }
+    }
+  }
+
+  private func beginDueCalls() {
+    let now = SystemClock.instant()
+    while let client = idle.last, let since = now >= measureUntil ? now : pace?.next(now: now) {
+      idle.removeLast()
+      measureNext(client)
+      began[client] = since
     }
   }
 

@@ -18,6 +18,8 @@ struct Plan: Sendable {
 
   var op: Operation
   var clients: Int
+  /// Calls a second; `nil`: each client begins its next call when the last one has ended.
+  var rate: Int?
   var conns: Int
   var threads: Int
   var seconds: Double
@@ -43,6 +45,8 @@ struct Plan: Sendable {
     let operations = Operation.allCases.map { (name: $0.name, value: $0) }
     op = try settings.choice("op", operations) ?? .put
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
+    rate = try settings.integer("rate", in: 1...10_000_000)
+    if rate != nil, op.hasSteps { throw UsageError("--rate does not go with --op \(op.name)") }
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
     seconds = try Self.seconds(settings, "seconds") ?? 10
