@@ -7,7 +7,14 @@ internal import KVState
 @safe
 struct DatabaseHandle: ~Copyable {
   let raw: OpaquePointer
-  init(_ opened: OpaquePointer) { unsafe raw = opened }
+  /// Those that it was opened with.
+  let options: OptionsHandle
+
+  init(_ opened: OpaquePointer, _ options: consuming OptionsHandle) {
+    unsafe raw = opened
+    self.options = options
+  }
+
   deinit { unsafe rocksdb_close(raw) }
 }
 

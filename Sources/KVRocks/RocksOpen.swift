@@ -31,7 +31,7 @@ extension DatabaseHandle {
         unsafe rocksdb_open(complete.raw, path, message)
       }
       guard let opened = unsafe opened else { throw .io("RocksDB open: no database and no error") }
-      return unsafe DatabaseHandle(opened)
+      return unsafe DatabaseHandle(opened, complete)
     } catch {
       guard error.description.contains("Corruption:") else { throw error }
       throw .damaged("\(error): \(DirectoryAdvice.lostData)")

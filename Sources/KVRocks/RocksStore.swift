@@ -10,10 +10,14 @@ internal import Synchronization
 package final class RocksStore: StateStore, Sendable {
   let database: Database
   private let pressure: PressureGauge
+  private let path: String
+  private let loaders = Atomic<UInt64>(0)
 
   /// Opens the store in the directory at `path`, and makes it where there is none.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
     database = Database(try DatabaseHandle.open(path, options))
+    self.path = path
+    RocksLoader.removeLeftFiles(in: path)
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
   }
 
@@ -51,6 +55,23 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func makeView() throws(StorageError) -> RocksView { RocksView(database) }
+
+  package func makeLoader() -> RocksLoader {
+    RocksLoader(self, directory: path, number: loaders.add(1, ordering: .relaxed).newValue)
+  }
+
+  /// Frees the space of what was deleted in a range, which else stays taken until other writes have
+  /// pushed the deletion down to it. Blocks.
+  package func compact(from: Bytes, to: Bytes) {
+    let options = unsafe rocksdb_compactoptions_create()
+    defer { unsafe rocksdb_compactoptions_destroy(options) }
+    unsafe rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0)
+    unsafe from.withCharacters { fromStart, fromCount in
+      unsafe to.withCharacters {
+        unsafe rocksdb_compact_range_opt(database.handle.raw, options, fromStart, fromCount, $0, $1)
+      }
+    }
+  }
 
   package func flush() throws(StorageError) {
     let options = unsafe rocksdb_flushoptions_create()

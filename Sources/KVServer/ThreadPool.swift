@@ -53,7 +53,9 @@ final class ThreadPool: Sendable {
 struct FileThreads: Sendable {
   /// Flushes, the identity, the size of the state: one at a time.
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
-  /// Images that are sent and installed.
+  /// Ranges that have left the node, one at a time.
+  let compactions = ThreadPool(name: "kv-compact", threads: 1)
+  /// Images that are sent and installed. One thread: a loader relies on the order of its work.
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
   /// Records that entries need before they are applied, and entries that are no longer in memory:
   /// what a group waits for.
@@ -64,6 +66,6 @@ struct FileThreads: Sendable {
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
 
   func stop() {
-    for pool in [flushes, snapshots, lookups, reads, scans] { pool.stop() }
+    for pool in [flushes, compactions, snapshots, lookups, reads, scans] { pool.stop() }
   }
 }

@@ -18,6 +18,7 @@ extension Worker {
     for datagram in asked.datagrams { send(datagram) }
     // A group that is removed and added again in one turn begins empty.
     for group in asked.removals {
+      discardLoader(of: group)
       orStop { () throws(StorageError) in try machines.value.remove(group) }
     }
     for creation in asked.creations { create(creation) }
@@ -155,93 +156,6 @@ extension Worker {
       }
     } then: { worker, entries in
       worker.give(.logRead(read.number, entries))
-    }
-  }
-
-  // MARK: Snapshots
-
-  private func snapshot(_ step: NodeOutputs.Snapshot) {
-    switch step {
-    case .open(let transfer, let group):
-      let machines = machines
-      inBackground(threads.snapshots) { () throws(StorageError) in
-        try machines.value.beginSnapshot(group).map { Unchecked($0) }
-      } then: { worker, reader in
-        // Where the group was removed meanwhile, its transfers went with it.
-        guard let reader else { return }
-        worker.snapshotReaders[transfer] = reader
-        worker.give(.snapshot(transfer, .opened(reader.value.status)))
-      }
-    case .read(let transfer, let cursor, let maxBytes):
-      guard let reader = snapshotReaders[transfer] else { return }
-      inBackground(threads.snapshots) { () throws(StorageError) in
-        try reader.value.chunk(at: cursor, maxBytes: maxBytes)
-      } then: { worker, chunk in
-        worker.give(.snapshot(transfer, .chunk(chunk.bytes, next: chunk.next)))
-      }
-    case .close(let transfer): snapshotReaders[transfer] = nil
-    case .beginInstall(let transfer, let group, let generation):
-      installStep(transfer) { machines throws(StorageError) in
-        try machines.beginInstall(group, generation: generation)
-      }
-    case .installChunk(let transfer, let group, let generation, let bytes):
-      installStep(transfer) { machines throws(StorageError) in
-        try machines.installChunk(group, generation: generation, chunk: bytes)
-      }
-    case .finishInstall(let transfer, let group, let generation):
-      finishInstall(transfer, group, generation)
-    case .activate(let group, let generation):
-      orStop { () throws(StorageError) in
-        guard let prepared = prepared.removeValue(forKey: group),
-          prepared.generation == generation
-        else {
-          throw .misuse("activation of \(group), generation \(generation), which is not installed")
-        }
-        try machines.value.activate(prepared)
-      }
-    case .abandonInstall(let group, let generation):
-      if prepared[group]?.generation == generation { prepared[group] = nil }
-      orStop { () throws(StorageError) in
-        try machines.value.abandonInstall(group, generation: generation)
-      }
-    }
-  }
-
-  private func installStep(
-    _ transfer: TransferID,
-    _ body: (StateMachines<RocksStore>) throws(StorageError) -> Void
-  ) {
-    orStop { () throws(StorageError) in
-      var problem: String?
-      do throws(StorageError) {
-        try body(machines.value)
-      } catch .damaged(let text) {
-        // The chunk is at fault, not the store.
-        problem = text
-      }
-      give(.snapshot(transfer, .stepDone(problem: problem)))
-    }
-  }
-
-  private func finishInstall(
-    _ transfer: TransferID, _ group: GroupID, _ generation: Generation
-  ) {
-    orStop { () throws(StorageError) in
-      let status: GroupStatus
-      do throws(StorageError) {
-        status = try machines.value.sealInstall(group, generation: generation)
-      } catch .damaged {
-        return give(.snapshot(transfer, .installed(nil)))
-      }
-      let machines = machines
-      // Read back here, so that `activate` need not.
-      inBackground(threads.snapshots) { () throws(StorageError) in
-        try machines.value.store.flush()
-        return try machines.value.prepareActivation(group, generation: generation)
-      } then: { worker, prepared in
-        worker.prepared[group] = prepared
-        worker.give(.snapshot(transfer, .installed(status)))
-      }
     }
   }
 

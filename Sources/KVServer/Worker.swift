@@ -33,8 +33,7 @@ actor Worker {
   var logThread: LogThread?
   let threads = FileThreads()
   var lookups = ApplyLookups()
-  private var diskUsage = DiskUsage()
-  private var isMeasuringState = false
+  private var space = DiskSpace()
   private var ticksSinceGauges = 0
 
   var listener: Listener?
@@ -168,29 +167,36 @@ actor Worker {
       .tick(
         NodeGauges(
           logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
-          disk: diskUsage, isUnderPressure: machines.value.store.isUnderPressure,
+          disk: space.usage, isUnderPressure: machines.value.store.isUnderPressure,
           load: loadMeter.load)))
   }
 
   /// The store may look into files for it.
   private func measureState() {
-    guard !isMeasuringState else { return }
-    isMeasuringState = true
-    let machines = machines
-    let (last, partitions, path) = (diskUsage, core.map.partitions, directory.path)
+    guard !space.isMeasuring else { return }
+    space.isMeasuring = true
+    let (machines, path) = (machines, directory.path)
+    let loaded = (0..<core.map.partitions).map {
+      machines.value.loadedBytes(of: GroupID(partition: PartitionID(UInt16($0))))
+    }
     inBackground(threads.flushes) { () throws(StorageError) in
-      var usage = last
-      usage.freeBytes = Files.freeBytes(at: path)
-      usage.stateBytes = machines.value.approximateStateBytes
-      if usage.stateBytes != last.stateBytes || last.partitionBytes.count != partitions {
-        usage.partitionBytes = (0..<partitions).map {
-          UInt64(machines.value.approximateBytes(of: PartitionID(UInt16($0))))
-        }
-      }
-      return usage
+      DiskSpace.measure(machines.value, loaded: loaded, at: path)
     } then: { worker, usage in
-      worker.isMeasuringState = false
-      worker.diskUsage = usage
+      worker.space.isMeasuring = false
+      worker.space.usage = usage
+      worker.reclaimSpace()
+    }
+  }
+
+  private func reclaimSpace() {
+    guard let partition = space.nextToReclaim(core.map, own: configuration.node.node) else {
+      return
+    }
+    let store = machines.value.store
+    inBackground(threads.compactions) { () throws(StorageError) in
+      for range in StateKey.ranges(of: partition) { store.compact(from: range.from, to: range.to) }
+    } then: { worker, _ in
+      worker.space.isReclaiming = false
     }
   }
 

@@ -114,6 +114,8 @@ struct StateThread {
       readers.removeAll { $0.transfer == transfer }
       return nil
     case .beginInstall(let transfer, let group, let generation):
+      // Images are small here, and are to take both ways into the store.
+      machines.batchedSnapshotBytes = maximumChunkBytes
       try machines.beginInstall(group, generation: generation)
       return .step(transfer, .stepDone(problem: nil))
     case .installChunk(let transfer, let group, let generation, let chunk):
@@ -126,6 +128,7 @@ struct StateThread {
       return .step(transfer, .stepDone(problem: problem))
     case .finishInstall(let transfer, let group, let generation):
       let status = try machines.sealInstall(group, generation: generation)
+      try machines.loader(of: group)?.ingest()
       if installsWithoutFlush { return .step(transfer, .installed(status)) }
       return .flush(.installation(transfer, status))
     case .activate(let group, let generation):

@@ -87,6 +87,8 @@ package final class MemoryState: StateStore, Sendable {
     MemoryStateView(contents.withLock { $0.current })
   }
 
+  package func makeLoader() -> MemoryLoader { MemoryLoader(self) }
+
   package func flush() throws(StorageError) {
     try contents.withLock { (contents) throws(StorageError) in
       if let failure = contents.failure { throw failure }
@@ -154,6 +156,24 @@ extension MemoryState {
   package func fail(with error: StorageError) {
     contents.withLock { $0.failure = error }
   }
+}
+
+package final class MemoryLoader: StateLoader {
+  private let store: MemoryState
+  private var batch = MemoryBatch()
+
+  init(_ store: MemoryState) { self.store = store }
+
+  package func append(key: Bytes, value: Bytes) {
+    batch.put(key: key, header: Bytes(), value: value)
+  }
+
+  package func ingest() throws(StorageError) {
+    if !batch.isEmpty { try store.write(&batch) }
+    discard()
+  }
+
+  package func discard() { batch.removeAll() }
 }
 
 package final class MemoryStateView: StateView, Sendable {

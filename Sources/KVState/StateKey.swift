@@ -92,6 +92,11 @@ package struct StateKey: Hashable, Sendable {
     )
   }
 
+  /// Every row of a partition, in both planes.
+  package static func ranges(of partition: PartitionID) -> [(from: Bytes, to: Bytes)] {
+    [range(of: GroupID(partition: partition)), StateKey(partition).range]
+  }
+
   /// Every row of this generation.
   package var range: (from: Bytes, to: Bytes) { (Bytes(prefix), end) }
 

@@ -2,8 +2,11 @@ package import KVBase
 internal import KVCommand
 
 /// How far the installation of a snapshot has come.
-struct Installation {
+struct Installation<Loader: StateLoader> {
   let generation: Generation
+  let loader: Loader
+  /// Of the chunks that were accepted.
+  var bytes = 0
   var head: SnapshotHead?
   var index = LogIndex.zero
   var term = Term.zero
@@ -14,8 +17,20 @@ struct Installation {
   var lastSuffix = Bytes()
   /// The last chunk has come.
   var isWhole = false
+}
 
-  init(generation: Generation) { self.generation = generation }
+/// The rows of an accepted chunk that have yet to be given to its installation's loader.
+package struct PendingRows<Loader: StateLoader> {
+  fileprivate let loader: Loader
+  fileprivate let prefix: [UInt8]
+  fileprivate let records: [(suffix: Bytes, value: Bytes)]
+
+  /// May wait for a file. On any thread, before the next chunk is accepted.
+  package func write() throws(StorageError) {
+    for record in records {
+      try loader.append(key: Bytes(prefix + record.suffix.array), value: record.value)
+    }
+  }
 }
 
 /// A generation that was installed, as it was read back.
@@ -32,20 +47,37 @@ extension StateMachines {
     guard groups[group]?.generation != generation else {
       throw .misuse("installation of \(group) into generation \(generation), which it answers from")
     }
-    if let present = groups[group] {
-      try deleteOtherGenerations(of: present.key, group, lookingIn: .memory)
-    } else {
+    // An open group has no other rows than those of its installation. A range delete on suspicion
+    // would keep the loader's file from the store's last level, and cost its compaction.
+    if let earlier = installs[group] { try abandonInstall(group, generation: earlier.generation) }
+    if groups[group] == nil {
       let range = StateKey(group, generation).range
       try deleteRange(from: range.from, to: range.to, lookingIn: .memory)
     }
-    installs[group] = Installation(generation: generation)
+    installs[group] = Installation(generation: generation, loader: store.makeLoader())
   }
 
-  /// Writes one chunk of a snapshot. Bytes that make no sense, or a chunk that does not follow the
+  /// That of the group's installation, where there is one: between `sealInstall` and the flush the
+  /// caller has it `ingest`, and `discard` where the installation ends otherwise.
+  package func loader(of group: GroupID) -> Store.Loader? { installs[group]?.loader }
+
+  /// Bytes of snapshots that are with loaders, and so in no estimate of the store.
+  package func loadedBytes(of group: GroupID) -> Int {
+    max(0, (installs[group]?.bytes ?? 0) - batchedSnapshotBytes)
+  }
+
+  /// `acceptChunk`, and at once what follows.
+  package func installChunk(_ group: GroupID, generation: Generation, chunk: Bytes)
+    throws(StorageError)
+  {
+    try acceptChunk(group, generation: generation, chunk: chunk)?.write()
+  }
+
+  /// Takes one chunk of a snapshot. Bytes that make no sense, or a chunk that does not follow the
   /// last one, throw `.damaged` and change nothing; one that was written before is ignored.
-  package func installChunk(
+  package func acceptChunk(
     _ group: GroupID, generation: Generation, chunk bytes: Bytes
-  ) throws(StorageError) {
+  ) throws(StorageError) -> PendingRows<Store.Loader>? {
     guard var install = installs[group], install.generation == generation else {
       throw .misuse("a chunk for \(group), generation \(generation), which is not being installed")
     }
@@ -56,8 +88,13 @@ extension StateMachines {
       #else
         let chunk = try SnapshotFormat.decode(bytes)
       #endif
-      guard try install.accept(chunk, group: group) else { return }
+      guard try install.accept(chunk, group: group) else { return nil }
       let prefix = StateKey(group, generation).prefix
+      install.bytes += bytes.count
+      installs[group] = install
+      guard install.bytes <= batchedSnapshotBytes else {
+        return PendingRows(loader: install.loader, prefix: prefix, records: chunk.records)
+      }
       for record in chunk.records {
         batch.put(
           key: Bytes(prefix + record.suffix.array), header: Bytes(), value: record.value)
@@ -66,7 +103,7 @@ extension StateMachines {
       throw .damaged("snapshot of \(group): \(error)")
     }
     if !batch.isEmpty { try store.write(&batch) }
-    installs[group] = install
+    return nil
   }
 
   /// For tests: `sealInstall`, and then what the interpreters do on another thread, or later.
@@ -74,12 +111,13 @@ extension StateMachines {
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
     let status = try sealInstall(group, generation: generation)
+    try loader(of: group)?.ingest()
     try store.flush()
     return status
   }
 
-  /// Ends the installation: checks that it is whole. Once the caller has flushed the store it is
-  /// durable; the group still answers from its present generation until `activate`.
+  /// Ends the installation: checks that it is whole. Once its loader has ingested and the store is
+  /// flushed it is durable; the group answers from its present generation until `activate`.
   package func sealInstall(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
@@ -116,19 +154,19 @@ extension StateMachines {
   }
 
   /// Reads what a generation holds beside records, its sessions above all. After `sealInstall`
-  /// nothing of it changes until it is activated. On any thread.
+  /// nothing of it changes until it is activated. On any thread. `nil`: it was deleted meanwhile.
   package func prepareActivation(
     _ group: GroupID, generation: Generation
-  ) throws(StorageError) -> PreparedGeneration {
-    guard let state = try load(group, generation, from: store.makeView()) else {
-      throw .misuse("activation of \(group), generation \(generation), which holds no state")
-    }
-    return PreparedGeneration(state: state)
+  ) throws(StorageError) -> PreparedGeneration? {
+    try load(group, generation, from: store.makeView()).map { PreparedGeneration(state: $0) }
   }
 
   /// For tests and the simulator: `prepareActivation`, and at once what follows.
   package func activate(_ group: GroupID, generation: Generation) throws(StorageError) {
-    try activate(try prepareActivation(group, generation: generation))
+    guard let prepared = try prepareActivation(group, generation: generation) else {
+      throw .misuse("activation of \(group), generation \(generation), which holds no state")
+    }
+    try activate(prepared)
   }
 
   /// Answers from a generation from now on and deletes every other one of the group.

@@ -28,6 +28,7 @@ extension StateMachines {
       }
       from = all.to
     }
+    groupsAtStart = known
     return left
   }
 

@@ -17,7 +17,7 @@ struct PublishedGroup: Sendable {
 /// node starts, `open` finds what the store holds of each group, or `create` writes the state of a
 /// new one. From then on, at the end of each turn, `apply` is called once with entries that are
 /// committed and durable in the node's own log, of all groups (`applyInMemory`, which leaves out
-/// what has to wait for a file: `ParkedApply`). `beginInstall`, `installChunk` and `sealInstall`
+/// what has to wait for a file: `ParkedApply`). `beginInstall`, `acceptChunk` and `sealInstall`
 /// build a group's next generation beside the present one, and `activate` switches to it. `remove`
 /// deletes a group. Between two applies, on any thread: `read`, `lookUp`, `beginSnapshot`,
 /// `prepareActivation` and `flush`; they see the store and what is published under a lock, and
@@ -51,7 +51,12 @@ package final class StateMachines<Store: StateStore> {
   #endif
 
   var groups = GroupSlots<GroupState>()
-  var installs: [GroupID: Installation] = [:]
+  var installs: [GroupID: Installation<Store.Loader>] = [:]
+  /// So much of a snapshot is written in batches, and the rest by a loader: a small one makes no
+  /// file of its own.
+  package var batchedSnapshotBytes = 1 << 20
+  /// The groups that may have had rows when the node started; `nil`: any.
+  var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
   private var turn = ApplyTurn<Store>()
 
@@ -140,7 +145,9 @@ package final class StateMachines<Store: StateStore> {
       sessionLimit: sessionLimit)
     var batch = Store.Batch()
     let range = StateKey.range(of: group)
-    if try store.mayContain(from: range.from, to: range.to, tier: .memory) {
+    let mayHaveRows = groups[group] != nil || groupsAtStart?.contains(group) ?? true
+    installs[group] = nil
+    if mayHaveRows, try store.mayContain(from: range.from, to: range.to, tier: .memory) {
       batch.deleteRange(from: range.from, to: range.to)
     }
     state.markAllChanged()
@@ -193,7 +200,7 @@ package final class StateMachines<Store: StateStore> {
 
   /// The same of one partition, in both planes.
   package func approximateBytes(of partition: PartitionID) -> Int {
-    [StateKey.range(of: GroupID(partition: partition)), StateKey(partition).range].reduce(0) {
+    StateKey.ranges(of: partition).reduce(0) {
       $0 + store.approximateBytes(from: $1.from, to: $1.to)
     }
   }

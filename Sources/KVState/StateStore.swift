@@ -29,6 +29,20 @@ package protocol StateBatch {
   var isEmpty: Bool { get }
 }
 
+/// Writes many rows in the order of their keys, at less cost than batches. Used by one thread at a
+/// time, which may wait for files.
+///
+/// Its rows are outside the order of batches: after a crash they may be there while an earlier
+/// batch of other keys is not. They are durable after the `flush` that follows `ingest`.
+package protocol StateLoader: AnyObject {
+  /// Keys rise. The store shows nothing of them before `ingest`.
+  func append(key: Bytes, value: Bytes) throws(StorageError)
+  /// The rows become part of the store, all or none.
+  func ingest() throws(StorageError)
+  /// Drops what was not ingested.
+  func discard()
+}
+
 /// An ordered map of bytes to bytes, without a log of its own: after a crash it holds the effect of
 /// a prefix of the batches that were written, and `flush` moves the end of that prefix.
 ///
@@ -38,6 +52,7 @@ package protocol StateBatch {
 package protocol StateStore: AnyObject {
   associatedtype Batch: StateBatch
   associatedtype View: StateView
+  associatedtype Loader: StateLoader
 
   func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup
   /// Takes the changes over, all or none. The batch is left as it was.
@@ -47,6 +62,8 @@ package protocol StateStore: AnyObject {
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
   /// A view of the state as it is now, unchanged by later writes, until it is released.
   func makeView() throws(StorageError) -> View
+  /// Touches no file.
+  func makeLoader() -> Loader
   /// Returns when everything written before is durable. Blocks.
   func flush() throws(StorageError)
   /// True while writes would stall or be slowed: proposals must be pushed back until it is false.

@@ -73,6 +73,7 @@ private final class BusyState: StateStore {
     try state.mayContain(from: from, to: to, tier: tier)
   }
   func makeView() throws(StorageError) -> MemoryStateView { try state.makeView() }
+  func makeLoader() -> MemoryLoader { state.makeLoader() }
   func flush() throws(StorageError) {
     try? duringFlush?()
     try state.flush()

@@ -47,7 +47,7 @@ final class RocksFixture: StoreFixture {
     return opened
   }
   private var opened: RocksStore?
-  private let directory: URL
+  let directory: URL
 
   private static func newDirectory() -> URL {
     FileManager.default.temporaryDirectory

@@ -1,0 +1,84 @@
+internal import CRocksDB
+internal import Glibc
+package import KVBase
+internal import KVState
+
+/// Writes rows into a table file, which RocksDB then takes as it is: they pass through no memory
+/// table, and through no compaction where their range is empty.
+///
+/// It is one file however many rows there are: where the range is not empty, files go to level 0,
+/// and many of them there would stop the store's writers.
+@safe
+package final class RocksLoader: StateLoader {
+  private static let namePrefix = "loading-"
+
+  private let store: RocksStore
+  private let path: String
+  /// `nil`: there is no file.
+  private var writer: OpaquePointer?
+
+  init(_ store: RocksStore, directory: String, number: UInt64) {
+    self.store = store
+    path = "\(directory)/\(Self.namePrefix)\(number)"
+  }
+
+  deinit { discard() }
+
+  /// Deletes the files of loaders that a crash has left in a store's directory.
+  static func removeLeftFiles(in directory: String) {
+    var found = unsafe glob_t()
+    defer { unsafe globfree(&found) }
+    let escaped = directory.map { "*?[\\".contains($0) ? "\\\($0)" : "\($0)" }.joined()
+    guard unsafe glob("\(escaped)/\(namePrefix)*", 0, nil, &found) == 0 else { return }
+    for at in unsafe 0..<Int(found.gl_pathc) {
+      if let path = unsafe found.gl_pathv[at] { unsafe unlink(path) }
+    }
+  }
+
+  package func append(key: Bytes, value: Bytes) throws(StorageError) {
+    if unsafe writer == nil { try open() }
+    try unsafe RocksError.check("write of a table file") { message in
+      unsafe key.withCharacters { keyStart, keyCount in
+        unsafe value.withCharacters {
+          unsafe rocksdb_sstfilewriter_put(writer, keyStart, keyCount, $0, $1, message)
+        }
+      }
+    }
+  }
+
+  private func open() throws(StorageError) {
+    let environment = unsafe rocksdb_envoptions_create()
+    defer { unsafe rocksdb_envoptions_destroy(environment) }
+    unsafe writer = rocksdb_sstfilewriter_create(environment, store.database.handle.options.raw)
+    // A file of this name may be a second link to a table of the store: it is not written over.
+    unsafe unlink(path)
+    try unsafe RocksError.check("open of a table file") {
+      unsafe rocksdb_sstfilewriter_open(writer, path, $0)
+    }
+  }
+
+  package func ingest() throws(StorageError) {
+    guard unsafe writer != nil else { return }
+    defer { discard() }
+    try unsafe RocksError.check("end of a table file") {
+      unsafe rocksdb_sstfilewriter_finish(writer, $0)
+    }
+    // Else RocksDB flushes what overlaps the file by itself, and holds all writers meanwhile.
+    try store.flush()
+    let options = unsafe rocksdb_ingestexternalfileoptions_create()
+    defer { unsafe rocksdb_ingestexternalfileoptions_destroy(options) }
+    unsafe rocksdb_ingestexternalfileoptions_set_move_files(options, 1)
+    try unsafe RocksError.check("ingestion") { message in
+      unsafe path.withCString {
+        unsafe rocksdb_ingest_external_file(store.database.handle.raw, [$0], 1, options, message)
+      }
+    }
+  }
+
+  package func discard() {
+    guard unsafe writer != nil else { return }
+    unsafe rocksdb_sstfilewriter_destroy(writer)
+    unsafe writer = nil
+    unsafe unlink(path)
+  }
+}

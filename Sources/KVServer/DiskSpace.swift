@@ -1,0 +1,48 @@
+internal import KVBase
+internal import KVCommand
+internal import KVFiles
+internal import KVNodeCore
+internal import KVRocks
+internal import KVState
+
+/// What the state takes on the disk, and the space of partitions that have moved away.
+struct DiskSpace: Sendable {
+  /// Less of a partition is not worth a compaction.
+  private static let leastReclaimedBytes: UInt64 = 4 << 20
+
+  /// As it was last measured.
+  var usage = DiskUsage()
+  var isMeasuring = false
+  var isReclaiming = false
+  /// What a partition took when it was last compacted: where that freed nothing, it is left alone.
+  private var compactedAt: [PartitionID: UInt64] = [:]
+
+  /// May look into files. `loaded`: by partition, what is on its way into the store.
+  static func measure(_ machines: StateMachines<RocksStore>, loaded: [Int], at path: String)
+    -> DiskUsage
+  {
+    var usage = DiskUsage()
+    usage.freeBytes = Files.freeBytes(at: path)
+    usage.stateBytes = machines.approximateStateBytes
+    usage.partitionBytes = loaded.indices.map {
+      UInt64(loaded[$0] + machines.approximateBytes(of: PartitionID(UInt16($0))))
+    }
+    return usage
+  }
+
+  /// A partition that takes space here and has no replica here. None while replicas move, since
+  /// those need the disk. A compaction deletes nothing that is live, so any map will do.
+  mutating func nextToReclaim(_ map: ClusterMap, own: NodeID) -> PartitionID? {
+    guard !isReclaiming, !map.isChangingMembers else { return nil }
+    for (at, bytes) in usage.partitionBytes.enumerated() where bytes >= Self.leastReclaimedBytes {
+      let partition = PartitionID(UInt16(at))
+      guard let set = map.replicaSet(of: GroupID(partition: partition)),
+        set.replica(on: own) == nil,
+        compactedAt.updateValue(bytes, forKey: partition) != bytes
+      else { continue }
+      isReclaiming = true
+      return partition
+    }
+    return nil
+  }
+}

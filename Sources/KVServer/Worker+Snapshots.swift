@@ -1,0 +1,113 @@
+internal import KVBase
+internal import KVNodeCore
+internal import KVRocks
+internal import KVState
+
+/// Images that are read for other nodes, and those that are installed here.
+extension Worker {
+  func snapshot(_ step: NodeOutputs.Snapshot) {
+    switch step {
+    case .open(let transfer, let group):
+      let machines = machines
+      inBackground(threads.snapshots) { () throws(StorageError) in
+        try machines.value.beginSnapshot(group).map { Unchecked($0) }
+      } then: { worker, reader in
+        // Where the group was removed meanwhile, its transfers went with it.
+        guard let reader else { return }
+        worker.snapshotReaders[transfer] = reader
+        worker.give(.snapshot(transfer, .opened(reader.value.status)))
+      }
+    case .read(let transfer, let cursor, let maxBytes):
+      guard let reader = snapshotReaders[transfer] else { return }
+      inBackground(threads.snapshots) { () throws(StorageError) in
+        try reader.value.chunk(at: cursor, maxBytes: maxBytes)
+      } then: { worker, chunk in
+        worker.give(.snapshot(transfer, .chunk(chunk.bytes, next: chunk.next)))
+      }
+    case .close(let transfer): snapshotReaders[transfer] = nil
+    case .beginInstall(let transfer, let group, let generation):
+      discardLoader(of: group)
+      orStop { () throws(StorageError) in
+        try machines.value.beginInstall(group, generation: generation)
+        give(.snapshot(transfer, .stepDone(problem: nil)))
+      }
+    case .installChunk(let transfer, let group, let generation, let bytes):
+      install(bytes, transfer, group, generation)
+    case .finishInstall(let transfer, let group, let generation):
+      finishInstall(transfer, group, generation)
+    case .activate(let group, let generation):
+      orStop { () throws(StorageError) in
+        guard let prepared = prepared.removeValue(forKey: group),
+          prepared.generation == generation
+        else {
+          throw .misuse("activation of \(group), generation \(generation), which is not installed")
+        }
+        try machines.value.activate(prepared)
+      }
+    case .abandonInstall(let group, let generation):
+      discardLoader(of: group)
+      if prepared[group]?.generation == generation { prepared[group] = nil }
+      orStop { () throws(StorageError) in
+        try machines.value.abandonInstall(group, generation: generation)
+      }
+    }
+  }
+
+  /// An installation of the group ends unfinished: its file is not deleted on this thread.
+  func discardLoader(of group: GroupID) {
+    guard let loader = machines.value.loader(of: group).map({ Unchecked($0) }) else { return }
+    threads.snapshots.run { loader.value.discard() }
+  }
+
+  private func install(
+    _ chunk: Bytes, _ transfer: TransferID, _ group: GroupID, _ generation: Generation
+  ) {
+    orStop { () throws(StorageError) in
+      let pending: PendingRows<RocksLoader>?
+      do throws(StorageError) {
+        pending = try machines.value.acceptChunk(group, generation: generation, chunk: chunk)
+      } catch .damaged(let problem) {
+        // The chunk is at fault, not the store.
+        return give(.snapshot(transfer, .stepDone(problem: problem)))
+      }
+      guard let rows = pending.map({ Unchecked($0) }) else {
+        return give(.snapshot(transfer, .stepDone(problem: nil)))
+      }
+      inBackground(threads.snapshots) { () throws(StorageError) in
+        try rows.value.write()
+      } then: { worker, _ in
+        worker.give(.snapshot(transfer, .stepDone(problem: nil)))
+      }
+    }
+  }
+
+  private func finishInstall(
+    _ transfer: TransferID, _ group: GroupID, _ generation: Generation
+  ) {
+    orStop { () throws(StorageError) in
+      let status: GroupStatus
+      do throws(StorageError) {
+        status = try machines.value.sealInstall(group, generation: generation)
+      } catch .damaged {
+        return give(.snapshot(transfer, .installed(nil)))
+      }
+      let machines = machines
+      let loader = Unchecked(machines.value.loader(of: group))
+      // Read back here, so that `activate` need not.
+      inBackground(threads.snapshots) { () throws(StorageError) in
+        try loader.value?.ingest()
+        try machines.value.store.flush()
+        return try machines.value.prepareActivation(group, generation: generation)
+      } then: { worker, prepared in
+        guard let prepared, machines.value.loader(of: group) === loader.value else {
+          // The replica was removed meanwhile, perhaps before these rows were ingested.
+          return worker.orStop { () throws(StorageError) in
+            try machines.value.abandonInstall(group, generation: generation)
+          }
+        }
+        worker.prepared[group] = prepared
+        worker.give(.snapshot(transfer, .installed(status)))
+      }
+    }
+  }
+}

@@ -1,0 +1,72 @@
+import Foundation
+import KVBase
+import KVCommand
+import KVRocks
+import KVState
+import Testing
+
+/// Rows that come into a store as a sorted file, and the space of those that leave it.
+@Suite struct StateLoaderTests {
+  @Test(arguments: StoreKind.allCases)
+  func rowsAppearWhenTheyAreIngestedAndOutliveAnEarlierDelete(_ kind: StoreKind) throws {
+    func body<F: StoreFixture>(_ fixture: F) throws {
+      var random = SeededRandom(seed: 1)
+      let store = fixture.store
+      try store.put("b", "old")
+      try store.write { $0.deleteRange(from: "a", to: "z") }
+      let (loader, dropped) = (store.makeLoader(), store.makeLoader())
+      for key in ["a", "c"] as [Bytes] { try loader.append(key: key, value: key) }
+      try dropped.append(key: "d", value: "d")
+      dropped.discard()
+      let before = try store.makeView()
+      try loader.ingest()
+      try dropped.ingest()
+      #expect(try before.all().isEmpty)
+      try store.flush()
+      let crashed = try fixture.crashed(&random)
+      #expect(try crashed.store.makeView().all() == [Pair("a", "a"), Pair("c", "c")])
+    }
+    try body(kind.make())
+  }
+
+  @Test func aCrashLeavesNoFileOfALoader() throws {
+    func files(_ fixture: RocksFixture) throws -> Int {
+      try FileManager.default.contentsOfDirectory(atPath: fixture.directory.path).count {
+        $0.hasPrefix("loading")
+      }
+    }
+    var random = SeededRandom(seed: 1)
+    let fixture = try RocksFixture()
+    let loader = fixture.store.makeLoader()
+    try loader.append(key: "a", value: "1")
+    #expect(try files(fixture) == 1 && files(fixture.crashed(&random)) == 0)
+    loader.discard()
+    #expect(try files(fixture) == 0)
+  }
+
+  @Test func aLargeSnapshotIsIngestedAndItsSpaceFreedWithItsReplica() throws {
+    let (group, partition) = (GroupID(1), PartitionID(0))
+    let source = StateMachines(store: MemoryState())
+    try source.createGroup(group)
+    var log = StateTestLog(group)
+    for key in 0..<200 {
+      _ = try source.apply(
+        .mutate(keyspace: .default, key: Bytes("k\(key)"), .put(value: "value")), to: &log)
+    }
+    let image = try source.snapshot(group)
+    let fixture = try RocksFixture()
+    let machines = StateMachines(store: fixture.store)
+    machines.batchedSnapshotBytes = 1024
+    try machines.createGroup(group)
+    try machines.install(image, group, Generation(2))
+    #expect(try machines.snapshot(group) == image)
+    try machines.remove(group)
+    // Its node stopped where a replica was removed while its installation was being flushed.
+    #expect(try machines.prepareActivation(group, generation: Generation(2)) == nil)
+    #expect(machines.approximateBytes(of: partition) > 0)
+    for range in StateKey.ranges(of: partition) {
+      fixture.store.compact(from: range.from, to: range.to)
+    }
+    #expect(machines.approximateBytes(of: partition) == 0)
+  }
+}
