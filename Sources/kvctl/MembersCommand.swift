@@ -51,6 +51,12 @@ enum MembersCommand {
     if !MovePlan.isSettled(map) {
       lines.append("Replicas are moving or have yet to: see 'kvctl moves'.")
     }
+    let replaced = map.members.filter { !$0.replaced.isEmpty }.map(\.node)
+    if map.hasHadQuorums, !replaced.isEmpty {
+      lines.append(
+        "Data directories of \(replaced.listed) were given up. Where one still exists, 'kvnode export'"
+          + " prints the writes at level one that only it may have.")
+    }
     for member in members {
       for (by, report) in member.findings where report.losesDatagrams {
         lines.append(
@@ -118,6 +124,7 @@ enum MembersCommand {
         "zone": .text(node.zone),
         "incarnation": node.incarnation == 0
           ? .null : .text(Encodings.hexadecimal(node.incarnation)),
+        "given_up": .array(node.replaced.map { .text(Encodings.hexadecimal($0)) }),
         "state": .text(state), "version": own.map { .text($0.version) } ?? .null,
         "found": .array(
           findings.map { by, report in

@@ -22,6 +22,11 @@ struct ReplicaCopy: Sendable {
     var more = false
   }
 
+  /// A page goes through the log and is applied in one piece, while clients' writes wait behind it:
+  /// so it is kept about as small as a chunk of a snapshot, by the size of the records before it.
+  private static let firstPageRecords = 16
+  private static let mostPageRecords = 256
+
   private var source: Source?
   private var operation: UInt64
   /// Of the replicas that are to be.
@@ -63,7 +68,7 @@ struct ReplicaCopy: Sendable {
   }
 
   private static func range(of keyspace: KeyspaceID, from: Bytes = Bytes()) -> RecordRange {
-    RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)
+    RecordRange(keyspace, from: from, to: nil, limit: firstPageRecords)
   }
 
   private mutating func ask(now: Instant) -> [ReplicaOrder] {
@@ -94,7 +99,11 @@ struct ReplicaCopy: Sendable {
     source.stable = stable
     source.askedAt = nil
     source.more = more
-    if let last = records.last?.name.key { source.range.from = Bytes(last.array + [0]) }
+    if let last = records.last?.name.key {
+      source.range.from = Bytes(last.array + [0])
+      let fitting = records.count * Limits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
+      source.range.limit = min(max(1, fitting), Self.mostPageRecords)
+    }
     self.source = source
     return [.append(.merge(records, floor: stable), then: .copied)]
   }
