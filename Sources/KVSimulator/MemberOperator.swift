@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVMoves
 import KVNodeCore
 
 /// A person who has nodes join, leave, and come back with another disk, while clients and faults go
@@ -22,6 +23,7 @@ struct MemberOperator {
   /// Nothing is decided by an older map, as a node may have after a crash.
   private var seen = Epoch(0)
 
+  private var interference: MoveInterference?
   private let onlyChange: MoveScenario?
   /// The node that `onlyChange` is about.
   private let subject: Int
@@ -32,6 +34,7 @@ struct MemberOperator {
   init(_ nodes: [SimulatedNode], _ options: SimulationOptions) {
     self.nodes = nodes
     random = SeededRandom(seed: options.seed)
+    if options.profile.interferesWithMoves { interference = MoveInterference(seed: options.seed) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
     let forming = options.profile.formingNodes
@@ -47,7 +50,7 @@ struct MemberOperator {
       guard hasBegun, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
       else { return false }
     }
-    return !map.isChangingMembers
+    return MovePlan.isSettled(map)
       && nodes.indices.allSatisfy { at in
         at == gone
           ? places[at] == .outside
@@ -70,6 +73,9 @@ struct MemberOperator {
     guard let map = nodes.newestMap, map.isFormed, map.epoch >= seen else { return }
     seen = map.epoch
     for at in nodes.indices { goOn(at, map, &world) }
+    if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
+      propose(command, &world)
+    }
     if let onlyChange { return make(onlyChange, map, &world) }
     guard !map.isChangingMembers, places.allSatisfy({ $0 == .member || $0 == .outside }),
       world.time > 2_000_000_000

@@ -4,7 +4,7 @@ extension SimulationProfile {
     "sessions", "links", "forming", "stale", "ap", "ap-siblings", "ap-away", "ap-deleted",
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
     "sagas", "restored", "ap-restored",
-    "members", "replaced", "saga-members", "addresses", SagaRulesRun.profile,
+    "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -38,6 +38,8 @@ extension SimulationProfile {
     case "sagas": .sagas
     case "members": .members
     case "replaced": .replaced
+    case "aborts": .aborts
+    case "ap-aborts": .apAborts
     case "addresses": .addresses
     case "saga-members": .sagaMembers
     case SagaRulesRun.profile: SimulationProfile(name: SagaRulesRun.profile)
@@ -67,6 +69,8 @@ extension SimulationProfile {
     case "disk-queue": "logs that all wait longer for a sync than for a leader"
     case "sagas": "transfers between accounts of several partitions, under every kind of fault"
     case "saga-members": "the same transfers, while nodes join, leave and are replaced"
+    case "aborts": "members that change, and moves that are aborted and paused"
+    case "ap-aborts": "the same with an ap keyspace"
     case "addresses": "nodes that change address, and another cluster at the old addresses"
     case "replaced": "three nodes whose disks are lost for good, one after the other"
     case "members": "nodes that join, leave and are replaced, under every kind of fault"

@@ -9,6 +9,8 @@ package struct SimulationProfile: Sendable {
   package var changesMembers = false
   /// With `changesMembers`: this one change is made instead of random ones.
   var onlyChange: MoveScenario?
+  /// With `changesMembers`: see `MoveInterference`.
+  var interferesWithMoves = false
   /// Nodes move to other addresses, and nodes of another cluster take the old ones.
   var changesAddresses = false
   package var partitions = 4

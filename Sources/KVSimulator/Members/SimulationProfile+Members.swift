@@ -12,6 +12,16 @@ extension SimulationProfile {
   /// Three nodes that get new disks, under everything.
   package static var replaced: SimulationProfile { cp.changingMembers(name: "replaced", nodes: 3) }
 
+  /// Members change, and their moves are aborted, paused and limited.
+  package static var aborts: SimulationProfile { cp.abortingMoves(name: "aborts") }
+  package static var apAborts: SimulationProfile { ap.abortingMoves(name: "ap-aborts") }
+
+  private func abortingMoves(name: String) -> SimulationProfile {
+    var profile = changingMembers(name: name)
+    profile.interferesWithMoves = true
+    return profile
+  }
+
   /// See `AddressOperator`.
   package static var addresses: SimulationProfile {
     var profile = SimulationProfile(name: "addresses")
