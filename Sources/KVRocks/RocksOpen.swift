@@ -64,6 +64,8 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_min_level_to_compress(raw, 2)
     unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))
+    // Each of the library's 64 shards would keep four files open, long before the limit is reached.
+    unsafe rocksdb_options_set_table_cache_numshardbits(raw, 2)
     unsafe rocksdb_options_set_max_file_opening_threads(raw, 1)
     unsafe rocksdb_options_set_skip_stats_update_on_db_open(raw, 1)
     // One thread writes, so the memory table needs no provision for several.

@@ -28,7 +28,12 @@ package final class RocksStore: StateStore, Sendable {
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
     switch tier {
     case .all: try database.get(key, database.readAll)
-    case .memory: try database.get(key, database.readMemory)
+    case .memory:
+      switch try database.get(key, database.readMemory) {
+      // Where the key may be in a file that is not open, RocksDB 7 reports success with no bytes.
+      case .value(let value) where value.isEmpty: .incomplete
+      case let found: found
+      }
     case .persisted: try database.get(key, database.readPersisted)
     }
   }

@@ -29,6 +29,24 @@ import Testing
     try body(kind.make())
   }
 
+  /// Nodes with 3 GiB of state stopped at a read: the record seemed to be there, with no bytes.
+  @Test func aReadInMemoryOfAFileThatIsNotOpenIsIncomplete() throws {
+    var random = SeededRandom(seed: 1)
+    let fixture = try RocksFixture()
+    // More files than RocksDB opens at its start.
+    let keys = (0..<24).map { Bytes("k\($0)") }
+    for key in keys {
+      let loader = fixture.store.makeLoader()
+      try loader.append(key: key, value: "value")
+      try loader.ingest()
+    }
+    let reopened = try fixture.crashed(&random)
+    for key in keys {
+      #expect(try reopened.store.get(key, tier: .memory) == .incomplete)
+      #expect(try reopened.store.get(key, tier: .all) == .value("value"))
+    }
+  }
+
   @Test func aCrashLeavesNoFileOfALoader() throws {
     func files(_ fixture: RocksFixture) throws -> Int {
       try FileManager.default.contentsOfDirectory(atPath: fixture.directory.path).count {
