@@ -57,10 +57,20 @@ extension ClusterMap {
   }
 
   mutating func forget(_ node: NodeID) -> CommandResult {
-    guard let member = member(node), member.isLeaving, !holdsPartition(node) else { return .done }
+    guard let member = member(node), canForget(member) else { return .done }
     members.removeAll { $0.node == node }
     changed()
     return .done
+  }
+
+  /// It leaves, and no group can need its vote any more: a forgotten node is fenced. A replica
+  /// that a move has added may vote until the group's last move is concluded, aborted or not.
+  package func canForget(_ member: MemberRecord) -> Bool {
+    guard member.isLeaving, !holdsPartition(member.node), let meta = replicaSets.first else {
+      return false
+    }
+    let voting = meta.voters + replicaSets.flatMap { $0.move?.leaving ?? [] }
+    return meta.move == nil && !voting.contains { $0.node == member.node }
   }
 
   package func holdsPartition(_ node: NodeID) -> Bool {

@@ -26,7 +26,7 @@ package struct MovePlan: Sendable {
     if let move = Self.metaMove(map) { return move }
     let placement = placement(for: map)
     if let move = Self.partitionMove(map, to: placement, unreachable) { return move }
-    if let empty = map.members.first(where: { $0.isLeaving && !map.holdsPartition($0.node) }) {
+    if let empty = map.members.first(where: map.canForget) {
       return .forgetMember(empty.node)
     }
     guard map.leaderChoices.asOfMove < map.lastMove, !map.isChangingMembers else { return nil }

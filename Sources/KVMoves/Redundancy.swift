@@ -21,7 +21,11 @@ extension ClusterMap {
         live: members.live(of: voters).count { !down.contains($0.node) }, voters: voters.count)
     }
     return replicaSets.map { set in
-      let present = redundancy(set.voters)
+      // Replicas of an aborted move may vote yet, each in the place of a live one.
+      let aborted = redundancy(set.move?.leaving ?? [])
+      let present = Redundancy(
+        live: max(0, redundancy(set.voters).live - (aborted.voters - aborted.live)),
+        voters: set.voters.count)
       guard set.move?.stage.isJoint ?? false else { return present }
       let next = redundancy(set.nextVoters)
       return next.failuresSurvived < present.failuresSurvived ? next : present

@@ -65,7 +65,8 @@ struct FileThreads: Sendable {
   /// Scans and multi-gets, which may take long.
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
 
+  /// But for `compactions`, which can take seconds and is stopped last.
   func stop() {
-    for pool in [flushes, compactions, snapshots, lookups, reads, scans] { pool.stop() }
+    for pool in [flushes, snapshots, lookups, reads, scans] { pool.stop() }
   }
 }

@@ -268,6 +268,7 @@ actor Worker {
         try? directory.save(history)
         _ = try? machines.value.flush()
       }
+      threads.compactions.stop()
       loop.stop()
       directory.release()
       if let problem { reports.append("stopped: \(problem)") }

@@ -36,10 +36,9 @@ extension SimulatedNode {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
         other === self
-          || other.configuration.history.peers.contains {
-            $0.node == id
-              && ($0.position > copy.logEnd || $0.start > copy.configuration.history.starts.count)
-          }
+          || other.configuration.history.peers.first { $0.node == id }.map {
+            $0.position > copy.logEnd || $0.start > copy.configuration.history.starts.count
+          } ?? false
       }
     }
     guard !older.isEmpty, nodes.allSatisfy({ $0.copies.restored == nil }) else { return false }

@@ -174,6 +174,24 @@ import Testing
     _ = map.apply(.move(GroupID(1), voters: [1, 2].map { NodeID($0) }, learners: []))
     _ = map.apply(.concludeMove(GroupID(1), number: 1))
     _ = map.apply(.forgetMember(NodeID(3)))
+    #expect(map.member(NodeID(3)) != nil, "it votes in the meta group")
+    _ = map.apply(.move(.meta, voters: [1, 2].map { NodeID($0) }, learners: [NodeID(3)]))
+    _ = map.apply(.concludeMove(.meta, number: 2))
+    _ = map.apply(.forgetMember(NodeID(3)))
     #expect(map.member(NodeID(3)) == nil)
+  }
+
+  /// The group may have made it its only voter already, and needs it to move back.
+  @Test func aNodeIsNotForgottenWhileAnAbortedMoveNamesIt() {
+    var map = Self.map(1)
+    let node = NodeID(4)
+    for command in [
+      .addMember(Self.fourth), .move(GroupID(1), voters: [node], learners: []), .abortMoves,
+      .removeMember(node), .forgetMember(node),
+    ] as [MetaCommand] { _ = map.apply(command) }
+    #expect(map.member(node) != nil)
+    _ = map.apply(.concludeMove(GroupID(1), number: 2))
+    _ = map.apply(.forgetMember(node))
+    #expect(map.member(node) == nil)
   }
 }

@@ -192,8 +192,18 @@ import Testing
     }
     _ = map.apply(.replaceMember(NodeID(4), incarnation: 4))
     _ = map.apply(.removeMember(NodeID(4)))
-    begin(&map)
+    #expect(begin(&map).count { $0.isMovingBack } == 12)
+    _ = settle(&map)
     #expect(map.member(NodeID(4)) == nil)
+  }
+
+  @Test func replicasOfAnAbortedMoveCountUntilItIsUndone() {
+    var map = Self.formed(3, zones: 1, .cp)
+    join(4, &map)
+    _ = map.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
+    _ = map.apply(.abortMoves)
+    #expect(map.redundancy(without: [NodeID(4)])[1].failuresSurvived == 0)
+    #expect(map.redundancy(without: [NodeID(2), NodeID(4)])[1].failuresSurvived < 0)
   }
 
   @Test func theVotersOfTheMetaGroupAreSpreadOverZones() {

@@ -74,7 +74,19 @@ import Testing
     // The answer to an earlier PING proves nothing.
     peer.receive(.pong, answers ? 3 : 77)
     #expect(peer.refusal(second, isOpen: true, after: .seconds(1)) == (answers ? .wentBack : nil))
+    peer.receive(.position, 600)
     #expect(peer.refusal([(1, 0), (2, 100)]) == (answers ? nil : .wentBack))
+  }
+
+  /// This peer was away, and accepts a copy that another one refuses. Then the original starts.
+  @Test func aCopyThatHasWrittenNothingDoesNotDisplaceTheOriginal() throws {
+    var peer = Peer()
+    let copy: [(UInt64, UInt64)] = [(1, 0), (2, 100), (8, 500)]
+    #expect(peer.refusal(copy) == nil)
+    peer.watch = CopyWatch(try DirectoryHistory(decoding: Bytes(peer.watch.history.encoded)))
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
+    peer.receive(.position, 800)
+    #expect(peer.refusal(copy) == .wentBack)
   }
 
   @Test func theFileHasItsFormatAndDamageIsFound() throws {

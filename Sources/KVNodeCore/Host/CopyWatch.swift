@@ -12,8 +12,10 @@ internal import KVWire
 /// **A copy that lacks nothing** may still run beside the original. An open connection of the
 /// previous start does not prove that: it may be half-open. So the previous start is sent a PING
 /// with the new one's nonce. A PONG with that nonce was sent after the new start began, which the
-/// directory's lock rules out for one directory. Without an answer the new start is accepted, and
-/// the previous one is the older copy from then on.
+/// directory's lock rules out for one directory. Without an answer the new start is accepted.
+///
+/// **A start counts once it has written.** This node may accept a copy that another one refuses
+/// before it takes part. That must not make the original an older copy.
 struct CopyWatch: Sendable {
   enum Verdict: Hashable, Sendable {
     case known
@@ -50,26 +52,34 @@ struct CopyWatch: Sendable {
       node: hello.node, incarnation: hello.incarnation, start: hello.starts.count, nonce: nonce,
       position: .zero)
     var verdict = Verdict.known
-    if let at = index(hello.node, hello.incarnation) {
-      let seen = history.peers[at]
-      if isOlder(hello.starts, than: seen) { return .refused(Self.older(than: seen)) }
-      if nonce != seen.nonce {
-        if let problem = probe(new, open, now: now, &outputs) { return .refused(problem) }
-        verdict = .restarted
-        saveAt = now
+    let known = indices(hello.node, hello.incarnation)
+    if let first = known.first, let last = known.last {
+      let written = history.peers[first]
+      if isOlder(hello.starts, than: written) { return .refused(Self.older(than: written)) }
+      guard nonce != history.peers[last].nonce else {
+        // Directories that were not heard of for longest are forgotten first.
+        for (moved, at) in known.enumerated() {
+          history.peers.append(history.peers.remove(at: at - moved))
+        }
+        return .known
       }
-      new.position = seen.position
-      history.peers.remove(at: at)
-    } else {
-      if history.peers.count >= Limits.rememberedDirectories { history.peers.removeFirst() }
-      saveAt = now
+      if let problem = probe(new, open, now: now, &outputs) { return .refused(problem) }
+      verdict = .restarted
+      new.position = written.position
+      if last != first { history.peers.remove(at: last) }
     }
+    if history.peers.count >= Limits.rememberedDirectories { history.peers.removeFirst() }
     history.peers.append(new)
+    saveAt = now
     return verdict
   }
 
-  private func index(_ node: NodeID, _ incarnation: UInt64) -> Int? {
-    history.peers.firstIndex { $0.node == node && $0.incarnation == incarnation }
+  /// A directory's records: of the last start that has written and, where that is another one, of
+  /// the last one that was accepted.
+  private func indices(_ node: NodeID, _ incarnation: UInt64) -> [Int] {
+    history.peers.indices.filter {
+      history.peers[$0].node == node && history.peers[$0].incarnation == incarnation
+    }
   }
 
   private func isOlder(_ starts: StartHistory, than seen: DirectoryHistory.Peer) -> Bool {
@@ -119,9 +129,15 @@ struct CopyWatch: Sendable {
         return
       }
       probes[at].isAnswered = true
-    } else if let at = index(node, incarnation), number > history.peers[at].position.rawValue {
-      history.peers[at].position = LogPosition(number)
-      saveAt = saveAt ?? now + Self.saveInterval
+      return
+    }
+    let known = indices(node, incarnation)
+    guard let last = known.last, number > history.peers[last].position.rawValue else { return }
+    history.peers[last].position = LogPosition(number)
+    saveAt = saveAt ?? now + Self.saveInterval
+    if known[0] != last {
+      history.peers.remove(at: known[0])
+      saveAt = now
     }
   }
 
