@@ -28,6 +28,7 @@ struct MemberOperator {
   /// The node that `onlyChange` is about.
   private let subject: Int
   private var hasBegun = false
+  private var hasSeenAbort = false
   /// The abort or the replacement that follows the join is still to come.
   private var awaitsFollowUp: Bool
 
@@ -72,6 +73,10 @@ struct MemberOperator {
     world.schedule(.operatorTurn, at: world.time + Self.pause)
     guard let map = nodes.newestMap, map.isFormed, map.epoch >= seen else { return }
     seen = map.epoch
+    if !hasSeenAbort, map.replicaSets.dropFirst().contains(where: \.isMovingBack) {
+      hasSeenAbort = true
+      world.observer.counts.runsWithAborts += 1
+    }
     for at in nodes.indices { goOn(at, map, &world) }
     if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
       propose(command, &world)
@@ -131,7 +136,7 @@ struct MemberOperator {
     let outside = places.indices.filter { places[$0] == .outside }
     let members = places.indices.filter { places[$0] == .member }
     if let next = outside.first, world.time >= world.loadEnds || random.chance(1, in: 2) {
-      world.observer.counts.memberChanges += 1
+      if world.time < world.loadEnds { world.observer.counts.memberChanges += 1 }
       places[next] = .joining
       return
     }

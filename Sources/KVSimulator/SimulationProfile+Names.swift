@@ -70,7 +70,7 @@ extension SimulationProfile {
     case "sagas": "transfers between accounts of several partitions, under every kind of fault"
     case "saga-members": "the same transfers, while nodes join, leave and are replaced"
     case "aborts": "members that change, and moves that are aborted and paused"
-    case "ap-aborts": "the same with an ap keyspace"
+    case "ap-aborts": "the same with an ap keyspace that keeps siblings"
     case "addresses": "nodes that change address, and another cluster at the old addresses"
     case "replaced": "three nodes whose disks are lost for good, one after the other"
     case "members": "nodes that join, leave and are replaced, under every kind of fault"

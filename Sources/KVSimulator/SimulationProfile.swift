@@ -10,7 +10,7 @@ package struct SimulationProfile: Sendable {
   /// With `changesMembers`: this one change is made instead of random ones.
   var onlyChange: MoveScenario?
   /// With `changesMembers`: see `MoveInterference`.
-  var interferesWithMoves = false
+  package var interferesWithMoves = false
   /// Nodes move to other addresses, and nodes of another cluster take the old ones.
   var changesAddresses = false
   package var partitions = 4

@@ -21,8 +21,10 @@ package struct SimulationCounts: Hashable, Sendable {
   package var logReads: UInt64 = 0
   /// Requests of which entries waited for records that were not in memory.
   package var parkedApplies: UInt64 = 0
-  /// Nodes that a person had join, leave, or get another disk.
+  /// Nodes that a person had join, leave, or get another disk, during the load.
   package var memberChanges: UInt64 = 0
+  /// In which a group was seen to move back.
+  package var runsWithAborts: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
   package var framesWithoutConnection: UInt64 = 0
@@ -80,6 +82,7 @@ extension SimulationCounts {
     compactions += other.compactions
     logReads += other.logReads
     memberChanges += other.memberChanges
+    runsWithAborts += other.runsWithAborts
     snapshotChunks += other.snapshotChunks
     snapshotsInstalled += other.snapshotsInstalled
     framesWithoutConnection += other.framesWithoutConnection

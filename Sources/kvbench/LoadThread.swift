@@ -115,15 +115,18 @@ final class LoadThread: @unchecked Sendable {
     switch phase {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
-    case .measure: if pace == nil { measureNext(client) } else { idle.append(client) }
+    case .measure:
+      if pace == nil { measureNext(client, at: SystemClock.instant()) } else { idle.append(client) }
     }
   }
 
   private func beginDueCalls() {
     let now = SystemClock.instant()
-    while let client = idle.last, let since = now >= measureUntil ? now : pace?.next(now: now) {
+    while pace?.isPast(measureUntil) ?? false, idle.popLast() != nil { end() }
+    while let client = idle.last, let since = pace?.next(now: now) {
       idle.removeLast()
-      measureNext(client)
+      // What was due in time is begun however late, unless calls fail.
+      measureNext(client, at: result.failed == 0 ? since : now)
       began[client] = since
     }
   }
@@ -152,8 +155,8 @@ final class LoadThread: @unchecked Sendable {
     call(client, .mutate(key: keys[key], .put(value: value)))
   }
 
-  private func measureNext(_ client: Int) {
-    guard SystemClock.instant() < measureUntil else { return end() }
+  private func measureNext(_ client: Int, at time: Instant) {
+    guard time < measureUntil else { return end() }
     let choice = zipfian?.next(&random) ?? Int(random.below(UInt64(plan.keys)))
     let key = keys[choice]
     switch plan.op {
@@ -178,7 +181,8 @@ final class LoadThread: @unchecked Sendable {
 
   private func completed(_ client: Int, _ outcome: Outcome) {
     let now = SystemClock.instant()
-    let isMeasured = phase != .measure || (now >= measureFrom && now <= measureUntil)
+    // At a fixed rate also what ends after the time is up: a stall at the end is not left out.
+    let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)
     if let problem = problem(outcome) {
       if isMeasured {
         result.failed += 1

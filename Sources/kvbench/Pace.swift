@@ -16,6 +16,9 @@ struct Pace {
     due = start
   }
 
+  /// All calls that were due before this time have been begun.
+  func isPast(_ time: Instant) -> Bool { due >= time }
+
   /// From when the next call's latency counts; `nil`: none is due.
   mutating func next(now: Instant) -> Instant? {
     guard due <= now else { return nil }

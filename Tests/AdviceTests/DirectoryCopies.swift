@@ -46,6 +46,8 @@ struct DirectoryCopies {
     try expect(RealNodes(3...3).refusal(of: 3, in: twin), advice)
     try deleteOld()
     try succeed(nodes.ask("put", "new", "v", "--keyspace", "carts", "--consistency", "all"))
+    // The tombstones are gone, so that nothing would mask a value that came back.
+    try nodes.awaitStableTime()
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3, in: before), "older copy", advice)
     // It stays refused, with nobody there to say so.

@@ -90,7 +90,7 @@ import Testing
   }
 
   /// Determinism leaks (hash order, addresses, time) show as different logs of one seed.
-  @Test(arguments: ["cp", "ap-siblings"])
+  @Test(arguments: ["cp", "ap-aborts"])
   func theSameSeedGivesTheSameRun(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
     let first = try run(11, profile, seconds: 6, trace: true)

@@ -41,8 +41,8 @@ struct MembershipVerdicts {
       "\(text); \(hits) of \(others.count) other faults bit during a change")
   }
 
-  /// Latency and failures during joins and removals. A measurement that depends on the machine, so
-  /// it does not decide the run. `nil` where other faults would be measured with it.
+  /// Latency and failures during joins and removals. Latency depends on the machine, so only
+  /// failures decide the run. `nil` where other faults would be measured with it.
   func service(_ history: [HistoryOperation]) -> Verdict? {
     let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
     let moves = changes.filter { !kills.contains($0) }
@@ -63,10 +63,11 @@ struct MembershipVerdicts {
       "before: \(before); during joins and removals: \(during); "
       + "\(Tenths.text(slowdown)) times the p99 before"
     if !kills.isEmpty { text += "; during the kill and replacement: \(begun(during: kills))" }
-    let isMet = slowdown <= Self.slowdownTarget && during.refused + during.unknown == 0
+    let hasFailed = during.answered == 0 || during.refused + during.unknown > 0
+    let isMet = slowdown <= Self.slowdownTarget && !hasFailed
     var verdict = Verdict(
       "service while replicas move", isMet ? .passed : .violated, method: "counting", text: text)
-    verdict.isPromised = false
+    verdict.isPromised = hasFailed
     return verdict
   }
 

@@ -69,7 +69,11 @@ package struct MovesCommand {
       SimulationCommand.show("\(name): without a crash: \(violation.what)")
       return 1
     }
-    let crashes = sweep.crashes.filter { traced == nil ? $0 % every == 0 : $0 == traced }
+    guard !sweep.isVacuous else {
+      SimulationCommand.show("\(name): the run had no snapshot or no abort to be interrupted")
+      return 1
+    }
+    let crashes = sweep.crashes.filter { traced == nil ? $0 % every == every / 2 : $0 == traced }
     var failures = 0
     var longest: UInt64 = 0
     for crash in crashes {

@@ -11,6 +11,7 @@ package struct SimulationSummary: Sendable {
     repeating: FaultCount(), count: FaultKind.allCases.count)
   private var slowestRecovery: UInt64 = 0
   private var changesMembers = false
+  private var abortsMoves = false
 
   package init() {}
 
@@ -29,6 +30,7 @@ package struct SimulationSummary: Sendable {
 
   package mutating func add(_ report: SimulationReport) {
     kinds = OperationKind.done(in: report.profile)
+    abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
@@ -62,6 +64,9 @@ package struct SimulationSummary: Sendable {
     // By a node in two runs, at least.
     if changesMembers, counts.memberChanges * 2 < UInt64(runs) {
       found.append("\(counts.memberChanges) members changed in \(runs) runs")
+    }
+    if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
+      found.append("moves were aborted in \(counts.runsWithAborts) of \(runs) runs")
     }
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")

@@ -18,7 +18,10 @@ struct ForeignNode {
     try? node.state.machines.store.flush()
     node.stop(losesPower: false, &cluster.world)
     node.start(&cluster.world)
-    guard let core = node.process.core else { return nil }
+    guard let core = node.process.core else {
+      world.violate(.admission, "n\(index + 1) of another cluster did not start")
+      return nil
+    }
     self.index = index
     self.core = core
     clock = node.machine.clock

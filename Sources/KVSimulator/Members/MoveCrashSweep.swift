@@ -27,12 +27,18 @@ package struct MoveCrashSweep {
   private let steps: [UInt64]
   /// Of the run without a crash.
   package let violations: [Violation]
+  /// That run did not do what the scenario is for.
+  package let isVacuous: Bool
 
   /// The seed also chooses the node that leaves or is replaced.
   package init(_ change: MoveScenario, isAp: Bool, seed: UInt64) throws {
     options = Self.options(change, isAp: isAp, seed: seed)
     let calm = try Simulation(options)
     violations = calm.run().violations
+    let counts = calm.world.observer.counts
+    isVacuous =
+      change == .join && counts.snapshotsInstalled == 0
+      || change == .joinAndAbort && counts.runsWithAborts == 0
     steps = calm.world.observer.moveSteps.times
   }
 
@@ -44,6 +50,11 @@ package struct MoveCrashSweep {
     if change == .joinAndReplace {
       profile.buffers = .tiny
       profile.flushBytes = 1 << 30
+    }
+    if change == .join {
+      // The joiner needs a snapshot.
+      profile.flushBytes = 1
+      profile.logKeepBytes = 0
     }
     if isAp { profile.quorum = QuorumSettings() }
     return SimulationOptions(seed: seed, profile: profile, seconds: isAp ? 5 : 3)

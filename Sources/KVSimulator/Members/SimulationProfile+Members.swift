@@ -14,7 +14,7 @@ extension SimulationProfile {
 
   /// Members change, and their moves are aborted, paused and limited.
   package static var aborts: SimulationProfile { cp.abortingMoves(name: "aborts") }
-  package static var apAborts: SimulationProfile { ap.abortingMoves(name: "ap-aborts") }
+  package static var apAborts: SimulationProfile { apSiblings.abortingMoves(name: "ap-aborts") }
 
   private func abortingMoves(name: String) -> SimulationProfile {
     var profile = changingMembers(name: name)
