@@ -9,6 +9,7 @@ internal import KVState
 struct DiskSpace: Sendable {
   /// Less of a partition is not worth a compaction.
   private static let leastReclaimedBytes: UInt64 = 4 << 20
+  private static let idleLoad: UInt16 = 100
 
   /// As it was last measured.
   var usage = DiskUsage()
@@ -30,10 +31,12 @@ struct DiskSpace: Sendable {
     return usage
   }
 
-  /// A partition that takes space here and has no replica here. None while replicas move, since
-  /// those need the disk. A compaction deletes nothing that is live, so any map will do.
-  mutating func nextToReclaim(_ map: ClusterMap, own: NodeID) -> PartitionID? {
-    guard !isReclaiming, !map.isChangingMembers else { return nil }
+  /// A partition that takes space here and has no replica here. A compaction deletes nothing that
+  /// is live, so any map will do. It takes the disk from clients and moves for seconds, so it waits
+  /// until the node is idle, unless space is short. `load`: see `NodeGauges.load`.
+  mutating func nextToReclaim(_ map: ClusterMap, own: NodeID, load: UInt16) -> PartitionID? {
+    let isIdle = load < Self.idleLoad && !map.isChangingMembers
+    guard !isReclaiming, isIdle || usage.freeBytes < usage.stateBytes else { return nil }
     for (at, bytes) in usage.partitionBytes.enumerated() where bytes >= Self.leastReclaimedBytes {
       let partition = PartitionID(UInt16(at))
       guard let set = map.replicaSet(of: GroupID(partition: partition)),

@@ -189,7 +189,10 @@ actor Worker {
   }
 
   private func reclaimSpace() {
-    guard let partition = space.nextToReclaim(core.map, own: configuration.node.node) else {
+    guard
+      let partition = space.nextToReclaim(
+        core.map, own: configuration.node.node, load: loadMeter.load)
+    else {
       return
     }
     let store = machines.value.store

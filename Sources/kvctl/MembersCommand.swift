@@ -54,8 +54,8 @@ enum MembersCommand {
     let replaced = map.members.filter { !$0.replaced.isEmpty }.map(\.node)
     if map.hasHadQuorums, !replaced.isEmpty {
       lines.append(
-        "Data directories of \(replaced.listed) were given up. Where one still exists, 'kvnode export'"
-          + " prints the writes at level one that only it may have.")
+        "Data directories of \(replaced.listed) were given up. Where one still exists,"
+          + " 'kvnode export' prints the writes at level one that only it may have.")
     }
     for member in members {
       for (by, report) in member.findings where report.losesDatagrams {

@@ -70,6 +70,6 @@ import Testing
     let before = [read(at: 0, milliseconds: 500), read(at: 1, milliseconds: 2)]
     #expect(verdicts.service(before + [read(at: 3, milliseconds: 6)])?.word == "passed")
     #expect(verdicts.service(before + [read(at: 3, milliseconds: 7)])?.word == "allowed")
-    #expect(verdicts.service(before + [read(at: 3, milliseconds: nil)])?.word == "allowed")
+    #expect(verdicts.service(before + [read(at: 3, milliseconds: nil)])?.word == "violated")
   }
 }

@@ -59,7 +59,7 @@ import Testing
         n3  -       4      3     -      -      1   1.0G  2.0G
         n4  -       0      3     3   3.0G      -      -     -
 
-        3 of 4 partitions move, 3.0 GiB: about 1 m 1 s at the present rate.
+        3 of 4 partitions move, 3.0 GiB: about 1 m 36 s at the present rate.
         Meanwhile 4 partitions can survive 1 further failure.
 
         """)

@@ -20,10 +20,10 @@ import Testing
     var milliseconds: UInt64 = 1_000
     func tick(isBusy: Bool) -> Int {
       let isLate = isBusy && reason == 0
-      milliseconds += isLate ? 50 : 10
-      let write = isBusy && reason == 1 ? Self.at(milliseconds - 60) : Self.at(milliseconds - 40)
+      milliseconds += isLate ? 15 : 10
+      let write = isBusy && reason == 1 ? Self.at(milliseconds - 25) : Self.at(milliseconds - 23)
       return rate.tick(
-        limit: Limits.transferBytesPerSecond, oldestWrite: write,
+        limit: Limits.transferBytesPerSecond, oldestWrite: write, fastestWrite: .milliseconds(10),
         isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
     }
     #expect(tick(isBusy: false) == most)
@@ -33,7 +33,7 @@ import Testing
     #expect(tick(isBusy: true) == least)
     let next = tick(isBusy: false)
     #expect(next > least && next < most / 4)
-    for _ in 0..<64 { _ = tick(isBusy: false) }
+    for _ in 0..<256 { _ = tick(isBusy: false) }
     #expect(tick(isBusy: false) == most)
   }
 

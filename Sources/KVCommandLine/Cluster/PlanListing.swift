@@ -39,14 +39,17 @@ package struct PlanListing: ClusterListing {
 
   var totalBytes: UInt64 { map.members.reduce(0) { $0 + bytes(gains($1.node)) } }
 
-  private func rate(of node: NodeID) -> UInt64 {
-    max(1, status.report(of: node)?.replicas.bytesPerSecond ?? UInt64(map.transferBytesPerSecond))
+  /// The mean over the nodes, since that of each one changes from moment to moment.
+  private var rate: UInt64 {
+    let rates = status.rows.compactMap { $0.report?.replicas.bytesPerSecond }
+    guard !rates.isEmpty else { return UInt64(map.transferBytesPerSecond) }
+    return max(1, rates.reduce(0, +) / UInt64(rates.count))
   }
 
-  /// The slowest receiver's bytes at its present rate, or the steps of the moves where those take
+  /// The largest receiver's bytes at the present rate, or the steps of the moves where those take
   /// longer.
   var milliseconds: UInt64 {
-    let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate(of: $0.node) }.max() ?? 0
+    let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
     return max(
       copying, batches * (map.hasHadQuorums ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))

@@ -25,7 +25,7 @@ package struct RingListing: ClusterListing {
 
   package func text(width: Int) -> String {
     guard !listsPartitions else { return partitionTable }
-    let legend = "L leads   o holds   + arrives   - leaves   x lost   . has none"
+    let legend = "L leads, o holds, + arrives, - leaves, x lost, . has none"
     return nodeTable + "\n" + picture + TextLayout.sentences([legend], width: width)
   }
 

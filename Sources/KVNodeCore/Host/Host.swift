@@ -120,6 +120,7 @@ struct Host: Sendable {
     log.coverIfDue(now: now.instant, &outputs)
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
+      fastestWrite: log.fastestWrite ?? .zero,
       isUnderPressure: gauges.isUnderPressure, now: now.instant)
     orders.append(.budget(budget))
     if now.instant >= nextMaintenance {

@@ -6,6 +6,8 @@ internal import KVLog
 /// they go to, the cover that closes it when nothing more is written, and the flushes of the state
 /// that let the log forget.
 struct NodeLog: Sendable {
+  /// What a write takes while nothing is in its way; `nil`: there was none.
+  private(set) var fastestWrite: TimeAmount?
   private var writes = LogWrites()
   private var disk: DiskWatch
   private var flushes: FlushSchedule
@@ -30,6 +32,7 @@ struct NodeLog: Sendable {
   mutating func nextPersisted(through number: UInt64, now: Instant) -> LogWrites.Finished? {
     guard let write = writes.popFinished(through: number) else { return nil }
     disk.finished(since: write.since, now: now)
+    fastestWrite = min(fastestWrite ?? now - write.since, now - write.since)
     return write.done
   }
 
