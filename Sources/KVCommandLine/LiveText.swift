@@ -13,7 +13,7 @@ package struct LiveText: Sendable {
     var lines = Array(text.split(separator: "\n", omittingEmptySubsequences: false).dropLast())
     let half = Self.mostLines / 2
     if lines.count > Self.mostLines { lines = lines.prefix(half) + ["…"] + lines.suffix(half - 1) }
-    let erase = shownLines == 0 ? "" : "\u{1B}[\(shownLines)A\u{1B}[J"
+    let erase = String(repeating: "\u{1B}[A\u{1B}[2K", count: shownLines)
     Console.show(erase + lines.map { $0 + "\n" }.joined())
     shownLines = lines.count
   }

@@ -43,6 +43,14 @@ package struct MoveForecast: Sendable {
   /// Replicas of each partition in the end.
   package var copies: Int { targets.dropFirst().map(\.count).min() ?? 0 }
 
+  /// Partitions that have, in the end, no majority without one of the zones.
+  package var partitionsDependingOnAZone: Int {
+    targets.dropFirst().count { nodes in
+      let zones = nodes.map { map.member($0)?.zone }
+      return zones.contains { zone in zones.count { $0 != zone } <= zones.count / 2 }
+    }
+  }
+
   /// Of each group, while it moves: a joint configuration needs majorities of the present voters
   /// and of those to come, so the weaker of the two counts.
   package func redundancy(without down: [NodeID]) -> [Redundancy] {

@@ -165,6 +165,9 @@ package struct NodeCore: Sendable {
   /// To be made durable when the process ends.
   package var history: DirectoryHistory { host.history }
 
+  /// `NodeOutputs.fatal` is the orderly end of a removal.
+  package var hasLeft: Bool { host.hasLeft }
+
   var clusterView: ClusterView {
     ClusterView(map: host.map, leaders: shard.leaders(of: host.map.replicaSets.count))
   }

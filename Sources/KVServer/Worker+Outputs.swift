@@ -37,7 +37,9 @@ extension Worker {
     if let number = asked.announcement { announce(number) }
     if let history = asked.history { save(history) }
     for event in asked.events { note(event, now: now) }
-    if let problem = asked.fatal { stop(problem) }
+    guard let problem = asked.fatal else { return }
+    if core.hasLeft { report("has left the cluster: what it held is on the other nodes") }
+    stop(core.hasLeft ? nil : problem)
   }
 
   /// Runs something that a failing store ends.

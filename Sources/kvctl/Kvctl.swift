@@ -206,7 +206,8 @@ enum Kvctl {
     if !parts.isEmpty, let second = words.dropFirst().first {
       let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
       // As other tools call it.
-      let aliases = ["list": "ls", "delete": "drop", "rm": "drop", "del": "drop", "add": "create"]
+      let drop = first == "members" ? "remove" : "drop"
+      let aliases = ["list": "ls", "delete": drop, "rm": drop, "del": drop, "add": "create"]
       let nearest =
         aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
         ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)

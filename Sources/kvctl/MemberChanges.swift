@@ -28,8 +28,15 @@ enum MemberChanges {
     guard Endpoint(address)?.address == address else {
       throw UsageError("'\(address)' is no address: write HOST:PORT, such as 127.0.0.1:7404")
     }
+    let status = try await cluster.status()
+    if let other = status.view.map.members.first(where: {
+      $0.address == address && $0.node != node && !$0.isLeaving
+    }) {
+      throw KVError(
+        .rejected, .conditionFailed, "\(address) is the address of node \(other.node.rawValue)")
+    }
     try await cluster.change(.addMember(try cluster.newMember(node, address: address)))
-    let contact = Self.contact(for: node, try await cluster.status())
+    let contact = Self.contact(for: node, status)
     return cluster.done(
       "Node \(node.rawValue) is expected. Start it with an empty --data-dir:",
       "kvnode --id \(node.rawValue) --listen \(address) --join \(contact)")
@@ -45,18 +52,20 @@ enum MemberChanges {
       "The node ends by itself when it holds nothing any more. 'kvctl plan leave' shows what would"
         + " move, and 'kvctl members undrain' calls it off.",
       "It is refused (exit code 4) where a group would lack a majority of live replicas, or where"
-        + " partitions would have fewer replicas than now.",
+        + " partitions would have fewer replicas, or no longer survive the loss of a zone.",
     ]
   ) { context in
     let cluster = Administration(context)
     let (node, status) = (try cluster.node(), try await cluster.status())
     let commands = cluster.removing(node, status)
     if context.settings.isOn("lost") { try refuse(answers(node, status), context) }
-    try refuse(try Administration.plan(commands, status).objection, context)
+    let plan = try Administration.plan(commands, status)
+    try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
     return cluster.done(
       "Node \(node.rawValue) is leaving: its replicas move to the others, and then it ends. 'kvctl"
         + " moves' shows the progress.",
+      plan.waits(for: status.silent).joined(separator: " "),
       status.view.map.movePolicy.isPaused ? "Moves are paused: 'kvctl moves resume'." : "")
   }
 

@@ -34,6 +34,9 @@ enum MoveCommands {
     let isSettled = try await cluster.wait(wait) { status in
       let listing = MovesListing(status)
       screen.show(listing.text(width: 80))
+      if !Console.isErrorTerminal, listing.obstacles != last?.obstacles {
+        for obstacle in listing.obstacles { Console.say(obstacle) }
+      }
       last = listing
       return listing.isSettled
     }
@@ -82,7 +85,11 @@ enum MoveCommands {
       Flag(
         "rate", value: "BYTES", isSetting: false,
         "a second, of snapshots and ap copies that a node receives, and snapshots that it sends"),
-    ], notes: ["A node that is busy goes below the rate by itself."]
+    ],
+    notes: [
+      "The defaults are 4 partitions, 12 where there are ap keyspaces, and 50MiB; the least rate is"
+        + " 1MiB. A node that is busy goes below the rate by itself."
+    ]
   ) { context in
     let cluster = Administration(context)
     let atOnce = try context.settings.integer("at-once", in: 0...UInt16(Limits.partitions))

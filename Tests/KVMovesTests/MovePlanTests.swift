@@ -142,6 +142,13 @@ import Testing
     }
   }
 
+  @Test func theForecastCountsWhatDependsOnOneZone() {
+    var map = Self.formed(4, zones: 3, .cp)
+    #expect(MoveForecast(map).partitionsDependingOnAZone == 0)
+    _ = map.apply(.removeMember(NodeID(3)))
+    #expect(MoveForecast(map).partitionsDependingOnAZone == 64)
+  }
+
   @Test func movesKeepToThePolicy() {
     var map = Self.formed(3, zones: 1, .cp)
     _ = map.apply(.pauseMoves(true))

@@ -103,7 +103,11 @@ final class KVMembers: MemberControl {
   }
 
   var endsAfterRemoval: [ExpectedEnd] {
-    [ExpectedEnd(code: 1, message: "\(DirectoryAdvice.notAMember)")]
+    // The second: of one that was down while its replicas moved.
+    [
+      ExpectedEnd(code: 0, message: "has left the cluster"),
+      ExpectedEnd(code: 1, message: "\(DirectoryAdvice.notAMember)"),
+    ]
   }
   var endsOfFailedJoin: [ExpectedEnd] { [ExpectedEnd(code: 1, message: "can't join the cluster")] }
 

@@ -44,10 +44,13 @@ package struct MovesListing: ClusterListing {
       let group = GroupID(UInt32(at))
       let (bytes, to) = (status.bytes(of: group), set.incoming.map(\.node))
       let arrived = to.map { status.report(of: $0)?.replicas.bytes(of: group) ?? 0 }.min() ?? bytes
+      // Else it is what an earlier replica there has left.
+      let isCopying = set.move?.stage != .announced && !set.isMovingBack
       // Sizes are estimates: only the end of the move says that all has arrived.
       return Row(
         group: group, from: set.voters.filter { !set.nextVoters.contains($0) }.map(\.node), to: to,
-        stage: stage, bytes: bytes, share: min(0.99, Double(arrived) / Double(max(1, bytes))))
+        stage: stage, bytes: bytes,
+        share: isCopying ? min(0.99, Double(arrived) / Double(max(1, bytes))) : 0)
     }
   }
 
@@ -64,6 +67,12 @@ package struct MovesListing: ClusterListing {
       + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s a node."
   }
 
+  /// What moves wait for that takes a person.
+  package var obstacles: [String] {
+    (map.movePolicy.isPaused ? ["Paused: no move begins until 'kvctl moves resume'."] : [])
+      + plan.waits(for: status.silent)
+  }
+
   package func text(width: Int) -> String {
     var table = Table([
       .right("PARTITION"), .elastic("FROM"), .elastic("TO"), .left("STAGE"), .right("SIZE"),
@@ -75,18 +84,16 @@ package struct MovesListing: ClusterListing {
         row.bytes == 0 ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.share)]
       table.add([row.group.label, row.from.listed, row.to.listed, row.stage] + size)
     }
-    var sentences = [
+    let time = ": about \(Measure.show(milliseconds: plan.milliseconds)) at the present rate"
+    let sentences = [
       isSettled
         ? "Nothing is moving: every node has its share."
         : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
-          + "all: about \(Measure.show(milliseconds: plan.milliseconds)) at the present rate.",
+          + "all\(obstacles.isEmpty ? time : "").",
       Self.limits(map),
     ]
-    if map.movePolicy.isPaused {
-      sentences.append("Paused: no move begins until 'kvctl moves resume'.")
-    }
-    sentences += plan.waits(for: status.silent)
-    return (rows.isEmpty ? "" : table.text() + "\n") + TextLayout.sentences(sentences, width: width)
+    return (rows.isEmpty ? "" : table.text() + "\n")
+      + TextLayout.sentences(sentences + obstacles, width: width)
   }
 
   package func json() -> JSON {

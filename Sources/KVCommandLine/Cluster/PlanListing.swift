@@ -64,10 +64,14 @@ package struct PlanListing: ClusterListing {
   /// Why the change should not be made; `nil`: nothing speaks against it.
   package var objection: String? {
     if let lost = Self.lostMajorities(redundancy, down: down) { return lost }
-    let before = MoveForecast(status.view.map).copies
-    guard forecast.copies < before else { return nil }
+    let before = MoveForecast(status.view.map)
+    guard forecast.copies < before.copies else {
+      let exposed = forecast.partitionsDependingOnAZone - before.partitionsDependingOnAZone
+      guard exposed > 0 else { return nil }
+      return "\(Measure.counted(exposed, "partition")) would no longer survive the loss of a zone"
+    }
     return "each partition would have \(Measure.counted(forecast.copies, "replica")) instead of "
-      + "\(before), since no node is left to take them"
+      + "\(before.copies), since no node is left to take them"
   }
 
   /// Why a node should not be drained: stopping it, and those that are drained already, would cost
@@ -89,7 +93,7 @@ package struct PlanListing: ClusterListing {
   }
 
   /// For each node that is down and that moves wait for: what can be done.
-  func waits(for nodes: [NodeID]) -> [String] {
+  package func waits(for nodes: [NodeID]) -> [String] {
     nodes.compactMap { node in
       let count = moves.count { $0.needs.contains(node) }
       guard count > 0, let member = map.member(node) else { return nil }
@@ -113,7 +117,8 @@ package struct PlanListing: ClusterListing {
     var warnings: [String] = []
     for member in map.members {
       let node = member.node
-      let free = status.report(of: node)?.replicas.freeBytes
+      // 0: not measured yet.
+      let free = status.report(of: node)?.replicas.freeBytes ?? 0
       let counts = [gains(node), losses(node)].flatMap {
         $0.isEmpty ? ["-", "-"] : ["\($0.count)", Measure.short(bytes: bytes($0))]
       }
@@ -122,10 +127,14 @@ package struct PlanListing: ClusterListing {
           "\(node)", member.zone.isEmpty ? "-" : member.zone, "\(load(of: node))",
           "\(forecast.load(of: node))",
         ]
-          + counts + [free.map { Measure.short(bytes: $0) } ?? "-"])
-      if let free, free > 0, free < bytes(gains(node)) {
+          + counts + [free == 0 ? "-" : Measure.short(bytes: free)])
+      if free > 0, free < bytes(gains(node)) {
         warnings.append("Warning: \(node) has less free space than it would get.")
       }
+    }
+    let unzoned = map.members.filter(\.zone.isEmpty).map(\.node)
+    if !unzoned.isEmpty, unzoned.count < map.members.count {
+      warnings.append("Warning: without --zone, \(unzoned.listed) would count as a zone apart.")
     }
     if let objection { warnings.append("Warning: \(objection).") }
     if map.movePolicy.isPaused { warnings.append("Moves are paused: 'kvctl moves resume'.") }

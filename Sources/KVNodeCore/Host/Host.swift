@@ -30,6 +30,8 @@ struct Host: Sendable {
   private var nextMaintenance: Instant
   private let startedAt: Instant
   private(set) var isShuttingDown = false
+  /// The node ends since it was removed, and its replicas are on others.
+  private(set) var hasLeft = false
   private var hasStarted = false
   private var participation: Participation
   private var copies: CopyWatch
@@ -431,6 +433,9 @@ struct Host: Sendable {
     guard let warning else { return }
     if case .goaway(let goaway) = end.cause, isFinal(goaway.reason) {
       guard membership.standing == .begun else { return outputs.fatal = warning }
+      if goaway.reason == .notAMember, membership.hasHandedOver, !participation.isFenced {
+        hasLeft = true
+      }
       fence(because: warning, finishesRequests: goaway.reason != .wentBack, now: now, &orders)
     } else {
       outputs.events.append(.note(severity, warning))
@@ -447,7 +452,7 @@ struct Host: Sendable {
     because reason: String, finishesRequests: Bool, now: Instant, _ orders: inout [ShardInput]
   ) {
     guard !participation.isFenced else { return }
-    let reason = clusterID == 0 ? reason : "\(reason). \(DirectoryAdvice.setAside)"
+    let reason = clusterID == 0 || hasLeft ? reason : "\(reason). \(DirectoryAdvice.setAside)"
     participation.fence(because: reason, finishesRequests: finishesRequests, now: now)
     // One that knows no cluster may only have been given the wrong --peers.
     if clusterID != 0 { copies.fence(because: reason, now: now) }

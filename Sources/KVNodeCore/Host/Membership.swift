@@ -15,6 +15,8 @@ struct Membership: Sendable {
   /// Members that last came with another data directory than the map names, and were refused.
   private(set) var wiped: [NodeID] = []
   var guests = Guests()
+  /// By the last map that named this node, it leaves, and others have all that only it had.
+  private(set) var hasHandedOver = false
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
     self.configuration = configuration
@@ -70,7 +72,16 @@ struct Membership: Sendable {
     return hello
   }
 
-  mutating func update(_ new: ClusterMap) { map = new }
+  mutating func update(_ new: ClusterMap) {
+    map = new
+    guard let own = new.member(configuration.node) else { return }
+    hasHandedOver =
+      own.isLeaving
+      && new.replicaSets.dropFirst().allSatisfy { set in
+        set.move?.replica(on: own.node) == nil
+          && (set.replica(on: own.node) == nil || set.move?.stage == .ready)
+      }
+  }
 
   mutating func update(_ new: Hello.Standing) { standing = new }
 
@@ -140,7 +151,7 @@ struct Membership: Sendable {
     Goaway(
       .cannotJudgeYet,
       "node \(configuration.node.rawValue) has yet to make sure whether node "
-        + "\(hello.node.rawValue) \(question): for that the meta group needs a leader")
+        + "\(hello.node.rawValue) \(question): it waits to hear from the meta group's leader")
   }
 
   private func unprepared(_ hello: Hello) -> Goaway {
