@@ -98,12 +98,12 @@ import Testing
 
   @Test func anotherVersionIsSaid() {
     let cluster = FakeCluster(nodes: 1, partitions: 1)
-    cluster.versions = 7...8
+    cluster.versions = 97...98
     guard case .rejected(let failure) = cluster.run(.get(key: "a")) else {
       Issue.record("not rejected")
       return
     }
-    let versions = "versions 7 to 8, this client \(Hello.protocolVersion)"
+    let versions = "versions 97 to 98, this client \(Hello.protocolVersion)"
     #expect(failure.message.contains(versions))
     #expect(failure.message.hasSuffix("use a client of the cluster's release, then retry"))
   }

@@ -23,7 +23,7 @@ enum LinkEvent: String, CaseIterable {
     case .accept: return link.accept(isWatched: true, now: now)
     case .refuse: return link.refuse(Goaway(.wrongCluster, "another cluster"), now: now)
     case .hello: return frame(.hello, Samples.hello())
-    case .otherVersion: return frame(.hello, Samples.hello { $0.lowestVersion = 7 })
+    case .otherVersion: return frame(.hello, Samples.hello { $0.lowestVersion = 97 })
     case .badHello: return frame(.hello, "no HELLO")
     case .peer: return frame(.peer)
     case .request: return frame(.request)
@@ -55,7 +55,7 @@ enum Samples {
     var hello = Hello(
       role: role, clusterID: 1, creationDigest: 2, node: NodeID(3), incarnation: 4, isBlank: false,
       software: "test")
-    hello.highestVersion = 9
+    hello.highestVersion = 99
     change(&hello)
     var writer = ByteWriter()
     hello.encode(into: &writer)

@@ -64,18 +64,18 @@ import Testing
   @Test func anotherVersionIsToldSo() {
     var link = Link(acceptedAt: now)
     let payload = Samples.hello {
-      $0.lowestVersion = 7
-      $0.highestVersion = 8
+      $0.lowestVersion = 97
+      $0.highestVersion = 98
     }
     let end = end(link.receive(.hello, payload, now: now))
-    #expect(end?.cause == .version(lowest: 7, highest: 8))
+    #expect(end?.cause == .version(lowest: 97, highest: 98))
     guard case .closeAfter(let goaway) = end?.transport else {
       Issue.record("\(String(describing: end))")
       return
     }
     #expect(goaway.reason == .version && goaway.code == .unimplemented)
     let own = "version \(Hello.protocolVersion)"
-    #expect(goaway.message.contains(own) && goaway.message.contains("7 to 8"))
+    #expect(goaway.message.contains(own) && goaway.message.contains("97 to 98"))
   }
 
   @Test mutating func anAcceptedConnectionThatSaysNothingIsClosed() {

@@ -157,6 +157,7 @@ final class TestNode {
     for (group, through) in asked.compactions { try log.compact(group, through: through) }
     if asked.flushState { core.step(try flushState(), now: now, into: &outputs) }
     if let id = asked.clusterID { clusterID = id }
+    if let number = asked.announcement { core.step(.announced(number), now: now, into: &outputs) }
     if let problem = asked.fatal { fatal = problem }
   }
 
