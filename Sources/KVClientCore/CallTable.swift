@@ -13,7 +13,9 @@ struct CallTable: Sendable {
   private(set) var count = 0
 
   subscript(slot: Int32) -> Call {
-    _read { yield slots[Int(slot)] }
+    // Not `_read`: unoptimised, Swift 6.3 copies a large field out of the accessor's frame after it
+    // has freed that frame.
+    @inline(__always) get { slots[Int(slot)] }
     _modify { yield &slots[Int(slot)] }
   }
 
