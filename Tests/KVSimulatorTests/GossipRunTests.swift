@@ -12,7 +12,7 @@ import Testing
     let found = GossipMeasurement(options)
     #expect(try #require(found.start) <= 5000)
     #expect(try #require(found.change) <= 1200)
-    #expect(try #require(found.firstDown) <= 2500)
+    #expect(try #require(found.firstDown) <= 2000)
     #expect(try #require(found.allDown) <= 5000)
     #expect(found.falsePositives == 0)
     #expect(found.messages < 40 && found.bytes < 2500, "what a quiet node sends in a second")
