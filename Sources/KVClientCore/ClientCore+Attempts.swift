@@ -32,9 +32,10 @@ extension ClientCore {
       peers.connectionOverdue(peer)
       markBlocked(slot, peer)
       calls.makeReady(slot)
-    case .sent(let peer, _):
+    case .sent(let peer, let stream):
       // The answer may yet come, and counts then.
       if calls[slot].mayResend {
+        calls[slot].attempts.overdue = (peer, stream)
         markBlocked(slot, peer)
         calls.makeReady(slot)
       } else {
@@ -237,10 +238,15 @@ extension ClientCore {
   private mutating func send(
     _ slot: Int32, to peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    let stream = peers.openStream(peer, for: calls.ref(slot), now.instant)
     let base =
       calls[slot].work.isLong ? settings.longAttemptTimeout : settings.attemptTimeout
     let answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
+    // It has the mutation and will answer: a second copy would only make its log longer.
+    if let overdue = calls[slot].attempts.overdue, overdue.peer == peer, calls[slot].work.isMutation
+    {
+      return calls.wait(slot, .sent(peer: peer, stream: overdue.stream), until: answerBy)
+    }
+    let stream = peers.openStream(peer, for: calls.ref(slot), now.instant)
     calls[slot].attempts.begin(now.instant)
     calls.wait(slot, .sent(peer: peer, stream: stream), until: answerBy)
     let start = outputs.sendBytes.count
@@ -279,7 +285,7 @@ extension ClientCore {
   ) {
     guard calls.isLive(call) else { return }
     let slot = call.slot
-    calls[slot].attempts.end(isCertain: !calls[slot].work.isMutation)
+    calls[slot].attempts.end(at: peer, stream: stream, isCertain: !calls[slot].work.isMutation)
     guard calls[slot].state == .sent(peer: peer, stream: stream) else { return }
     markBlocked(slot, peer)
     if !calls[slot].mayResend {

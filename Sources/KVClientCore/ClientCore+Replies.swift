@@ -24,10 +24,10 @@ extension ClientCore {
       let isCurrent = calls[slot].state == .sent(peer: peer, stream: stream)
       if case .failed(let failure) = reply {
         let isDefinite = failure.notStarted || !calls[slot].work.isMutation
-        calls[slot].attempts.end(isCertain: isDefinite)
+        calls[slot].attempts.end(at: peer, stream: stream, isCertain: isDefinite)
         refused(slot, failure, by: peer, isCurrent: isCurrent, isDefinite, now, &outputs)
       } else {
-        calls[slot].attempts.end(isCertain: true)
+        calls[slot].attempts.end(at: peer, stream: stream, isCertain: true)
         answered(slot, reply, by: peer, isCurrent: isCurrent, now, &outputs)
       }
     }

@@ -36,6 +36,30 @@ import Testing
     #expect(Set(stamps.map(\.client)).count == 1)
   }
 
+  /// A second copy would go through the log of a leader that is slow already.
+  @Test(arguments: [false, true]) func aSlowLeaderIsSentAMutationOnce(disconnects: Bool) {
+    let cluster = FakeCluster(partitions: 1)
+    _ = cluster.run(put("warm"))
+    cluster.received = []
+    let leader = cluster.leaders[1]
+    cluster.script = { node, request in
+      if case .mutate = request.body, node == leader { .silence } else { nil }
+    }
+    let call = cluster.call(put("a"), options(milliseconds: 30_000))
+    cluster.advance(milliseconds: 10_000)
+    #expect(cluster.received.count { $0.node == leader && $0.command != nil } == 1)
+    // Another one may lead by now.
+    #expect(cluster.received.contains { $0.node != leader && $0.command != nil })
+
+    cluster.script = nil
+    if disconnects { cluster.disconnect(leader) } else { cluster.releaseHeld() }
+    cluster.advance(milliseconds: 1_000)
+    guard case .applied? = cluster.completions[call] else {
+      Issue.record("\(String(describing: cluster.completions[call]))")
+      return
+    }
+  }
+
   @Test func sequencesRiseAndTheWatermarkFollows() {
     let cluster = FakeCluster(partitions: 1)
     for i in 0..<10 { _ = cluster.run(put("k\(i)")) }

@@ -217,6 +217,7 @@ import Testing
       return
     }
     #expect(ends(cluster).isEmpty)
+    for node in 1...3 { cluster.disconnect(NodeID(UInt32(node))) }
     cluster.finish(open)
     #expect(isWritten(cluster.completions[open]))
     #expect(Set(clients(cluster, of: "a")).count == 1)
