@@ -308,9 +308,11 @@ struct Host: Sendable {
       let delivery = inbound.receive(frame, on: connection, now: now, &outputs)
       if case .report(let node, let incarnation) = delivery {
         copies.receive(frame, from: node, incarnation: incarnation, now: now)
+        orders.append(.heard(node))
       }
       return delivery
     }
+    if let node = peers.node(at: connection) { orders.append(.heard(node)) }
     let change = peers.receive(
       frame, on: connection, hello: membership.hello, now: now, &outputs)
     apply(change, now: now, &orders, &outputs)

@@ -56,6 +56,7 @@ struct PeerDirectory: Sendable {
 
   var nodes: [NodeID] { peers.map(\.node) }
   func owns(_ connection: ConnectionID) -> Bool { connection.rawValue >= 1 << 63 }
+  func node(at connection: ConnectionID) -> NodeID? { find(connection).map { peers[$0].node } }
   func announced(by node: NodeID) -> MemberRecord {
     peers.first { $0.node == node }?.announced
       ?? MemberRecord(node: node, incarnation: 0, address: "")

@@ -32,7 +32,7 @@ package struct QuorumMessage: Hashable, Sendable {
     case stored = 1
     /// At or below this replica's fence, or ahead of its clock: it will never be taken first-hand.
     case refused = 2
-    /// Not taken now: it is owed to this replica.
+    /// Not taken now: it is sent again while a client waits for it, and then owed to this replica.
     case overloaded = 3
   }
 

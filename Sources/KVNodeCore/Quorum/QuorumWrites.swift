@@ -10,6 +10,8 @@ struct QuorumWrites: Sendable {
   /// How long a write waits for clocks. A node that is cut off is not told so: connections end
   /// after seconds of silence. Nothing is done yet, so that the client may ask another node.
   private static let clockPatience = TimeAmount.milliseconds(500)
+  /// After so long a replica that had no room is first sent a write again.
+  private static let overloadPause = TimeAmount.milliseconds(50)
 
   private let partition: PartitionID
   private var open: OpenTable<WriteOperation>
@@ -231,12 +233,17 @@ struct QuorumWrites: Sendable {
     guard let bytes = open[number]?.bytes, open[number]?.hasAnswered(replica) == false else {
       return
     }
-    node.answered(bytes, by: replica.node)
-    if answer == .stored {
-      open[number]?.stored.append(replica)
-    } else {
-      open[number]?.missing.append(replica)
+    switch answer {
+    case .stored: open[number]?.stored.append(replica)
+    case .refused: open[number]?.missing.append(replica)
+    case .overloaded:
+      // A client can't retry a write that is half done, so the coordinator does. Its bytes stay
+      // counted meanwhile, which holds further writes back before they have a version.
+      guard open[number]?.overloaded.contains(replica) == false else { return }
+      open[number]?.overloaded.append(replica)
+      open[number]?.repeatAt = now.instant + Self.overloadPause
     }
+    if answer != .overloaded { node.answered(bytes, by: replica.node) }
     settle(number, now: now, set, &node, &orders)
   }
 
@@ -262,21 +269,22 @@ struct QuorumWrites: Sendable {
     _ number: UInt64, now: Now, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
   ) {
-    guard let operation = open[number] else { return }
+    guard var operation = open[number] else { return }
     if let caller = operation.caller {
       let level = operation.request.level
       if set.isMet(level, by: operation.stored) {
         let clock = node.clock.read(physical: now.wallMilliseconds)
         orders.append(.reply(caller, .stored(receipt(of: operation, set, clock: clock))))
-        open[number]?.caller = nil
+        operation.caller = nil
       } else if !set.canDoWithout(operation.missing, at: level) {
         let failure = QuorumRefusals.notMet(
           partition, operation.stored.count, operation.needed)
         orders.append(.reply(caller, .failed(failure)))
-        open[number]?.caller = nil
+        operation.caller = nil
       }
+      open[number]?.caller = operation.caller
     }
-    if operation.isDurable, set.replicas.allSatisfy({ operation.hasAnswered($0) }) {
+    if operation.isDurable, set.replicas.allSatisfy({ operation.isDone(with: $0) }) {
       close(number, set, &node, &orders)
     }
   }
@@ -312,8 +320,8 @@ struct QuorumWrites: Sendable {
 
   // MARK: Time
 
-  /// An update may have been lost with its connection. While a client waits for it, replicas that
-  /// have not answered are sent it again, each time after twice as long.
+  /// An update may have been lost with its connection, or have found no room. While a client waits
+  /// for it, replicas that have not answered are sent it again, each time after twice as long.
   private mutating func sendAgain(
     _ number: UInt64, now: Instant, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]

@@ -40,6 +40,8 @@ struct WriteOperation: Sendable {
   var missing: [ReplicaID] = []
   /// Of those, the ones that are owed the record by the entry that wrote it here.
   var owed: [ReplicaID] = []
+  /// Replicas that had no room for it. While the caller waits, that counts as no answer.
+  var overloaded: [ReplicaID] = []
   /// It is durable here: a crash of this node can no longer make it one that was never given.
   var isDurable = false
   var bytes = 0
@@ -53,6 +55,11 @@ struct WriteOperation: Sendable {
 
   static func addsSibling(_ request: QuorumRequest, _ value: Bytes?) -> Bool {
     request.settings.conflict == .siblings && value != nil
+  }
+
+  /// Nothing more is expected of this replica.
+  func isDone(with replica: ReplicaID) -> Bool {
+    hasAnswered(replica) || caller == nil && overloaded.contains(replica)
   }
 
   func hasAnswered(_ replica: ReplicaID) -> Bool {

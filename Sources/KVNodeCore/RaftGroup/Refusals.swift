@@ -16,6 +16,9 @@ enum Refusals {
   }
 
   /// Where this replica does not lead: who does, or why nobody does.
+  ///
+  /// Clients give up before their deadline where all replicas say "no quorum". So a long election
+  /// is not reason enough to say it: under load, votes wait behind all other writes of the log.
   static func notLeader(
     of group: GroupID, _ raft: borrowing RaftCore, now: Instant, _ context: ShardContext
   ) -> Failure {
@@ -27,13 +30,25 @@ enum Refusals {
     }
     if context.isShuttingDown { return shuttingDown(context.node) }
     if raft.isRemoved { return removed(group, context.node) }
-    guard raft.timeWithoutQuorum(now: now) >= context.electionTimeout * 2 else {
+    let patience = context.electionTimeout * 2
+    guard raft.timeWithoutQuorum(now: now) >= patience else {
       return Failure(
         .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader: retry",
         retryAfter: .milliseconds(20))
     }
+    let configuration = raft.configuration
+    let sets = [configuration.voters] + (configuration.isJoint ? [configuration.outgoing] : [])
+    let lacking = sets.first {
+      !context.peers.hearsMajority(of: $0, own: context.node, after: now.earlier(by: patience))
+    }
     let reachable = context.peers.describe(
-      raft.configuration.voters, own: context.node, now: now)
+      lacking ?? configuration.voters, own: context.node, now: now)
+    guard lacking != nil else {
+      return Failure(
+        .unavailable, .noLeader, notStarted: true,
+        "\(name) has had no leader for \(raft.timeWithoutQuorum(now: now)) (\(reachable)): retry; "
+          + "if that lasts, look for slow disks in the nodes' logs", retryAfter: .milliseconds(50))
+    }
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
       "no quorum for \(name) (\(reachable)): retry, or read with --consistency stale",

@@ -10,6 +10,8 @@ struct PeerTable: Sendable {
     var isRefusing = false
     /// Since when it is up or down.
     var since: Instant
+    /// When a frame of it last came. An idle node answers a PING every `Limits.peerPingInterval`.
+    var heardAt = Instant.zero
   }
 
   private(set) var peers: [Peer] = []
@@ -47,6 +49,20 @@ struct PeerTable: Sendable {
     if (peers[at].connection == nil) != (connection == nil) { peers[at].since = now }
     peers[at].connection = connection
     peers[at].isRefusing = isRefusing
+  }
+
+  mutating func heard(_ node: NodeID, now: Instant) {
+    for at in peers.indices where peers[at].node == node { peers[at].heardAt = now }
+  }
+
+  /// Whether a majority of these voters is on this node, or on nodes that can be sent to and were
+  /// heard from after `time`.
+  func hearsMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
+    let heard = voters.count { voter in
+      voter.node == own
+        || peers.contains { $0.node == voter.node && $0.connection != nil && $0.heardAt > time }
+    }
+    return heard > voters.count / 2
   }
 
   mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }

@@ -132,6 +132,7 @@ struct Shard: Sendable {
   mutating func peerFrame(
     from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
   ) throws(WireError) {
+    context.peers.heard(peer, now: now.instant)
     var reader = ByteReader(payload)
     var envelope: PeerEnvelope?
     while !reader.isAtEnd {
@@ -244,6 +245,7 @@ struct Shard: Sendable {
       context.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
       guard isRefusing, router.isAdmitted else { return }
       forEach { $0.nodeUnreachable(node, now: now, &$1, &outputs) }
+    case .heard(let node): context.peers.heard(node, now: now.instant)
     case .peerRemoved(let node): context.peers.remove(node)
     case .suspected(let nodes):
       guard nodes != context.peers.suspected else { return }

@@ -21,6 +21,8 @@ enum ShardInput: Sendable {
   case map(ClusterMap)
   /// Where another node can be sent to; `nil`: nowhere. `isRefusing`: nobody listens where it was.
   case peer(NodeID, ConnectionID?, isRefusing: Bool)
+  /// A frame of another node came to the host.
+  case heard(NodeID)
   case peerRemoved(NodeID)
   /// See `PeerTable.suspected`.
   case suspected([NodeID])

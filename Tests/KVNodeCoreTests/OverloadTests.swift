@@ -1,0 +1,88 @@
+import KVBase
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+/// A majority that is slow is not reported as one that is missing: callers keep their deadlines.
+@Suite struct OverloadTests {
+  /// Why these nodes refuse a put, asked every 10 ms for so long.
+  private func refusals(
+    of nodes: [Int], _ cluster: TestCluster, milliseconds: UInt64
+  ) throws -> [Failure] {
+    var failures: [Failure] = []
+    for _ in 0..<milliseconds / 10 {
+      try cluster.run(milliseconds: 10)
+      for at in nodes {
+        failures.append(try QuorumTests.failure(try cluster.ask(at, cluster.put("a", "1"))))
+      }
+    }
+    return failures
+  }
+
+  /// Clients give up where every replica that they reach says "no quorum".
+  @Test func anElectionThatWaitsForDisksIsNoLackOfQuorum() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let leader = try #require(cluster.leader(of: "a"))
+    let others = cluster.nodes.indices.filter { $0 != leader }
+    for at in others { cluster.nodes[at].isDiskStuck = true }
+    try cluster.setDown(leader)
+    let failures = try refusals(of: others, cluster, milliseconds: 3_000)
+    #expect(failures.count { $0.reason == .noQuorum } == 0)
+    #expect(failures.last?.message.contains("2 of 3 replicas reachable") == true)
+
+    for at in others { try cluster.nodes[at].releaseDisk(cluster.now) }
+    try cluster.run(milliseconds: 1_500)
+    #expect(cluster.leader(of: "a", seenBy: others[0]).map(others.contains) == true)
+  }
+
+  /// Its connections stay open for seconds.
+  @Test(arguments: [3, 5]) func aSilentMajorityIsMissedAfterTwoElectionTimeouts(nodes: Int) throws {
+    let cluster = try TestCluster(nodes: nodes, partitions: 1) { $0.replication = nodes }
+    try cluster.run(milliseconds: 3_000)
+    let leader = try #require(cluster.leader(of: "a"))
+    let minority = Array(cluster.nodes.indices.filter { $0 != leader }.prefix(nodes / 2))
+    cluster.loses = { from, to, _ in minority.contains(from) != minority.contains(to) }
+    try cluster.run(milliseconds: 600)
+    let failures = try refusals(of: minority, cluster, milliseconds: 1_000)
+    #expect(failures.count { $0.reason != .noQuorum } == 0)
+  }
+
+  @Test(arguments: [Consistency.quorum, .all])
+  func anApWriteWaitsForReplicasThatAreOverloaded(level: Consistency) throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    for at in [1, 2] { cluster.nodes[at].isUnderPressure = true }
+    try cluster.run(milliseconds: 10)
+    let sent = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, level)
+    try cluster.run(milliseconds: 300)
+    #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)
+
+    for at in [1, 2] { cluster.nodes[at].isUnderPressure = false }
+    try cluster.run(milliseconds: 300)
+    let receipt = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
+    #expect(receipt.answered.count == (level == .all ? 3 : 2))
+    try QuorumBoundsTests.expectNothingLeftOver(cluster)
+  }
+
+  @Test(arguments: [Consistency.quorum, .all])
+  func aReplicaThatStaysOverloadedGetsTheWriteLater(level: Consistency) throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    cluster.nodes[2].isUnderPressure = true
+    try cluster.run(milliseconds: 10)
+    let sent = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, level)
+    try cluster.run(milliseconds: level == .all ? 15_000 : 20)
+    let reply = QuorumTests.replies(cluster, sent, at: 0).first
+    if level == .all {
+      #expect(try !QuorumTests.failure(reply).notStarted)
+    } else {
+      #expect(try QuorumTests.receipt(reply).answered.count == 2)
+    }
+    #expect(cluster.nodes[0].core.leftOver == nil)
+
+    cluster.nodes[2].isUnderPressure = false
+    try QuorumBoundsTests.expectNothingLeftOver(cluster)
+    let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: "a")
+    #expect(try QuorumTests.values(read) == ["milk"])
+  }
+}
