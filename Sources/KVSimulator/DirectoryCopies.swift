@@ -36,7 +36,7 @@ extension SimulatedNode {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
         other === self
-          || other.configuration.history.peers.first { $0.node == id }.map {
+          || other.configuration.history.peers.first { $0.node == id && $0.position > .zero }.map {
             $0.position > copy.logEnd || $0.start > copy.configuration.history.starts.count
           } ?? false
       }

@@ -89,6 +89,17 @@ import Testing
     #expect(peer.refusal(copy) == .wentBack)
   }
 
+  /// The same of a peer that joined while the node was down.
+  @Test func norDoesOneThatIsTheFirstToBeSeen() {
+    var peer = Peer()
+    peer.watch = CopyWatch(DirectoryHistory())
+    let copy: [(UInt64, UInt64)] = [(1, 0), (8, 100)]
+    #expect(peer.refusal(copy) == nil)
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
+    peer.receive(.position, 800)
+    #expect(peer.refusal(copy) == .wentBack)
+  }
+
   @Test func theFileHasItsFormatAndDamageIsFound() throws {
     var history = Peer().watch.history
     history.starts = Self.starts([(5, 6)])
@@ -140,6 +151,25 @@ import Testing
     try cluster.run(milliseconds: 3_000)
     #expect(cluster.nodes[2].fatal?.contains("older copy") == true)
     #expect(cluster.nodes[2].core.history.fencedBecause != nil)
+  }
+
+  /// Else the peer could count its vote, and then accept a directory that lacks it.
+  @Test func aStartSaysThatItHasWrittenBeforeAnythingElse() throws {
+    let cluster = try formed()
+    let leader = try #require(cluster.leader(of: "a"))
+    let peer = (leader + 1) % 3
+    try cluster.setDown(peer)
+    // Its last report has just gone out.
+    _ = try cluster.ask(leader, cluster.put("a", "1"))
+    var sent: [FrameType] = []
+    cluster.loses = { from, to, frame in
+      if from == leader, to == peer { sent.append(frame.type) }
+      return false
+    }
+    let end = cluster.nodes[peer].log.end
+    try cluster.restart(peer) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    try cluster.run(milliseconds: 200)
+    #expect(sent.first { $0 == .position || $0 == .peer } == .position)
   }
 
   @Test func aNodeThatStartsCutOffServesStaleReadsAfterASecond() throws {

@@ -55,7 +55,10 @@ struct CopyWatch: Sendable {
     let known = indices(hello.node, hello.incarnation)
     if let first = known.first, let last = known.last {
       let written = history.peers[first]
-      if isOlder(hello.starts, than: written) { return .refused(Self.older(than: written)) }
+      // Without a position, the first start that was seen may itself have been a copy's.
+      if written.position > .zero, isOlder(hello.starts, than: written) {
+        return .refused(Self.older(than: written))
+      }
       guard nonce != history.peers[last].nonce else {
         // Directories that were not heard of for longest are forgotten first.
         for (moved, at) in known.enumerated() {

@@ -30,8 +30,6 @@ struct Host: Sendable {
   private var nextMaintenance: Instant
   private let startedAt: Instant
   private(set) var isShuttingDown = false
-  /// The node ends since it was removed, and its replicas are on others.
-  private(set) var hasLeft = false
   private var hasStarted = false
   private var participation: Participation
   private var copies: CopyWatch
@@ -59,6 +57,7 @@ struct Host: Sendable {
   }
 
   var isAdmitted: Bool { formation.isAdmitted && participation.runsReplicas }
+  var hasLeft: Bool { participation.hasLeft }
   var history: DirectoryHistory { copies.history }
   var holdsPartitions: Bool { formation.holdsPartitions }
   /// Where it is `begun` it stays so.
@@ -234,7 +233,7 @@ struct Host: Sendable {
   ) {
     let own = configuration.node
     if map.member(own)?.replaced.contains(configuration.incarnation) ?? false {
-      fence(because: Membership.replaced(own).message, finishesRequests: true, now: now, &orders)
+      fence(because: Membership.replaced(own).message, .givenUp, now: now, &orders)
     }
     guard !participation.isFenced else { return }
     log.mapChanged(from: membership.map, to: map)
@@ -409,7 +408,7 @@ struct Host: Sendable {
       orders.append(.peer(node, connection, isRefusing: false))
       if isNews { outputs.events.append(.peer(node, connected: true)) }
       startWatch.clear(node)
-      positions.linkOpened()
+      positions.linkOpened(peers, now: now, &outputs)
       participation.answered(node)
     case .down(let node, let end):
       orders.append(.peer(node, nil, isRefusing: end.cause == .refused))
@@ -435,10 +434,13 @@ struct Host: Sendable {
     guard let warning else { return }
     if case .goaway(let goaway) = end.cause, isFinal(goaway.reason) {
       guard membership.standing == .begun else { return outputs.fatal = warning }
-      if goaway.reason == .notAMember, membership.hasHandedOver, !participation.isFenced {
-        hasLeft = true
-      }
-      fence(because: warning, finishesRequests: goaway.reason != .wentBack, now: now, &orders)
+      let cause: Participation.FenceCause =
+        switch goaway.reason {
+        case .wentBack: .wentBack
+        case .notAMember where membership.hasHandedOver: .left
+        default: .givenUp
+        }
+      fence(because: warning, cause, now: now, &orders)
     } else {
       outputs.events.append(.note(severity, warning))
     }
@@ -451,11 +453,13 @@ struct Host: Sendable {
 
   /// The node serves no further request, and ends.
   private mutating func fence(
-    because reason: String, finishesRequests: Bool, now: Instant, _ orders: inout [ShardInput]
+    because reason: String, _ cause: Participation.FenceCause, now: Instant,
+    _ orders: inout [ShardInput]
   ) {
     guard !participation.isFenced else { return }
-    let reason = clusterID == 0 || hasLeft ? reason : "\(reason). \(DirectoryAdvice.setAside)"
-    participation.fence(because: reason, finishesRequests: finishesRequests, now: now)
+    let reason =
+      clusterID == 0 || cause == .left ? reason : "\(reason). \(DirectoryAdvice.setAside)"
+    participation.fence(because: reason, cause, now: now)
     // One that knows no cluster may only have been given the wrong --peers.
     if clusterID != 0 { copies.fence(because: reason, now: now) }
     orders.append(.fenced)

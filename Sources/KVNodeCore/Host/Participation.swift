@@ -7,11 +7,20 @@ internal import KVBase
 /// first waits until every peer has accepted it or is out of reach. The wait is bounded: a node
 /// that is cut off has no quorum anyway, and serves what needs none.
 struct Participation: Sendable {
+  enum FenceCause: Sendable {
+    /// The node was removed, and its replicas are on others.
+    case left
+    /// Its disk was given up for lost.
+    case givenUp
+    /// Its directory is a copy: the replicas here can't be trusted to finish any request.
+    case wentBack
+  }
+
   private enum State: Sendable {
     /// The deadline is set by the first tick.
     case starting(answered: [NodeID], deadline: Instant?)
     case serving
-    case fenced(reason: String, endsAt: Instant, isDraining: Bool)
+    case fenced(FenceCause, reason: String, endsAt: Instant, isDraining: Bool)
   }
 
   private static let startTimeout = TimeAmount.seconds(1)
@@ -29,12 +38,16 @@ struct Participation: Sendable {
     switch state {
     case .starting: false
     case .serving: true
-    case .fenced(_, _, let isDraining): isDraining
+    case .fenced(_, _, _, let isDraining): isDraining
     }
   }
 
   var isFenced: Bool {
     if case .fenced = state { true } else { false }
+  }
+
+  var hasLeft: Bool {
+    if case .fenced(.left, _, _, _) = state { true } else { false }
   }
 
   /// The peer has accepted this node, or can't be reached.
@@ -54,15 +67,15 @@ struct Participation: Sendable {
     return isOver
   }
 
-  /// `finishesRequests`: false where the replicas here can't be trusted.
-  mutating func fence(because reason: String, finishesRequests: Bool, now: Instant) {
-    let goesOn = finishesRequests && runsReplicas
-    state = .fenced(reason: reason, endsAt: goesOn ? now + Self.farewell : now, isDraining: goesOn)
+  mutating func fence(because reason: String, _ cause: FenceCause, now: Instant) {
+    let goesOn = cause != .wentBack && runsReplicas
+    state = .fenced(
+      cause, reason: reason, endsAt: goesOn ? now + Self.farewell : now, isDraining: goesOn)
   }
 
   /// Why the process has to end now; `nil`: it goes on.
   func end(now: Instant) -> String? {
-    guard case .fenced(let reason, let endsAt, _) = state, now >= endsAt else { return nil }
+    guard case .fenced(_, let reason, let endsAt, _) = state, now >= endsAt else { return nil }
     return reason
   }
 }

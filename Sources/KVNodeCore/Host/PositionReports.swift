@@ -11,8 +11,14 @@ struct PositionReports: Sendable {
 
   mutating func persisted(_ end: LogPosition) { durable = max(durable, end) }
 
-  /// The other side may have missed the last report.
-  mutating func linkOpened() { reported = .zero }
+  /// The other side may have missed the last report. It must know that this start has written
+  /// before it gets a vote or an acknowledgement of it.
+  mutating func linkOpened(
+    _ peers: borrowing PeerDirectory, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    reported = .zero
+    send(to: peers, atOnce: true, now: now, &outputs)
+  }
 
   /// `atOnce`: the process may end before the next interval.
   mutating func send(
