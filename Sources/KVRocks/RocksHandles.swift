@@ -72,6 +72,19 @@ struct OptionsHandle: ~Copyable {
   deinit { unsafe rocksdb_options_destroy(raw) }
 }
 
+@safe
+struct TableWriterHandle: ~Copyable {
+  let raw: OpaquePointer
+
+  init(_ options: borrowing OptionsHandle) {
+    let environment = unsafe rocksdb_envoptions_create()
+    defer { unsafe rocksdb_envoptions_destroy(environment) }
+    unsafe raw = rocksdb_sstfilewriter_create(environment, options.raw)
+  }
+
+  deinit { unsafe rocksdb_sstfilewriter_destroy(raw) }
+}
+
 extension Bytes {
   /// For calls of the C API, whose bytes are `char` and which copy what they keep.
   func withCharacters<R, E: Error>(

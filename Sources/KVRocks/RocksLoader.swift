@@ -8,14 +8,13 @@ internal import KVState
 ///
 /// It is one file however many rows there are: where the range is not empty, files go to level 0,
 /// and many of them there would stop the store's writers.
-@safe
 package final class RocksLoader: StateLoader {
   private static let namePrefix = "loading-"
 
   private let store: RocksStore
   private let path: String
   /// `nil`: there is no file.
-  private var writer: OpaquePointer?
+  private var writer: TableWriterHandle?
 
   init(_ store: RocksStore, directory: String, number: UInt64) {
     self.store = store
@@ -36,32 +35,30 @@ package final class RocksLoader: StateLoader {
   }
 
   package func append(key: Bytes, value: Bytes) throws(StorageError) {
-    if unsafe writer == nil { try open() }
+    if writer == nil { try open() }
     try unsafe RocksError.check("write of a table file") { message in
       unsafe key.withCharacters { keyStart, keyCount in
         unsafe value.withCharacters {
-          unsafe rocksdb_sstfilewriter_put(writer, keyStart, keyCount, $0, $1, message)
+          unsafe rocksdb_sstfilewriter_put(writer?.raw, keyStart, keyCount, $0, $1, message)
         }
       }
     }
   }
 
   private func open() throws(StorageError) {
-    let environment = unsafe rocksdb_envoptions_create()
-    defer { unsafe rocksdb_envoptions_destroy(environment) }
-    unsafe writer = rocksdb_sstfilewriter_create(environment, store.database.handle.options.raw)
+    writer = TableWriterHandle(store.database.handle.options)
     // A file of this name may be a second link to a table of the store: it is not written over.
     unsafe unlink(path)
     try unsafe RocksError.check("open of a table file") {
-      unsafe rocksdb_sstfilewriter_open(writer, path, $0)
+      unsafe rocksdb_sstfilewriter_open(writer?.raw, path, $0)
     }
   }
 
   package func ingest() throws(StorageError) {
-    guard unsafe writer != nil else { return }
+    guard writer != nil else { return }
     defer { discard() }
     try unsafe RocksError.check("end of a table file") {
-      unsafe rocksdb_sstfilewriter_finish(writer, $0)
+      unsafe rocksdb_sstfilewriter_finish(writer?.raw, $0)
     }
     // Else RocksDB flushes what overlaps the file by itself, and holds all writers meanwhile.
     try store.flush()
@@ -76,9 +73,8 @@ package final class RocksLoader: StateLoader {
   }
 
   package func discard() {
-    guard unsafe writer != nil else { return }
-    unsafe rocksdb_sstfilewriter_destroy(writer)
-    unsafe writer = nil
+    guard writer != nil else { return }
+    writer = nil
     unsafe unlink(path)
   }
 }

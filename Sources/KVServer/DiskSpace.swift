@@ -31,16 +31,16 @@ struct DiskSpace: Sendable {
     return usage
   }
 
-  /// A partition that takes space here and has no replica here. A compaction deletes nothing that
-  /// is live, so any map will do. It takes the disk from clients and moves for seconds, so it waits
-  /// until the node is idle, unless space is short. `load`: see `NodeGauges.load`.
+  /// A partition that takes space here and neither has nor gets a replica here. A compaction
+  /// deletes nothing that is live, so any map will do. It takes the disk from clients and moves for
+  /// seconds, so it waits until the node is idle, unless space is short. `load`: see `NodeGauges`.
   mutating func nextToReclaim(_ map: ClusterMap, own: NodeID, load: UInt16) -> PartitionID? {
     let isIdle = load < Self.idleLoad && !map.isChangingMembers
     guard !isReclaiming, isIdle || usage.freeBytes < usage.stateBytes else { return nil }
     for (at, bytes) in usage.partitionBytes.enumerated() where bytes >= Self.leastReclaimedBytes {
       let partition = PartitionID(UInt16(at))
       guard let set = map.replicaSet(of: GroupID(partition: partition)),
-        set.replica(on: own) == nil,
+        set.replica(on: own) == nil, set.move?.replica(on: own) == nil,
         compactedAt.updateValue(bytes, forKey: partition) != bytes
       else { continue }
       isReclaiming = true
