@@ -50,7 +50,9 @@ extension FaultInjection {
   /// bits right again before they run on.
   mutating func flipBits(_ victims: [Int], _ bits: Int) async -> FaultEffect {
     let nodes = victims.map { stage.node($0) }
-    _ = await Self.end(nodes)
+    // After a kill, damage of the last write looks like a torn one. The node drops it, is refused
+    // by peers that know of it, and the right bit does not bring it back.
+    _ = await Self.end(nodes, by: SIGTERM)
     begin()
     var parts: [String] = []
     var damage: [[DamagedBit]] = []

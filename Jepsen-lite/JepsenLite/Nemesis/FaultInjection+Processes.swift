@@ -26,11 +26,11 @@ extension FaultInjection {
       didBite: stayedDown && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
-  /// Kills all at once.
-  static func end(_ nodes: [StageNode]) async -> [ExitStatus?] {
+  /// Ends all at once.
+  static func end(_ nodes: [StageNode], by signal: Int32 = SIGKILL) async -> [ExitStatus?] {
     await withTaskGroup(of: (Int, ExitStatus?).self) { group in
       for (at, node) in nodes.enumerated() {
-        group.addTask { (at, await node.end(by: SIGKILL)) }
+        group.addTask { (at, await node.end(by: signal)) }
       }
       var ends = [ExitStatus?](repeating: nil, count: nodes.count)
       for await (at, status) in group { ends[at] = status }
