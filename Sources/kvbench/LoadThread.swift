@@ -83,8 +83,8 @@ final class LoadThread: @unchecked Sendable {
       clients = 1
       nextToLoad = 0
     case .load:
-      // More than the measured load has: filling is not what is measured.
-      clients = max(clients, 256)
+      // More than the measured load has, where values are small: filling is not what is measured.
+      clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize)))
       nextToLoad = index
     case .measure:
       let now = SystemClock.instant()
