@@ -273,6 +273,9 @@ package enum Limits {
   /// Bytes of one batch: what one turn persists for all groups. A larger one is refused as a fault
   /// of the caller, and the node stops.
   @inlinable package static var logBatchBytes: Int { 1 << 30 }
+  /// Entry bytes of a group without a leader that are rewritten at the log's end; one that keeps
+  /// more holds the log back until it has a leader again.
+  @inlinable package static var logRewriteBytes: Int { 64 << 20 }
   /// Bytes of one log write of a node core; what is more is several writes. One record may be more.
   @inlinable package static var logWriteBytes: Int { 4 << 20 }
   /// Bytes that have gathered for the log beyond which a sync comes before all of it is written.

@@ -54,6 +54,8 @@
     /// A segment of the log is recycled although a replica still needs a position in it: recycling
     /// goes by the furthest of the replicas, not by the one furthest back.
     case neededSegmentRecycled
+    /// Only the first record of a group's entries is rewritten at the log's end.
+    case rewriteCutShort
     /// The log forgets what is applied, although the state is not durable that far.
     case compactedPastFlush
     /// An installed snapshot becomes a replica's state before it is durable.

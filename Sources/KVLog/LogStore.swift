@@ -129,6 +129,11 @@ package protocol LogStore: AnyObject {
   /// no effect on what `recovered` would say of hard states and configurations.
   func compact(_ group: GroupID, through: LogIndex) throws(StorageError)
 
+  /// Appends the entries that a group keeps once more, so that the segments which hold them can be
+  /// reused; unless that costs much and frees little. What the log holds stays the same, whenever
+  /// it crashes. Called as `append` is, and not during a `compact` of the group.
+  func rewrite(_ group: GroupID) throws(StorageError)
+
   /// The data of this ap replica before `position`, which is at most `end`, is no longer needed; as
   /// with `compact`. A position before an earlier one changes nothing.
   func release(

@@ -75,7 +75,10 @@ extension SegmentLog {
       return entries
     }
     let isCurrent = try index.withState { (state) throws(StorageError) in
-      guard let locations = state.groups[group], locations.keptFrom <= location.position else {
+      // Entries that were rewritten are kept, and their first position is not.
+      guard let locations = state.groups[group],
+        locations.keptFrom <= location.position || found.last > locations.baseIndex
+      else {
         throw .compacted
       }
       return locations.contains(location.position)

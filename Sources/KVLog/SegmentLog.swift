@@ -132,6 +132,27 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     }
   }
 
+  /// The first record replaces all of the group's entries, so all are one batch: a crash between
+  /// two would lose what was acknowledged. It needs no sync: step 1 above comes before step 4.
+  package func rewrite(_ group: GroupID) throws(StorageError) {
+    guard let held = retention(of: .cp(group)), held.heldBytes > options.segmentBytes,
+      held.ownBytes <= Limits.logRewriteBytes
+    else { return }
+    // So all groups' rewrites are at most half of what is written, and can't keep each other going.
+    guard 2 * held.ownBytes * index.inspect({ $0.groups.count }) <= held.heldBytes else { return }
+    var records: [LogRecord] = []
+    var next = held.neededFrom
+    while let from = next {
+      let part = try replay(.cp(group), from: from, maxBytes: Limits.logWriteBytes)
+      records += part.records.map(\.record)
+      next = part.next
+    }
+    #if PlantedFaults
+      if plantedFault == .rewriteCutShort { records = Array(records.prefix(1)) }
+    #endif
+    try append(records)
+  }
+
   package func release(
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError) {

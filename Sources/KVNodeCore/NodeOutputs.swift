@@ -161,6 +161,9 @@ package struct NodeOutputs: Sendable {
   package var snapshots: [Snapshot] = []
   /// The log may forget these entries.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
+  /// After those: these groups hold the log back with entries that they must keep. See
+  /// `LogStore.rewrite`. No answer.
+  package var rewrites: [GroupID] = []
   /// Close the log with a cover, unless more was written meanwhile. No answer.
   package var coversLog = false
   /// Make the state durable, then tell `stateFlushed`.
@@ -183,7 +186,8 @@ package struct NodeOutputs: Sendable {
     persists.isEmpty && replies.isEmpty && frames.isEmpty && connections.isEmpty
       && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
       && applies.isEmpty && reads.isEmpty && quorumApplies.isEmpty && quorumReads.isEmpty
-      && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && !coversLog && !flushState
+      && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
+      && !coversLog && !flushState
       && datagrams.isEmpty && announcement == nil && clusterID == nil && events.isEmpty
       && history == nil && fatal == nil
   }
@@ -205,6 +209,7 @@ package struct NodeOutputs: Sendable {
     logReads.empty()
     snapshots.empty()
     compactions.empty()
+    rewrites.empty()
     coversLog = false
     flushState = false
     clusterID = nil

@@ -10,6 +10,7 @@ final class LogThread: Sendable {
   enum Work: Sendable {
     case persist(NodeOutputs.Persist)
     case compact(GroupID, through: LogIndex)
+    case rewrite(GroupID)
     case cover
   }
 
@@ -104,9 +105,13 @@ final class LogThread: Sendable {
       try log.sync()
       durable(Durable(number: last, end: end))
     }
+    for case .rewrite(let group) in work { try log.rewrite(group) }
     // Where more is written after it, that is what tells.
     let writes = work.last { item in
-      if case .compact = item { false } else { true }
+      switch item {
+      case .persist, .cover: true
+      case .compact, .rewrite: false
+      }
     }
     if case .cover? = writes { try log.cover() }
   }

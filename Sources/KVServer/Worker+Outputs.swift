@@ -32,6 +32,7 @@ extension Worker {
     for (group, through) in asked.compactions {
       logThread?.append(.compact(group, through: through))
     }
+    for group in asked.rewrites { logThread?.append(.rewrite(group)) }
     if asked.flushState { flushState() }
     if let id = asked.clusterID { name(id) }
     if let number = asked.announcement { announce(number) }

@@ -9,6 +9,7 @@ struct LogThread {
   enum Work {
     case persist(NodeOutputs.Persist)
     case read(NodeOutputs.LogRead)
+    case rewrite(GroupID)
     case cover
   }
 
@@ -119,6 +120,7 @@ struct LogThread {
       case .persist(let persist):
         last = (persist.number, try write(persist, node, &world))
       case .read(let read): try answer(read, node, &disk, &world)
+      case .rewrite(let group): try log.rewrite(group)
       case .cover: try log.cover()
       }
     }

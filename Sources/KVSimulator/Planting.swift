@@ -45,6 +45,7 @@ package enum Planting {
         .creationTimeUnchecked:
         "sessions"
       case .copyJudgedByStartCount, .positionsForgotten: "restored"
+      case .rewriteCutShort: "members"
       case .fingerprintIgnored: "sessions"
       case .ageFromArrival: "stale"
       case .echoBeforeConfirmation: "succession"
@@ -92,10 +93,10 @@ package enum Planting {
       case .countLeaderBeforeDurable, .commitAtHighestMatch: [.durableMajority]
       case .acknowledgeBeforeDurable: [.durableMajority, .sentBeforeDurable]
       case .acknowledgeBeforeCommit: [.realTime, .linearizability]
-      case .truncateOnEveryAppend:
-        [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
+      case .truncateOnEveryAppend: [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
       // A log that lacks entries that the state has applied is refused as it is opened.
       case .skippedSync, .failedSyncIgnored: [.durability, .nodeStopped, .sentBeforeDurable]
+      case .rewriteCutShort: [.durability, .nodeStopped]
       case .leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit,
         .readFromFollower:
         [.realTime]

@@ -206,6 +206,7 @@ extension SimulatedNode {
         try log.compact(group, through: through)
         world.observer.counts.compactions += 1
       }
+      for group in carried.rewrites { log.append(.rewrite(group)) }
       carryOutOthers(carried, &world)
       return hasApplied || hasRead || hasQuorum
     } catch {

@@ -182,6 +182,33 @@ struct RetentionTests {
     #expect(configuration.firstKept(before: LogPosition(9)).forTransfers == LogPosition(0))
   }
 
+  /// An entry that can't be committed must be kept, while ap keyspaces go on writing.
+  @Test func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
+    let (cluster, carts) = try QuorumTests.cluster {
+      ($0.flushBytes, $0.logKeepBytes) = (1 << 20, 1 << 20)
+    }
+    let alone = try #require(cluster.leader(of: "a"))
+    let others = cluster.nodes.indices.filter { $0 != alone }
+    for at in others { try cluster.setDown(at) }
+    _ = try cluster.ask(alone, cluster.put("a", "kept"))
+    let value = Bytes([UInt8](repeating: 7, count: 256 << 10))
+    for _ in 0..<60 {
+      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: alone, .one))
+      try cluster.run(milliseconds: 100)
+    }
+    #expect(cluster.nodes[alone].log.retainedBytes < 5 << 20)
+
+    // Of two nodes, the one with the longer log is elected.
+    try cluster.restart(alone, losingPower: true)
+    try cluster.restart(others[0])
+    try cluster.run(milliseconds: 3_000)
+    let reply = try cluster.ask(alone, cluster.get("a", .stale))
+    guard case .read(.record(let record), _)? = reply else {
+      throw QuorumTests.TestFailure("\(reply as Any)")
+    }
+    #expect(record?.value == "kept")
+  }
+
   /// One group writes much, another one little: the share is a part of the log that both are in.
   @Test func aShareIsCountedInPositionsOfTheWholeLog() throws {
     let log = try TestCluster.makeLog(node: 1)

@@ -155,6 +155,7 @@ final class TestNode {
       core.step(.logRead(read.number, entries), now: now, into: &outputs)
     }
     for (group, through) in asked.compactions { try log.compact(group, through: through) }
+    for group in asked.rewrites { try log.rewrite(group) }
     if asked.flushState { core.step(try flushState(), now: now, into: &outputs) }
     if let id = asked.clusterID { clusterID = id }
     if let number = asked.announcement { core.step(.announced(number), now: now, into: &outputs) }

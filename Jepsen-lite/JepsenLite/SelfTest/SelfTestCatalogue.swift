@@ -85,6 +85,9 @@ enum SelfTestCatalogue {
       "neededSegmentRecycled", "a segment of the log that a replica needs is recycled",
       [.simulation(profile: "disk")]),
     SelfTestFault(
+      "rewriteCutShort", "entries that are rewritten at the log's end lose their tail",
+      [.simulation(profile: "members")]),
+    SelfTestFault(
       "compactedPastFlush", "the log forgets what is applied, and not durable in the state",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(

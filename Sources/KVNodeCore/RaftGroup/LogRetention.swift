@@ -23,6 +23,16 @@ enum LogRetention {
     return raft.isMember(at: through) ? through : raft.baseIndex
   }
 
+  /// Whether the group keeps entries from before its share, and has no leader to commit or replace
+  /// them. Without a rewrite, all that other replicas write meanwhile would stay on the disk.
+  static func isStranded(
+    _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
+    now: Instant
+  ) -> Bool {
+    raft.baseIndex.next < flushed.firstForFollowers ?? raft.lastIndex.next
+      && raft.timeWithoutQuorum(now: now) >= context.electionTimeout
+  }
+
   /// The entry up to which no follower needs the log, `first` being the first of the group's share.
   /// The leader knows what those that live lack. Who may lead next does not, and keeps all of the
   /// share: else a change of leadership costs a follower that is behind a snapshot.

@@ -546,18 +546,21 @@ struct RaftGroup: Engine {
     return hasProposed
   }
 
-  /// The state is durable: the entry up to which the log may be forgotten, or `nil`.
+  /// The state is durable: the log forgets what nobody needs.
   mutating func compact(
-    _ flushed: FlushedGroup, _ context: borrowing ShardContext, now: Instant
-  ) -> LogIndex? {
-    guard !transfers.isResetting else { return nil }
+    _ flushed: FlushedGroup, _ context: borrowing ShardContext, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard !transfers.isResetting else { return }
     // What follows a snapshot is needed when it has arrived, and until its follower has caught up.
     let needed = transfers.lowestIndexNeeded(raft, share: flushed.firstForFollowers, now: now)
     let through = LogRetention.lastUnneeded(
       flushed, applied: applying.index, forTransfers: needed, raft, context, now: now)
-    guard through > raft.baseIndex else { return nil }
-    raft.compacted(through: through)
-    return through
+    if through > raft.baseIndex {
+      raft.compacted(through: through)
+      outputs.compactions.append((group, through))
+    }
+    if LogRetention.isStranded(flushed, raft, context, now: now) { outputs.rewrites.append(group) }
   }
 
   /// The replica leaves this node: everybody who waits for it is told. What was proposed may yet

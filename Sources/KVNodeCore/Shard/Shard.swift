@@ -433,10 +433,8 @@ struct Shard: Sendable {
     _ flushed: [FlushedGroup], now: Instant, _ outputs: inout NodeOutputs
   ) {
     for flushed in flushed {
-      guard let slot = table.slot(of: flushed.group),
-        let through = table[slot].compact(flushed, context, now: now)
-      else { continue }
-      outputs.compactions.append((flushed.group, through))
+      guard let slot = table.slot(of: flushed.group) else { continue }
+      table[slot].compact(flushed, context, now: now, &outputs)
     }
   }
 
