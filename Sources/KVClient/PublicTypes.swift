@@ -83,7 +83,8 @@ public struct NodeHealth: Hashable, Sendable {
 public struct Options: Hashable, Sendable {
   /// The keyspace's name.
   public var keyspace: String
-  /// How long the call may take, retries included.
+  /// How long the call may take, retries included. Where its partition has no quorum it fails
+  /// sooner: after a twentieth of this, and at least 0.6 s (ap keyspaces: 0.25 s).
   public var timeout: Duration
   /// A write to an ap keyspace is given a later version than all that this session has seen, also
   /// by another client. What the same client has seen, it heeds without.

@@ -140,8 +140,9 @@ struct Attempts: Sendable {
   /// Those of which it is not known what they did.
   private(set) var uncertain: UInt32 = 0
   private(set) var lastSentAt: Instant = .zero
-  /// The last one that was not answered in time, for as long as it is outstanding.
-  var overdue: (peer: Int, stream: UInt32)?
+  /// The streams of a mutation's outstanding attempts that were not answered in time, by peer. For
+  /// look-up only.
+  var overdue: [Int: UInt32] = [:]
 
   mutating func begin(_ now: Instant) {
     count += 1
@@ -152,7 +153,7 @@ struct Attempts: Sendable {
 
   /// An answer came, or the connection of the attempt is gone.
   mutating func end(at peer: Int, stream: UInt32, isCertain: Bool) {
-    if let overdue, overdue == (peer, stream) { self.overdue = nil }
+    if overdue[peer] == stream { overdue[peer] = nil }
     outstanding -= 1
     if isCertain { uncertain -= 1 }
   }

@@ -35,7 +35,7 @@ extension ClientCore {
     case .sent(let peer, let stream):
       // The answer may yet come, and counts then.
       if calls[slot].mayResend {
-        calls[slot].attempts.overdue = (peer, stream)
+        if calls[slot].work.isMutation { calls[slot].attempts.overdue[peer] = stream }
         markBlocked(slot, peer)
         calls.makeReady(slot)
       } else {
@@ -242,9 +242,8 @@ extension ClientCore {
       calls[slot].work.isLong ? settings.longAttemptTimeout : settings.attemptTimeout
     let answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
     // It has the mutation and will answer: a second copy would only make its log longer.
-    if let overdue = calls[slot].attempts.overdue, overdue.peer == peer, calls[slot].work.isMutation
-    {
-      return calls.wait(slot, .sent(peer: peer, stream: overdue.stream), until: answerBy)
+    if let stream = calls[slot].attempts.overdue[peer] {
+      return calls.wait(slot, .sent(peer: peer, stream: stream), until: answerBy)
     }
     let stream = peers.openStream(peer, for: calls.ref(slot), now.instant)
     calls[slot].attempts.begin(now.instant)
@@ -337,7 +336,9 @@ extension ClientCore {
     // Without a leader there is no election to be waited for.
     let patience =
       calls[slot].mode == .ap ? settings.connectionWait : settings.noQuorumTimeout
-    return now.instant - calls[slot].began >= patience
+    // A node may only be stalled, and a caller with a long time-out is ready to wait for that.
+    let share = TimeAmount(nanoseconds: calls[slot].options.timeout.nanoseconds / 20)
+    return now.instant - calls[slot].began >= max(patience, share)
   }
 
   /// Waits before the next round: longer with each, with jitter, so that clients that failed

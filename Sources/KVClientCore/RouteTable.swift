@@ -197,9 +197,7 @@ struct RouteTable: Sendable {
         ?? Self.firstUntried(candidates, tried, from: 0) { _ in true }
     case .anyone:
       // The meta group's leader has the newest map.
-      if let hint = groups.first?.hint, hint >= 0, peers.isConnected(Int(hint)),
-        let position = position(of: hint, candidates, tried)
-      {
+      if let hint = groups.first?.hint, let position = position(of: hint, candidates, tried) {
         return position
       }
     case .group, .peer, .unresolved: break

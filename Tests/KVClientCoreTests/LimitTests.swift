@@ -33,6 +33,26 @@ import Testing
     #expect(failure.message.contains("--consistency stale"))
   }
 
+  @Test func aCallWithALongTimeoutOutlastsAShortLackOfQuorum() {
+    let cluster = FakeCluster()
+    cluster.withoutQuorum = true
+    let call = cluster.call(put("a"), CallOptions(timeout: .seconds(60)))
+    cluster.advance(milliseconds: 2_900)
+    #expect(cluster.completions[call] == nil)
+    cluster.advance(milliseconds: 400)
+    #expect(cluster.completions[call] != nil)
+  }
+
+  /// Other nodes apply its creation later.
+  @Test func aKeyspaceIsNotUnknownBeforeTheLeaderOfTheMetaGroupWasAsked() {
+    let cluster = FakeCluster(endpoints: ["h2:1"])
+    cluster.view.leaders[0] = NodeID(1)
+    var options = CallOptions()
+    options.keyspace = "new"
+    _ = cluster.run(.get(key: "a"), options)
+    #expect(cluster.received.last?.node == NodeID(1))
+  }
+
   @Test func aReplicaThatMayYetLeadPreventsGivingUp() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))

@@ -60,6 +60,17 @@ import Testing
     }
   }
 
+  @Test func soIsEachOfSeveralSlowReplicas() {
+    let cluster = FakeCluster(partitions: 1)
+    _ = cluster.run(put("warm"))
+    cluster.received = []
+    cluster.script = { _, request in
+      if case .mutate = request.body { .silence } else { nil }
+    }
+    _ = cluster.run(put("a"), options(milliseconds: 60_000))
+    #expect(cluster.received.count { $0.command != nil } == 3)
+  }
+
   @Test func sequencesRiseAndTheWatermarkFollows() {
     let cluster = FakeCluster(partitions: 1)
     for i in 0..<10 { _ = cluster.run(put("k\(i)")) }
