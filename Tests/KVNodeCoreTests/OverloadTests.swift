@@ -1,4 +1,5 @@
 import KVBase
+import KVCommand
 import KVWire
 import Testing
 
@@ -49,13 +50,44 @@ import Testing
     #expect(failures.count { $0.reason != .noQuorum } == 0)
   }
 
+  /// Its node is heard, with another disk.
+  @Test func aLostReplicaIsNoPartOfAMajority() {
+    var peers = PeerTable()
+    let voters = [1, 2, 3].map { ReplicaID(node: NodeID($0)) }
+    peers.set(NodeID(2), ConnectionID(7), isRefusing: false, now: .zero)
+    peers.heard(NodeID(2), now: Instant(nanoseconds: 1))
+    #expect(peers.hearsMajority(of: voters, own: NodeID(1), after: .zero))
+    var map = Bootstrap.map(TestCluster.configuration(1, of: 3, partitions: 1), clusterID: 5) { _ in
+      1
+    }
+    _ = map.apply(.replaceMember(NodeID(2), incarnation: 1))
+    peers.members = map.members
+    #expect(!peers.hearsMajority(of: voters, own: NodeID(1), after: .zero))
+  }
+
+  @Test func onlyTheOverloadedReplicaIsSentAWriteAgainAndNotOften() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    (cluster.nodes[1].isUnderPressure, cluster.nodes[2].isDiskStuck) = (true, true)
+    try cluster.run(milliseconds: 10)
+    var updates = [0, 0, 0]
+    cluster.loses = { _, to, frame in
+      for case .update in frame.quorumMessages { updates[to] += 1 }
+      return false
+    }
+    _ = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, .quorum)
+    try cluster.run(milliseconds: 900)
+    #expect(updates[2] == 1 && (4...8).contains(updates[1]), "\(updates)")
+  }
+
   @Test(arguments: [Consistency.quorum, .all])
   func anApWriteWaitsForReplicasThatAreOverloaded(level: Consistency) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = true }
     try cluster.run(milliseconds: 10)
-    let sent = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, level)
-    try cluster.run(milliseconds: 300)
+    var put = cluster.mutation(.mutate(keyspace: carts, key: "a", .put(value: "milk")))
+    (put.consistency, put.deadline) = (level, .seconds(5))
+    let sent = try QuorumTests.send(cluster, [put], at: 0)
+    try cluster.run(milliseconds: 2_300)
     #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)
 
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = false }

@@ -100,6 +100,24 @@ import Testing
     #expect(peer.refusal(copy) == .wentBack)
   }
 
+  /// Without it, a peer that restarts refuses no copy.
+  @Test func theFirstPositionIsSavedAtOnce() {
+    var peer = Peer()
+    peer.watch = CopyWatch(DirectoryHistory())
+    _ = peer.refusal([(1, 0)])
+    peer.watch.saveIfDue(now: .zero, &peer.outputs)
+    peer.watch.saved()
+    peer.receive(.position, 800)
+    peer.watch.saveIfDue(now: .zero, &peer.outputs)
+    #expect(peer.outputs.history?.peers.map(\.position) == [LogPosition(800)])
+  }
+
+  @Test func aCopyFinishesNoRequest() {
+    var participation = Participation(waitsForPeers: false)
+    participation.fence(because: "a copy", .wentBack, now: .zero)
+    #expect(!participation.runsReplicas && participation.end(now: .zero) == "a copy")
+  }
+
   @Test func theFileHasItsFormatAndDamageIsFound() throws {
     var history = Peer().watch.history
     history.starts = Self.starts([(5, 6)])

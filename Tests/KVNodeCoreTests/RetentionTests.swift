@@ -138,6 +138,7 @@ struct RetentionTests {
     bench.lead()
     #expect(
       try firstKept(&bench, followers: nil, transfers: LogIndex(1)) == report.applied.next)
+    #expect(bench.outputs.rewrites.isEmpty)
     // Within the group's share.
     #expect(try firstKept(&bench, followers: nil, transfers: LogIndex(8)) == LogIndex(8))
   }

@@ -16,9 +16,7 @@ import Testing
       .init(number: number, records: [record], bytes: LogRecordCodec.encodedSize(record)))
   }
 
-  /// What gathers behind a sync that takes long may be more than a log takes as one batch.
-  @Test func whatGatheredIsWrittenInBoundedBatches() throws {
-    let directory = try TemporaryDirectory()
+  private func makeLog(in directory: borrowing TemporaryDirectory) throws -> SegmentedLog {
     let log = try SegmentedLog.create(
       directory: directory.path + "/log", nodeID: NodeID(1), creationDigest: 1)
     let configuration = GroupConfiguration(voters: [ReplicaID(node: NodeID(1))])
@@ -28,6 +26,28 @@ import Testing
         configuration: configuration)
     ])
     try log.sync()
+    return log
+  }
+
+  /// Also where it is more than a write of the core, or a read of the log, may be.
+  @Test func aRewriteIsOneBatch() throws {
+    let directory = try TemporaryDirectory()
+    let log = try makeLog(in: directory)
+    try LogThread.carryOut((1...6).map { persist($0, kibibytes: 1000) }, log) { _ in }
+    let data = Bytes([UInt8](repeating: 1, count: Limits.logDataBytes))
+    for _ in 0..<3 { try log.append([.data(.ap, PartitionID(0), data)]) }
+    let (end, batches) = (log.end, log.statistics.batches)
+    try LogThread.carryOut([.rewrite(GroupID(1))], log) { _ in }
+    #expect(log.statistics.batches == batches + 1)
+    #expect(try #require(log.retention(of: .cp(GroupID(1)))?.neededFrom) > end)
+    #expect(
+      try log.read(GroupID(1), from: LogIndex(1), through: LogIndex(9), maxBytes: .max).count == 6)
+  }
+
+  /// What gathers behind a sync that takes long may be more than a log takes as one batch.
+  @Test func whatGatheredIsWrittenInBoundedBatches() throws {
+    let directory = try TemporaryDirectory()
+    let log = try makeLog(in: directory)
     let before = log.statistics
     let work = (1...32 as ClosedRange<UInt64>).map { persist($0, kibibytes: 1000) }
     var durable: [UInt64] = []

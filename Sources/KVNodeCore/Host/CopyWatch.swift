@@ -136,6 +136,8 @@ struct CopyWatch: Sendable {
     }
     let known = indices(node, incarnation)
     guard let last = known.last, number > history.peers[last].position.rawValue else { return }
+    // No copy is refused without a position, so the first one is not left to a crash.
+    if history.peers[last].position == .zero { saveAt = now }
     history.peers[last].position = LogPosition(number)
     saveAt = saveAt ?? now + Self.saveInterval
     if known[0] != last {

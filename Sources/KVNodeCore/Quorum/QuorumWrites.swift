@@ -10,8 +10,8 @@ struct QuorumWrites: Sendable {
   /// How long a write waits for clocks. A node that is cut off is not told so: connections end
   /// after seconds of silence. Nothing is done yet, so that the client may ask another node.
   private static let clockPatience = TimeAmount.milliseconds(500)
-  /// After so long a replica that had no room is first sent a write again.
-  private static let overloadPause = TimeAmount.milliseconds(50)
+  /// After so long a replica that had no room is sent a write again.
+  private static let overloadPause = TimeAmount.milliseconds(150)
 
   private let partition: PartitionID
   private var open: OpenTable<WriteOperation>
@@ -241,7 +241,7 @@ struct QuorumWrites: Sendable {
       // counted meanwhile, which holds further writes back before they have a version.
       guard open[number]?.overloaded.contains(replica) == false else { return }
       open[number]?.overloaded.append(replica)
-      open[number]?.repeatAt = now.instant + Self.overloadPause
+      open[number]?.retryAt = now.instant + Self.overloadPause
     }
     if answer != .overloaded { node.answered(bytes, by: replica.node) }
     settle(number, now: now, set, &node, &orders)
@@ -320,8 +320,19 @@ struct QuorumWrites: Sendable {
 
   // MARK: Time
 
-  /// An update may have been lost with its connection, or have found no room. While a client waits
-  /// for it, replicas that have not answered are sent it again, each time after twice as long.
+  /// Only to those that had no room: the others would write it twice.
+  private mutating func retry(_ number: UInt64, _ orders: inout [ReplicaOrder]) {
+    guard let operation = open[number], operation.caller != nil, let update = operation.update
+    else { return }
+    open[number]?.overloaded = []
+    open[number]?.retryAt = .distantFuture
+    for replica in operation.overloaded where !operation.hasAnswered(replica) {
+      orders.append(.send(update, to: replica))
+    }
+  }
+
+  /// An update may have been lost with its connection. While a client waits for it, replicas that
+  /// have not answered are sent it again, each time after twice as long.
   private mutating func sendAgain(
     _ number: UInt64, now: Instant, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -363,6 +374,7 @@ struct QuorumWrites: Sendable {
           siblings.ended(number, operation.name)
         }
       }
+      if now.instant >= operation.retryAt { retry(number, &orders) }
       if now.instant >= operation.repeatAt {
         sendAgain(number, now: now.instant, set, &node, &orders)
       }

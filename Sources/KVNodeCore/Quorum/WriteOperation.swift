@@ -40,8 +40,9 @@ struct WriteOperation: Sendable {
   var missing: [ReplicaID] = []
   /// Of those, the ones that are owed the record by the entry that wrote it here.
   var owed: [ReplicaID] = []
-  /// Replicas that had no room for it. While the caller waits, that counts as no answer.
+  /// Replicas that had no room for it, and when these are sent it again if the caller still waits.
   var overloaded: [ReplicaID] = []
+  var retryAt = Instant.distantFuture
   /// It is durable here: a crash of this node can no longer make it one that was never given.
   var isDurable = false
   var bytes = 0

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 
 /// What a shard knows of the other nodes: who can be sent to, and since when. Told by the host.
 struct PeerTable: Sendable {
@@ -18,6 +19,8 @@ struct PeerTable: Sendable {
   /// Those that the failure detector finds suspect, down or stopped. They are asked last and are
   /// handed no leadership; no quorum is counted differently for it.
   var suspected: [NodeID] = []
+  /// As the map has them: a node that is heard may have lost a replica with its disk.
+  var members: [MemberRecord] = []
 
   func connection(to node: NodeID) -> ConnectionID? {
     for peer in peers where peer.node == node { return peer.connection }
@@ -58,7 +61,7 @@ struct PeerTable: Sendable {
   /// Whether a majority of these voters is on this node, or on nodes that can be sent to and were
   /// heard from after `time`.
   func hearsMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
-    let heard = voters.count { voter in
+    let heard = members.live(of: voters).count { voter in
       voter.node == own
         || peers.contains { $0.node == voter.node && $0.connection != nil && $0.heardAt > time }
     }

@@ -326,6 +326,7 @@ struct Shard: Sendable {
 
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
+    context.peers.members = map.members
     for slot in table.live { setPreferredLeader(slot) }
     // A new disk replays maps from before the move that added it. The ap replicas that these name
     // here were on an earlier disk, and an empty one must not answer for them.
