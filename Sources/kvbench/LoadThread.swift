@@ -184,7 +184,8 @@ final class LoadThread: @unchecked Sendable {
     // At a fixed rate also what ends after the time is up: a stall at the end is not left out.
     let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)
     if let problem = problem(outcome) {
-      if isMeasured {
+      // Nor is a call that hangs until it fails.
+      if isMeasured || now >= measureFrom {
         result.failed += 1
         if result.firstProblem == nil { result.firstProblem = problem }
       }
