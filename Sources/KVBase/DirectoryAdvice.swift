@@ -86,8 +86,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     case .otherCluster: "check --peers and --data-dir"
     case .clusterOfOne:
       "If a cluster of several was meant: stop this node, move its data directory away, and start "
-        + "every node with the same --peers, such as --peers "
-        + "1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403"
+        + "it with --join HOST:PORT if that runs already, else every node with the same --peers, "
+        + "such as --peers 1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403"
     case .formed: "To form a new cluster, start every node with an empty --data-dir"
     case .lostVotes:
       "Start the nodes with those; if they are lost and this cluster has never served, stop all "

@@ -36,6 +36,13 @@ package final class Server: Sendable {
     let listen = try ListenAddress.find(configuration.listen)
     address = listen.description
     let opened = try OpenedStores(&configuration, log: log)
+    if configuration.isJoinGiven, let map = opened.map,
+      map.members.map(\.node) == [configuration.node.node], map.lastMove == 0
+    {
+      throw StartError(
+        "\(configuration.dataDirectory) holds a cluster of its own, which this node formed in a "
+          + "start without --join. To join another one, \(DirectoryAdvice.joins)")
+    }
     try opened.recordStart(&configuration)
     let notices = StartNotices(configuration, opened)
     loop = try EventLoop()
@@ -88,6 +95,9 @@ struct OpenedStores: Sendable {
   let machines: Unchecked<StateMachines<RocksStore>>
   let quorums: Unchecked<QuorumStates<RocksStore>>
   let recovery: NodeRecovery
+
+  /// As it was last flushed.
+  var map: ClusterMap? { recovery.groups.first { $0.group == .meta }?.status.meta }
 
   /// Fills in what the directory says of the node. Nothing is written before identity and log were
   /// found to be this node's and whole.

@@ -19,6 +19,8 @@ package struct ServerConfiguration: Sendable {
   package var givenPartitions: Int?
   package var givenReplication: Int?
   package var givenMode: KeyspaceMode?
+  /// The node is meant to be in a cluster that others have formed.
+  package var isJoinGiven = false
   /// Segment size of the log; small ones are for tests.
   package var segmentBytes: Int = 16 << 20
   #if PlantedFaults

@@ -2,15 +2,13 @@ internal import KVBase
 internal import KVCommand
 internal import KVFiles
 internal import KVNodeCore
-internal import KVState
 
 /// What a person is told at the start that is allowed and may not be what was meant.
 struct StartNotices: Sendable {
   let all: [String]
 
   init(_ configuration: ServerConfiguration, _ opened: borrowing OpenedStores) {
-    let meta = opened.recovery.groups.first { $0.group == .meta }
-    self.init(configuration, map: meta?.status.meta, clusterID: opened.directory.identity.clusterID)
+    self.init(configuration, map: opened.map, clusterID: opened.directory.identity.clusterID)
   }
 
   /// `map`: as the data directory has it. `clusterID`: 0 where no cluster is formed.
@@ -21,9 +19,12 @@ struct StartNotices: Sendable {
     if clusterID == 0, map?.isFormed != true, given.count == 1 {
       all.append(
         "forming a cluster of one node in \(directory), since --peers names no other. Records will "
-          + "have one copy, and no node can join later. \(DirectoryAdvice.clusterOfOne)")
+          + "have one copy until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
-    if let map, map.isFormed, given.count > 1, given.map(\.node) != map.members.map(\.node) {
+    // After a change of members the flags of the first start are as good as any.
+    if let map, map.isFormed, map.lastMove == 0, given.count > 1,
+      given.map(\.node) != map.members.map(\.node)
+    {
       all.append(
         "warning: of --peers only this node's own entry counts, where it listens and is reached: "
           + "\(directory) belongs to a cluster that was formed of "

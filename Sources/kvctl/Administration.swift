@@ -13,6 +13,9 @@ struct Administration {
     "lost", isSetting: false, "its disk is lost for good: moves do not wait for the node")
 
   private static let pollInterval = Duration.milliseconds(250)
+  /// A node that is down refuses connections sooner than this.
+  private static let hangTime = Duration.milliseconds(900)
+  private static let longestStall = Duration.seconds(5)
 
   let context: Context
 
@@ -57,6 +60,19 @@ struct Administration {
     }
     return ClusterStatus(
       view: view, rows: await ClusterCommands.rows(view, context.client, options))
+  }
+
+  /// The status for a decision that rests on who is up: a node that stalls for a moment must not
+  /// pass for a dead one.
+  func confirmedStatus() async throws -> ClusterStatus {
+    let began = ContinuousClock.now
+    var latest = try await status()
+    guard !latest.silent.isEmpty, ContinuousClock.now - began > Self.hangTime else { return latest }
+    _ = try await wait(min(context.timeout, Self.longestStall)) {
+      latest = $0
+      return $0.silent.isEmpty
+    }
+    return latest
   }
 
   /// Looks at the cluster until it is as `isDone` wants it. False where the time is up first.

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVMoves
 internal import KVWire
 
 /// `members add`, `remove`, `replace`, `drain` and `undrain`.
@@ -56,15 +57,18 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, status) = (try cluster.node(), try await cluster.status())
+    let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
     let commands = cluster.removing(node, status)
     if context.settings.isOn("lost") { try refuse(answers(node, status), context) }
     let plan = try Administration.plan(commands, status)
     try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
+    let next =
+      context.settings.isOn("lost")
+      ? "its replicas are made anew on the others"
+      : "its replicas move to the others, and then it ends"
     return cluster.done(
-      "Node \(node.rawValue) is leaving: its replicas move to the others, and then it ends. 'kvctl"
-        + " moves' shows the progress.",
+      "Node \(node.rawValue) is leaving: \(next). 'kvctl moves' shows the progress.",
       plan.waits(for: status.silent).joined(separator: " "),
       status.view.map.movePolicy.isPaused ? "Moves are paused: 'kvctl moves resume'." : "")
   }
@@ -82,7 +86,7 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, status) = (try cluster.node(), try await cluster.status())
+    let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
     let command = Administration.givingUpDisk(of: node, status)
     try refuse(answers(node, status), context)
     try refuse(try Administration.plan([command], status).objection, context)
@@ -105,7 +109,8 @@ enum MemberChanges {
   ) { context in
     let cluster = Administration(context)
     let (node, wait) = (try cluster.node(), try context.settings.duration("wait") ?? .zero)
-    try refuse(PlanListing.objection(toDraining: node, try await cluster.status()), context)
+    try refuse(
+      PlanListing.objection(toDraining: node, try await changeableStatus(cluster)), context)
     try await cluster.change(.drainMember(node))
     guard try await cluster.wait(wait, until: { !$0.leaders.contains(node) }) else {
       return LeaderCommands.notYet("node \(node.rawValue) is drained, and still leads groups")
@@ -125,6 +130,19 @@ enum MemberChanges {
     let node = try cluster.node()
     try await cluster.change(.undrainMember(node))
     return cluster.done("Node \(node.rawValue) is active: it holds and leads its share.")
+  }
+
+  /// Throws where the map can't be changed at all. With `--force` it is tried all the same: nodes
+  /// that are out of this client's reach may be up.
+  private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
+    let status = try await cluster.confirmedStatus()
+    guard !cluster.context.settings.isOn("force"), !status.silent.isEmpty,
+      let meta = status.view.map.redundancy(without: status.silent).first, meta.failuresSurvived < 0
+    else { return status }
+    throw KVError(
+      .rejected, .unavailable,
+      "without \(status.silent.map { "\($0)" }.joined(separator: ", ")) the meta group has no"
+        + " majority: start nodes until it has one")
   }
 
   private static func answers(_ node: NodeID, _ status: ClusterStatus) -> String? {

@@ -41,6 +41,7 @@ enum NodeSettings {
     if settings.isGiven("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isGiven("replication") { configuration.givenReplication = node.replication }
     if settings.isGiven("mode") { configuration.givenMode = node.defaultMode }
+    configuration.isJoinGiven = settings.isGiven("join")
     return configuration
   }
 

@@ -41,20 +41,6 @@ import Testing
 
   @Test func aWholeClusterIsRestoredFromCopies() throws { try DirectoryCopies().wholeCluster() }
 
-  @Test func aJoinThatCannotListenAddsNoMember() throws {
-    let nodes = try RealNodes(1...1)
-    try nodes.startAll()
-    let taken = nodes.address(1)
-    let join = try RealNodes.run(
-      "kvnode",
-      [
-        "--id", "2", "--join", taken, "--listen", taken, "--peers", "2=127.0.0.1:1", "--data-dir",
-        nodes.folder + "/2",
-      ])
-    #expect(join.code == 1 && join.text.contains("is in use"), "\(join.text)")
-    #expect(try !nodes.ask("members").text.contains("n2"))
-  }
-
   private let files = FileManager.default
 
   private func moveAway(_ directory: String) throws {

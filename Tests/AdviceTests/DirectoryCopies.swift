@@ -12,7 +12,12 @@ struct DirectoryCopies {
     try nodes.startAll()
     try succeed(nodes.ask("keyspace", "create", "carts", "--mode", "ap"))
     try nodes.put("old")
-    try succeed(nodes.ask("put", "old", "v-old", "--keyspace", "carts", "--consistency", "all"))
+    try putOnAll("old")
+  }
+
+  /// Afterwards every node is linked, and has written.
+  private func putOnAll(_ key: String) throws {
+    try succeed(nodes.ask("put", key, "v-\(key)", "--keyspace", "carts", "--consistency", "all"))
   }
 
   private func succeed(_ result: (code: Int32, text: String)) throws {
@@ -43,9 +48,10 @@ struct DirectoryCopies {
     let after = try nodes.copyDirectory(of: 3, as: "after")
     // Twice at once, at another address: the first process goes on.
     let twin = try nodes.copyDirectory(of: 3, as: "twin")
+    try putOnAll("linked")
     try expect(RealNodes(3...3).refusal(of: 3, in: twin), advice)
     try deleteOld()
-    try succeed(nodes.ask("put", "new", "v", "--keyspace", "carts", "--consistency", "all"))
+    try putOnAll("new")
     // The tombstones are gone, so that nothing would mask a value that came back.
     try nodes.awaitStableTime()
     try nodes.stop(3)
@@ -103,6 +109,7 @@ struct DirectoryCopies {
     try nodes.awaitReady()
     try nodes.expect(["old"])
     try expect(nodes.ask("get", "old", "--keyspace", "carts").text, "v-old")
+    try putOnAll("new")
     // The last resort: without their histories the directories start, a fenced one too.
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3), "older copy")

@@ -49,9 +49,9 @@ final class RealNodes {
   /// Starts a node that must end by itself: what it said.
   func refusal(
     of id: Int, members: ClosedRange<Int>? = nil, in directory: String? = nil,
-    partitions: Int = 4
+    partitions: Int = 4, joining: Int? = nil
   ) throws -> String {
-    let process = try run(id, of: members, in: directory, partitions: partitions)
+    let process = try run(id, of: members, in: directory, partitions: partitions, joining: joining)
     try wait("the end of node \(id)") { !process.isRunning }
     #expect(process.terminationStatus == 1, "\(text(of: id))")
     return text(of: id)
@@ -91,10 +91,29 @@ final class RealNodes {
   /// As a snapshot of its disk would be, whether it runs or not.
   func copyDirectory(of id: Int, as name: String) throws -> String {
     let running = processes[id].flatMap { $0.isRunning ? $0.processIdentifier : nil }
-    if let running { kill(running, SIGSTOP) }
+    if let running { try suspend(running) }
     defer { if let running { kill(running, SIGCONT) } }
     try FileManager.default.copyItem(atPath: directory(id), toPath: "\(folder)/\(name)")
     return "\(folder)/\(name)"
+  }
+
+  /// The node goes on by itself after so long.
+  func stall(_ id: Int, seconds: TimeInterval) throws {
+    let process = try #require(processes[id]).processIdentifier
+    try suspend(process)
+    DispatchQueue.global().asyncAfter(deadline: .now() + seconds) { kill(process, SIGCONT) }
+  }
+
+  /// A thread stops only when its system call has ended.
+  private func suspend(_ process: pid_t) throws {
+    kill(process, SIGSTOP)
+    let threads = "/proc/\(process)/task"
+    try wait("the suspension of process \(process)") {
+      ((try? FileManager.default.contentsOfDirectory(atPath: threads)) ?? []).allSatisfy {
+        let stat = try? FileHandle(forReadingAtPath: "\(threads)/\($0)/stat")?.read(upToCount: 64)
+        return stat.map { String(decoding: $0, as: UTF8.self).contains(") T ") } ?? true
+      }
+    }
   }
 
   func stopAll() throws { for id in ids where processes[id]?.isRunning == true { try stop(id) } }
@@ -124,7 +143,7 @@ final class RealNodes {
 
   func ask(_ words: String...) throws -> (code: Int32, text: String) {
     let endpoints = ids.map(address).joined(separator: ",")
-    return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "20s"] + words)
+    return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "1m"] + words)
   }
 
   /// To its end: what it wrote to both outputs.

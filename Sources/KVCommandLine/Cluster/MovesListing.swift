@@ -88,8 +88,10 @@ package struct MovesListing: ClusterListing {
     let sentences = [
       isSettled
         ? "Nothing is moving: every node has its share."
-        : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
-          + "all\(obstacles.isEmpty ? time : "").",
+        : rows.isEmpty && queued == 0
+          ? "No replica is moving, and the change is not complete yet."
+          : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
+            + "all\(obstacles.isEmpty ? time : "").",
       Self.limits(map),
     ]
     return (rows.isEmpty ? "" : table.text() + "\n")

@@ -1,0 +1,49 @@
+import Foundation
+import KVBase
+import Testing
+
+/// An operator's mistakes with real nodes leave the members as they were.
+@Suite(.serialized) struct MemberMistakeTests {
+  @Test func aJoinThatCannotListenAddsNoMember() throws {
+    let nodes = try RealNodes(1...1)
+    try nodes.startAll()
+    let taken = nodes.address(1)
+    let join = try RealNodes.run(
+      "kvnode",
+      [
+        "--id", "2", "--join", taken, "--listen", taken, "--peers", "2=127.0.0.1:1", "--data-dir",
+        nodes.folder + "/2",
+      ])
+    #expect(join.code == 1 && join.text.contains("is in use"), "\(join.text)")
+    #expect(try !nodes.ask("members").text.contains("n2"))
+  }
+
+  @Test func aNodeThatForgotToJoinDoesNotPassForAMember() throws {
+    let nodes = try RealNodes(1...2)
+    try nodes.start(2, of: 2...2)
+    try nodes.put("a")
+    try nodes.stop(2)
+    try nodes.start(1, of: 1...1)
+    let refusal = try nodes.refusal(of: 2, members: 2...2, joining: 1)
+    #expect(refusal.contains("\(DirectoryAdvice.joins)"), "\(refusal)")
+    try nodes.start(2, in: nodes.folder + "/new", joining: 1)
+    #expect(try nodes.ask("members").text.contains("n2"))
+  }
+
+  @Test func theDiskOfANodeThatStallsIsNotGivenUp() throws {
+    let nodes = try RealNodes()
+    try nodes.startAll()
+    try nodes.awaitMoves()
+    try nodes.stall(3, seconds: 2.5)
+    let refused = try nodes.ask("members", "replace", "3")
+    #expect(refused.code == 4 && refused.text.contains("is not lost"), "\(refused.text)")
+  }
+
+  @Test func withoutAMajorityForceIsNotOffered() throws {
+    let nodes = try RealNodes()
+    try nodes.startAll()
+    for id in 2...3 { try nodes.stop(id) }
+    let refused = try nodes.ask("members", "remove", "3", "--lost")
+    #expect(refused.code == 5 && refused.text.contains("start nodes"), "\(refused.text)")
+  }
+}
