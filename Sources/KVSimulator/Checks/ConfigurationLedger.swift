@@ -13,8 +13,6 @@ struct ConfigurationLedger: Sendable {
   /// All configuration entries that were written, committed or not.
   private var written: [(mark: EntryMark, change: Change)] = []
 
-  var isEmpty: Bool { committed.isEmpty }
-
   /// An entry was written by some replica.
   mutating func wrote(_ entry: LogEntry, _ mark: EntryMark) {
     guard entry.kind == .configuration else { return }
@@ -32,6 +30,16 @@ struct ConfigurationLedger: Sendable {
       return
     }
     committed.append(first.change)
+  }
+
+  /// The sets of nodes, by position, whose majorities must hold a committed entry; `nil`:
+  /// no configuration is known. What follows a joint entry may be committed after the leader has
+  /// left that configuration, so the outgoing voters are needed for the entry itself only.
+  func voters(committing index: UInt64) -> [[Int]]? {
+    guard let last = committed.last(where: { $0.index <= index }) else { return nil }
+    var sets = [last.configuration.voters]
+    if last.configuration.isJoint, last.index == index { sets.append(last.configuration.outgoing) }
+    return sets.map { $0.map { Int($0.node.rawValue) - 1 } }
   }
 
   /// The last configuration in a replica's log.

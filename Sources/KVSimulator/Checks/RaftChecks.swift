@@ -25,16 +25,15 @@ package struct RaftChecks: Sendable {
     var identities: ReplicaIdentities
     /// By node: what its disk has.
     var disks: [DurableLog]
-    var voters: [Int]
-    /// The entry that made them so.
-    var votersAsOf: UInt64 = 0
     var configurations = ConfigurationLedger()
     /// By index - 1: what the first replica that applied an entry answered.
     var results: [CommandResult] = []
+
+    /// By the last committed configuration.
+    var voters: [Int] { configurations.voters(committing: .max)?.first ?? Array(replicas.indices) }
   }
 
   var groups: [Group]
-  private let nodes: Int
   /// What a follower may have to apply, in bytes, before it takes no more entries.
   var backlogBytes = Limits.backlogBytes
   private(set) var found: [(check: Check, what: String)] = []
@@ -43,18 +42,12 @@ package struct RaftChecks: Sendable {
   package private(set) var elections: UInt64 = 0
 
   package init(nodes: Int, groups: Int) {
-    self.nodes = nodes
     self.groups = Array(
       repeating: Group(
         replicas: Array(repeating: ReplicaView(), count: nodes),
         identities: ReplicaIdentities(nodes: nodes),
-        disks: Array(repeating: DurableLog(), count: nodes), voters: Array(0..<nodes)),
+        disks: Array(repeating: DurableLog(), count: nodes)),
       count: groups)
-  }
-
-  /// Who votes in a group.
-  package mutating func setVoters(_ nodes: [NodeID], of group: GroupID) {
-    groups[Int(group.rawValue)].voters = nodes.map { Int($0.rawValue) - 1 }
   }
 
   /// The node's disk is gone, and another one takes its place: its replicas are others, too.
@@ -146,11 +139,6 @@ package struct RaftChecks: Sendable {
       checkReset(group, node, index.rawValue, term.rawValue, generation)
       if index == .zero, let gone = groups[group].identities.make(configuration, on: node) {
         report(.admission, "\(name(node)) makes a replica of g\(group) again: \(gone) is gone")
-      }
-      if groups[group].configurations.isEmpty, !configuration.isJoint,
-        !configuration.voters.isEmpty
-      {
-        setVoters(configuration.voters.map(\.node), of: id)
       }
       // One that joins the group does not know who votes there.
       if !configuration.voters.isEmpty {
@@ -314,13 +302,7 @@ package struct RaftChecks: Sendable {
       compareCommitted(group, node)
     case .snapshotInstalled(let id, let index, _):
       groups[Int(id.rawValue)].replicas[node].appliedIndex = index.rawValue
-    case .configuration(let id, let index, let configuration):
-      // Some replicas hear of it late.
-      let at = Int(id.rawValue)
-      guard !configuration.isJoint, index.rawValue >= groups[at].votersAsOf else { return }
-      groups[at].votersAsOf = index.rawValue
-      setVoters(configuration.voters.map(\.node), of: id)
-    case .round, .peer, .connectionRefused, .note: break
+    case .configuration, .round, .peer, .connectionRefused, .note: break
     }
   }
 
@@ -385,15 +367,16 @@ package struct RaftChecks: Sendable {
     groups[group].committed.append(
       Committed(mark: mark, learnedInTerm: groups[group].replicas[node].term))
     groups[group].configurations.committed(index, mark)
-    let holders =
-      groups[group].voters.count {
-        groups[group].replicas[$0].holds(mark, at: index)
-      } + groups[group].identities.lost.count { $0.holds(mark, at: index) }
-    if holders * 2 <= groups[group].voters.count {
+    let sets = groups[group].configurations.voters(committing: index) ?? [groups[group].voters]
+    for voters in sets {
+      let holders =
+        voters.count { groups[group].replicas[$0].holds(mark, at: index) }
+        + groups[group].identities.lost.count { $0.holds(mark, at: index) }
+      guard holders * 2 <= voters.count else { continue }
       report(
         .durableMajority,
         "entry \(index) of term \(mark.term) in g\(group) was committed by \(name(node)) and is "
-          + "durable on \(holders) of \(groups[group].voters.count) voters")
+          + "durable on \(holders) of \(voters.count) voters")
     }
   }
 }

@@ -1,0 +1,50 @@
+import KVBase
+import KVLog
+import Testing
+
+@testable import KVSimulator
+
+/// Whose disks count for a commit while node 4 takes the place of node 3.
+@Suite struct DurableMajorityTests {
+  private let group = GroupID(1)
+  private let old = [1, 2, 3].map { ReplicaID(node: NodeID($0)) }
+  private let new = [1, 2, 4].map { ReplicaID(node: NodeID($0)) }
+  private var checks = RaftChecks(nodes: 4, groups: 2)
+
+  /// What is found where node 1 commits a configuration that these nodes have written.
+  private mutating func commit(
+    _ configuration: GroupConfiguration, at index: UInt64, on nodes: [UInt32]
+  ) -> [Check] {
+    var writer = ByteWriter()
+    configuration.encode(into: &writer)
+    let entry = LogEntry(
+      index: LogIndex(index), term: Term(1), kind: .configuration, logTimeMilliseconds: 1,
+      payload: writer.take())
+    for node in nodes.map({ NodeID($0) }) {
+      checks.turn(
+        of: node, persists: [(index, [.entries(group, [entry])])],
+        events: [.configuration(group: group, index: entry.index, configuration)])
+      checks.persisted(index, by: node)
+    }
+    checks.turn(of: NodeID(1), persists: [], events: [.committed(group: group, index: entry.index)])
+    return checks.removeFindings().map(\.check)
+  }
+
+  @Test(arguments: [2, 3, 4] as [UInt32])
+  mutating func aJointConfigurationNeedsBothMajorities(second: UInt32) {
+    #expect(commit(.init(voters: old), at: 1, on: [1, 2, 3, 4]) == [])
+    let found = commit(.init(voters: new, outgoing: old), at: 2, on: [1, second])
+    #expect(found == (second == 2 ? [] : [.durableMajority]))
+  }
+
+  /// `sim --profile saga-members --seconds 30`, seed 58.
+  @Test(arguments: [3, 4] as [UInt32])
+  mutating func aDeposedLeadersConfigurationDoesNotCount(second: UInt32) {
+    checks.turn(
+      of: NodeID(3), persists: [],
+      events: [.configuration(group: group, index: LogIndex(9), .init(voters: old))])
+    #expect(commit(.init(voters: new, outgoing: old), at: 1, on: [1, 2, 3, 4]) == [])
+    let found = commit(.init(voters: new), at: 2, on: [1, second])
+    #expect(found == (second == 4 ? [] : [.durableMajority]))
+  }
+}
