@@ -52,6 +52,31 @@ import Testing
     #expect(MovePlan.isSettled(cluster.nodes[leader].core.map))
   }
 
+  /// One that does not know would pass that stable time on to the replica that has left, which may
+  /// lack records below it (`sim --profile ap-members --seconds 30`, seed 145).
+  @Test func theNewReplicasHoldNoRoundUntilAllKnowThatTheMoveHasEnded() throws {
+    let (cluster, leader, leaver, spare) = try cluster(.ap)
+    var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
+    var rounds: Int { cluster.nodes.map(\.rounds.count).reduce(0, +) }
+    try change(cluster, .removeMember(leaver))
+    for _ in 0..<1000 where set.move?.stage != .ready { try cluster.run(milliseconds: 10) }
+    // Neither drives the rounds nor leads a group.
+    let meta = try #require(cluster.leader(of: .meta))
+    let busy = [leader, meta, Int(set.nextVoters[0].node.rawValue) - 1]
+    let late = try #require([spare, Int(set.nodes[1].rawValue) - 1].first { !busy.contains($0) })
+    cluster.nodes[late].holdsApplies = true
+    for _ in 0..<1000 where set.move != nil { try cluster.run(milliseconds: 10) }
+    let before = rounds
+    _ = try QuorumTests.receipt(try cluster.ask(leader, cluster.put("a", "1"), timeout: 500))
+    try cluster.run(milliseconds: 5000)
+    #expect(set.move == nil && cluster.nodes[late].core.map.replicaSets[1].move != nil)
+    #expect(rounds == before)
+
+    try cluster.restart(late)
+    try cluster.run(milliseconds: 5000)
+    #expect(rounds > before)
+  }
+
   /// Raft dissertation §4.2.1, and then the deadline of a move.
   @Test func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
     let (cluster, leader, leaver, spare) = try cluster(.cp)

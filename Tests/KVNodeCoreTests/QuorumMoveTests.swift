@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVQuorum
+import KVState
 import KVWire
 import Testing
 
@@ -69,6 +70,26 @@ import Testing
     #expect(set.replicas == Self.replicas(1, 2))
     #expect(set.isMet(.quorum, by: Self.replicas(1, 2)))
     #expect(!set.isMet(.quorum, by: Self.replicas(1)) && !set.isMet(.all, by: set.replicas))
+  }
+
+  /// It was fenced in a round that did not end. The new replicas may have ended one without it.
+  @Test(arguments: [9, 12] as [UInt64])
+  func aStableTimeOfLaterReplicasIsNotTakenOver(epoch: UInt64) throws {
+    let moving = Self.set(Self.replicas(1, 2, 3), to: Self.replicas(1, 2, 4))
+    let set = try #require(QuorumSet(moving, own: NodeID(3)))
+    var random = SeededRandom(seed: 1)
+    var node = QuorumNode(ceiling: .zero, latest: .zero, &random)
+    var log = QuorumLog(QuorumStatus(partition: PartitionID(0)))
+    log.append(.fence(HybridTime(8)))
+    let message = QuorumMessage(
+      partition: PartitionID(0), from: set.others[0], to: set.own, epoch: Epoch(epoch),
+      stable: HybridTime(8), clock: .zero, body: .readAnswer(operation: 1, nil))
+    var (alarms, outputs) = (UInt64(0), NodeOutputs())
+    let isHeard = ReplicaIntake.follow(
+      message, ReplicaPlace(set, &random), now: Now(instant: .zero, wallMilliseconds: 1), &alarms,
+      &log, &node, &outputs)
+    #expect(isHeard == (epoch == 9) && log.stable == (isHeard ? HybridTime(8) : .zero))
+    #expect(alarms == 0)
   }
 
   // MARK: Stages

@@ -4,6 +4,10 @@ internal import KVState
 
 /// A replica's part in a move of its partition: it *joins* a version of the replicas, durably, and
 /// from then on heeds no coordinator that knows of less.
+///
+/// It also joins the version that ends a move, before it takes part in a round of that version.
+/// Replicas that have left may lack records below that round's stable time, and must never take it
+/// over. Whoever has joined talks to them no more, even with an older map after a crash.
 struct MoveMember: Sendable {
   /// So long others may take to hear of the map: what they have begun by then is not disturbed.
   private static let grace = TimeAmount.milliseconds(200)
@@ -27,7 +31,15 @@ struct MoveMember: Sendable {
   }
 
   static func isDue(_ set: QuorumSet, joined: Epoch) -> Bool {
-    (set.stage == .announced || set.stage == .joint) && !set.isFilling && joined < set.epoch
+    guard !set.isFilling, joined < set.epoch else { return false }
+    return set.stage == .announced || set.stage == .joint
+      || !takesPart(in: set.epoch, joined: joined)
+  }
+
+  /// Whether a replica may take part in rounds of this version. One that has never joined any was
+  /// never in a joint phase.
+  static func takesPart(in epoch: Epoch, joined: Epoch) -> Bool {
+    joined >= epoch || joined == Epoch(0)
   }
 
   /// `clock`: of this node, and above every version that it has taken.

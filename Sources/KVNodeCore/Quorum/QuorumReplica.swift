@@ -316,9 +316,7 @@ struct QuorumReplica: Sendable {
       var orders: [ReplicaOrder] = []
       scrubs.summed(scrub, sums, by: from, now: now, &node, &orders)
       carryOut(orders, now: now, &node, &context, &outputs)
-    case .round(let round):
-      self.round(
-        round, from: from, stable: message.stable, now: now, &node, &context, &outputs)
+    case .round(let round): self.round(round, in: message, now: now, &node, &context, &outputs)
     }
   }
 
@@ -357,9 +355,10 @@ struct QuorumReplica: Sendable {
   // MARK: Rounds
 
   private mutating func round(
-    _ message: RoundMessage, from: ReplicaID, stable: HybridTime, now: Now,
+    _ message: RoundMessage, in envelope: QuorumMessage, now: Now,
     _ node: inout QuorumNode, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
+    let (from, stable) = (envelope.from, envelope.stable)
     if case .fetched(let number, let records, let count) = message,
       case .scrub(let number)? = Transfer(number)
     {
@@ -371,7 +370,7 @@ struct QuorumReplica: Sendable {
     switch message {
     case .prepare, .fence, .list, .fetch, .commit:
       let clock = node.clock.read(physical: now.wallMilliseconds)
-      let promise = rounds.asked(message, by: from, clock: clock, &log, node)
+      let promise = rounds.asked(message, by: from, of: envelope.epoch, clock: clock, &log, node)
       if let promise { keep(promise, now: now, &node, &context, &outputs) }
     case .mark, .fenced, .listed, .fetched:
       let orders = rounds.driver.receive(
@@ -398,7 +397,8 @@ struct QuorumReplica: Sendable {
   ) {
     guard rounds.owesMark != nil else { return }
     let earliest = node.held(writes.earliestUnsettled(now: now.instant))
-    guard let (mark, driver) = rounds.takeMark(node.clock.mark, below: earliest) else { return }
+    let owed = rounds.takeMark(node.clock.mark, below: earliest, joined: status.joined)
+    guard let (mark, driver) = owed else { return }
     send(.round(mark), to: driver, now: now, &node, &context, &outputs)
   }
 
@@ -530,7 +530,7 @@ struct QuorumReplica: Sendable {
     guard !hasLeft else { return }
     let orders = place.tick(status, node.keyspaces, context, now: now.instant)
     carryOut(orders, now: now, &node, &context, &outputs)
-    guard !set.isFilling else { return }
+    guard place.serves(status) else { return }
     for owed in status.hints where !set.replicas.contains(owed.replica) {
       dropHints(for: owed.replica)
     }

@@ -55,6 +55,11 @@ enum ReplicaIntake {
     // One that is too far ahead is not taken over; what it came with is judged by itself.
     _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
     guard message.stable > log.stable, node.takesCommitsFirst else { return true }
+    // The move may have ended, and a round without this replica. Its fence proves nothing then: it
+    // may be of a round that never came to its end. An acknowledgement depends on no stable time.
+    if place.set.isJoint, message.epoch > place.set.epoch {
+      return if case .updateAnswer = message.body { true } else { false }
+    }
     if log.fence >= message.stable {
       log.append(.commit(message.stable))
       return true

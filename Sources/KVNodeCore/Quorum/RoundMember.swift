@@ -7,6 +7,8 @@ struct RoundMember: Sendable {
   struct Mark: Sendable {
     var round: UInt64
     var to: ReplicaID
+    /// The version of the replicas that the round is of: see `MoveMember`.
+    var epoch: Epoch
     /// The clock when it was asked: the mark may not lie far below.
     var asked: HybridTime
   }
@@ -26,12 +28,13 @@ struct RoundMember: Sendable {
 
   /// What the driver of a round asks of this replica; what is to be kept for it at once.
   mutating func asked(
-    _ message: RoundMessage, by driver: ReplicaID, clock: HybridTime, _ log: inout QuorumLog,
+    _ message: RoundMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
+    _ log: inout QuorumLog,
     _ node: borrowing QuorumNode
   ) -> QuorumLog.Promise? {
     switch message {
     case .prepare(let round):
-      owesMark = Mark(round: round, to: driver, asked: clock)
+      owesMark = Mark(round: round, to: driver, epoch: epoch, asked: clock)
       return nil
     case .fence(let round, let through):
       if through > log.fence { log.append(.fence(through)) }
@@ -51,9 +54,11 @@ struct RoundMember: Sendable {
   /// settled, and no version below it will be given, whatever crashes: so it waits until the
   /// clock's own has come so far, which follows a ceiling that says so.
   mutating func takeMark(
-    _ mark: HybridTime, below earliest: HybridTime?
+    _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
   ) -> (RoundMessage, ReplicaID)? {
-    guard let owed = owesMark, mark >= owed.asked else { return nil }
+    guard let owed = owesMark, mark >= owed.asked,
+      MoveMember.takesPart(in: owed.epoch, joined: joined)
+    else { return nil }
     owesMark = nil
     let lowest = earliest.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
     return (.mark(round: owed.round, lowest), owed.to)
