@@ -11,19 +11,20 @@ import Testing
   private let new = [1, 2, 4].map { ReplicaID(node: NodeID($0)) }
   private var checks = RaftChecks(nodes: 4, groups: 2)
 
-  /// What is found where node 1 commits a configuration that these nodes have written.
+  /// What is found where node 1 commits a configuration, or a command, that these nodes hold.
   private mutating func commit(
-    _ configuration: GroupConfiguration, at index: UInt64, on nodes: [UInt32]
+    _ configuration: GroupConfiguration?, at index: UInt64, on nodes: [UInt32]
   ) -> [Check] {
     var writer = ByteWriter()
-    configuration.encode(into: &writer)
+    configuration?.encode(into: &writer)
     let entry = LogEntry(
-      index: LogIndex(index), term: Term(1), kind: .configuration, logTimeMilliseconds: 1,
+      index: LogIndex(index), term: Term(1), kind: configuration == nil ? .command : .configuration,
+      logTimeMilliseconds: 1,
       payload: writer.take())
     for node in nodes.map({ NodeID($0) }) {
       checks.turn(
         of: node, persists: [(index, [.entries(group, [entry])])],
-        events: [.configuration(group: group, index: entry.index, configuration)])
+        events: configuration.map { [.configuration(group: group, index: entry.index, $0)] } ?? [])
       checks.persisted(index, by: node)
     }
     checks.turn(of: NodeID(1), persists: [], events: [.committed(group: group, index: entry.index)])
@@ -35,6 +36,11 @@ import Testing
     #expect(commit(.init(voters: old), at: 1, on: [1, 2, 3, 4]) == [])
     let found = commit(.init(voters: new, outgoing: old), at: 2, on: [1, second])
     #expect(found == (second == 2 ? [] : [.durableMajority]))
+  }
+
+  @Test mutating func soDoesWhatFollowsItUntilTheLeaderLeavesIt() {
+    #expect(commit(.init(voters: new, outgoing: old), at: 1, on: [1, 2, 3, 4]) == [])
+    #expect(commit(nil, at: 2, on: [1, 4]) == [.durableMajority])
   }
 
   /// `sim --profile saga-members --seconds 30`, seed 58.

@@ -32,13 +32,17 @@ struct ConfigurationLedger: Sendable {
     committed.append(first.change)
   }
 
-  /// The sets of nodes, by position, whose majorities must hold a committed entry; `nil`:
-  /// no configuration is known. What follows a joint entry may be committed after the leader has
-  /// left that configuration, so the outgoing voters are needed for the entry itself only.
-  func voters(committing index: UInt64) -> [[Int]]? {
+  /// The sets of nodes, by position, whose majorities must hold a committed entry; `nil`: no
+  /// configuration is known. What follows a joint entry needs the outgoing voters only until the
+  /// leader has left that configuration.
+  func voters(committing index: UInt64, by leader: ReplicaView? = nil) -> [[Int]]? {
     guard let last = committed.last(where: { $0.index <= index }) else { return nil }
     var sets = [last.configuration.voters]
-    if last.configuration.isJoint, last.index == index { sets.append(last.configuration.outgoing) }
+    if last.configuration.isJoint,
+      last.index == index || leader.flatMap(inForce) == last.configuration
+    {
+      sets.append(last.configuration.outgoing)
+    }
     return sets.map { $0.map { Int($0.node.rawValue) - 1 } }
   }
 

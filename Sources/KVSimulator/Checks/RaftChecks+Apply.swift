@@ -19,6 +19,8 @@ extension RaftChecks {
     let group = Int(request.group.rawValue)
     for entry in request.entries {
       let index = entry.index.rawValue
+      defer { agree(group, at, index: index, EntryMark(entry)) }
+      if groups[group].replicas[at].appliesAfterRemoval(index) { continue }
       let replica = groups[group].replicas[at]
       if index != replica.appliedIndex + 1 {
         report(
@@ -33,7 +35,6 @@ extension RaftChecks {
       }
       groups[group].replicas[at].appliedIndex = index
       groups[group].replicas[at].backlog.applied(through: index)
-      agree(group, at, index: index, EntryMark(entry))
     }
     checkDigest(group, at, index: result.index.rawValue, digest: result.digest)
     return compareResults(request, result, group, at)

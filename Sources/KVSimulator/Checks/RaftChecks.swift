@@ -367,8 +367,9 @@ package struct RaftChecks: Sendable {
     groups[group].committed.append(
       Committed(mark: mark, learnedInTerm: groups[group].replicas[node].term))
     groups[group].configurations.committed(index, mark)
-    let sets = groups[group].configurations.voters(committing: index) ?? [groups[group].voters]
-    for voters in sets {
+    let sets = groups[group].configurations.voters(
+      committing: index, by: groups[group].replicas[node])
+    for voters in sets ?? [groups[group].voters] {
       let holders =
         voters.count { groups[group].replicas[$0].holds(mark, at: index) }
         + groups[group].identities.lost.count { $0.holds(mark, at: index) }

@@ -38,6 +38,7 @@ struct ReplicaView: Sendable {
   var isLeader = false
   var term: UInt64 = 0
   var appliedIndex: UInt64 = 0
+  private var unappliedAtRemoval: Range<UInt64> = 0..<0
   /// Committed entries up to here were compared.
   var commitSeen: UInt64 = 0
   /// What the node says is committed. As leader it may say so before it hands the entry to its own
@@ -96,7 +97,18 @@ struct ReplicaView: Sendable {
   }
 
   /// The replica is no longer on the node, and does not come back there.
-  mutating func remove() { self = ReplicaView() }
+  mutating func remove() {
+    let unapplied = appliedIndex + 1..<max(appliedIndex, durableLast) + 1
+    self = ReplicaView()
+    unappliedAtRemoval = unapplied
+  }
+
+  /// A removed replica's state stays until the removal is durable, and an apply that waited for
+  /// files goes on meanwhile (`sim --profile saga-members --seconds 30`, seed 80). Whether this is
+  /// the next entry of such an apply.
+  mutating func appliesAfterRemoval(_ index: UInt64) -> Bool {
+    generation == nil && unappliedAtRemoval.popFirst() == index
+  }
 
   /// The entry at `index` is durable here, and is this one.
   func holds(_ mark: EntryMark, at index: UInt64) -> Bool {
