@@ -195,6 +195,12 @@ struct Call: Sendable {
     }
   }
 
+  /// Where nobody can serve it. A node may only be stalled, and a caller with a long time-out is
+  /// ready to wait for that.
+  func mayGiveUp(after patience: TimeAmount, _ now: Instant) -> Bool {
+    now - began >= max(patience, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
+  }
+
   /// Whether it may be sent again while an attempt is uncertain. In an ap keyspace no session
   /// recognises a retry: it would be another write, with a later version.
   var mayResend: Bool { !work.isMutation || mode == .cp && options.retriesUnknown }

@@ -336,9 +336,7 @@ extension ClientCore {
     // Without a leader there is no election to be waited for.
     let patience =
       calls[slot].mode == .ap ? settings.connectionWait : settings.noQuorumTimeout
-    // A node may only be stalled, and a caller with a long time-out is ready to wait for that.
-    let share = TimeAmount(nanoseconds: calls[slot].options.timeout.nanoseconds / 20)
-    return now.instant - calls[slot].began >= max(patience, share)
+    return calls[slot].mayGiveUp(after: patience, now.instant)
   }
 
   /// Waits before the next round: longer with each, with jitter, so that clients that failed

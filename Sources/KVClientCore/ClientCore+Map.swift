@@ -30,7 +30,8 @@ extension ClientCore {
     var isWanted = false
     for call in mapFetch.releaseWaiting()
     where calls.isLive(call) && calls[call.slot].state == .waitingForMap {
-      guard isBlocked, now.instant - calls[call.slot].began >= settings.noQuorumTimeout else {
+      guard isBlocked, calls[call.slot].mayGiveUp(after: settings.noQuorumTimeout, now.instant)
+      else {
         mapFetch.wait(call)
         isWanted = true
         continue

@@ -67,8 +67,9 @@ struct Administration {
   func confirmedStatus() async throws -> ClusterStatus {
     let began = ContinuousClock.now
     var latest = try await status()
-    guard !latest.silent.isEmpty, ContinuousClock.now - began > Self.hangTime else { return latest }
-    _ = try await wait(min(context.timeout, Self.longestStall)) {
+    let hasHung = ContinuousClock.now - began > min(Self.hangTime, context.timeout / 2)
+    guard !latest.silent.isEmpty, hasHung else { return latest }
+    _ = try await wait(Self.longestStall) {
       latest = $0
       return $0.silent.isEmpty
     }

@@ -33,9 +33,11 @@ import Testing
     #expect(failure.message.contains("--consistency stale"))
   }
 
-  @Test func aCallWithALongTimeoutOutlastsAShortLackOfQuorum() {
+  @Test(arguments: [true, false])
+  func aCallWithALongTimeoutOutlastsAShortOutage(getsMap: Bool) {
     let cluster = FakeCluster()
     cluster.withoutQuorum = true
+    if !getsMap { for node in 1...3 { cluster.health[NodeID(UInt32(node))] = .down } }
     let call = cluster.call(put("a"), CallOptions(timeout: .seconds(60)))
     cluster.advance(milliseconds: 2_900)
     #expect(cluster.completions[call] == nil)
