@@ -74,7 +74,7 @@ extension SimulatedNode {
     configuration.announcement = 0
     configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
-    world.observer.quorums.forget(index)
+    world.observer.quorums.forget(index, isLost: !isLeaving)
     world.observer.quorumLogs.forget(index)
     heldAtEnd = []
     world.record(9, UInt64(index), 1, "\(id) has given its disk up")

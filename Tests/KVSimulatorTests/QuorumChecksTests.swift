@@ -188,6 +188,16 @@ import Testing
     }
   }
 
+  @Test(arguments: [true, false], [[0], [0, 1]])
+  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isLost: Bool, holders: [Int]) {
+    var checks = checks()
+    write(update(20), by: holders, &checks)
+    acknowledge(version(20), of: "o1", at: .one, &checks)
+    checks.forget(0, isLost: isLost)
+    checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
+    #expect(checks.hasFound != (isLost && holders == [0]))
+  }
+
   @Test func aLaterWriteHasAHigherVersion() {
     var checks = checks()
     write(update(20, key: "r1"), by: [0, 1], &checks)

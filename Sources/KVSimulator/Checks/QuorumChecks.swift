@@ -23,7 +23,12 @@ struct QuorumChecks {
     var isAcknowledged = false
     /// By one replica alone: with its disk the write may go.
     var isAtOne = false
-    var isGone = false
+    /// What its client had been shown, and so has superseded.
+    var shown: [Version] = []
+    /// Holders whose disks are gone, and whether any was lost: a node that leaves loses nothing.
+    var departed: Set<Int> = []
+    var hasLostHolder = false
+    var isGone: Bool { isAtOne && hasLostHolder && departed == holders }
   }
 
   /// What the first replica that committed a stable time held at and below it.
@@ -136,11 +141,12 @@ struct QuorumChecks {
   }
 
   /// Another disk takes the place of the node's.
-  mutating func forget(_ node: Int) {
+  mutating func forget(_ node: Int, isLost: Bool) {
     for name in names {
-      for at in (updates[name] ?? []).indices where updates[name]?[at].isAtOne ?? false {
-        updates[name]?[at].holders.remove(node)
-        if updates[name]?[at].holders.isEmpty ?? false { updates[name]?[at].isGone = true }
+      for (at, update) in (updates[name] ?? []).enumerated()
+      where update.holders.contains(node) && !update.departed.contains(node) {
+        updates[name]?[at].departed.insert(node)
+        if isLost { updates[name]?[at].hasLostHolder = true }
       }
     }
     for at in 0..<partitions { forget(PartitionID(UInt16(at)), of: node) }
@@ -245,6 +251,7 @@ struct QuorumChecks {
     let at = updates[key]?.firstIndex { $0.version == version }
     if let at {
       updates[key]?[at].isAcknowledged = true
+      updates[key]?[at].shown = shown
       updates[key]?[at].isAtOne = receipt.level != .quorum && receipt.level != .all
     } else {
       guard isPeriodic else {
@@ -346,7 +353,11 @@ struct QuorumChecks {
       let record = records.first { $0.name == key }?.record
       let live = record?.live.map(\.version) ?? []
       if updates[key]?.first?.record.policy == .siblings {
-        for what in siblings.judge(live, of: key, after: siblings.known(of: key)) {
+        var known = siblings.known(of: key)
+        for lost in updates[key] ?? [] where lost.isGone {
+          known.lose(lost.version, shown: lost.shown)
+        }
+        for what in siblings.judge(live, of: key, after: known) {
           findings.append((.acknowledgedWrite, "\(name): \(what)"))
         }
       }

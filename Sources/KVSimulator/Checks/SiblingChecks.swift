@@ -11,6 +11,12 @@ struct SiblingChecks {
     fileprivate(set) var acknowledged: Set<Version> = []
     /// What an acknowledged write has superseded.
     fileprivate(set) var gone: Set<Version> = []
+
+    /// A write at level `one` went with the only disk that had it.
+    mutating func lose(_ version: Version, shown: [Version]) {
+      acknowledged.remove(version)
+      gone.subtract(shown)
+    }
   }
 
   /// For look-up only.
