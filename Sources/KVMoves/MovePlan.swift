@@ -67,11 +67,15 @@ package struct MovePlan: Sendable {
     let isPaused = map.movePolicy.isPaused
     let hasRoom = map.replicaSets.dropFirst().count { $0.move != nil } < map.movesAtOnce
     let renewed = map.members.filter { $0.incarnation != 0 && $0.firstMove > 0 }
+    let awaited = map.awaitedNodes
     var next: MetaCommand?
     for (number, nodes) in placement.replicas.enumerated() where !nodes.isEmpty {
       let group = GroupID(UInt32(number + 1))
       let set = map.replicaSets[number + 1]
-      let wouldWait = map.nodesNeeded(toMove: set, to: nodes).contains(where: unreachable.contains)
+      // No copy is given up for lack of a node that is about to come.
+      let lacksNode = nodes.count < set.voters.count && !awaited.allSatisfy(nodes.contains)
+      let wouldWait =
+        lacksNode || map.nodesNeeded(toMove: set, to: nodes).contains(where: unreachable.contains)
       if let move = set.move, map.canAbortMove(of: set),
         set.voters.are(on: nodes) || set.incoming.contains(where: { unreachable.contains($0.node) })
       {

@@ -27,6 +27,9 @@ extension ClusterMap {
     return placement
   }
 
+  /// Nodes that will take replicas once they have come.
+  var awaitedNodes: [NodeID] { members.filter { $0.isExpected && !$0.isLeaving }.map(\.node) }
+
   /// Who should vote in the meta group: up to `Limits.metaVoters` nodes, spread over the zones.
   /// Present voters stay where that costs no spread.
   var targetMetaVoters: [NodeID] {
@@ -43,6 +46,12 @@ extension ClusterMap {
       chosen.append(next)
       candidates.removeAll { $0.node == next.node }
     }
+    guard !awaitedNodes.isEmpty else { return chosen.map(\.node) }
+    // Where too few would be left, one that leaves votes until its successor has come.
+    let leaving = members.live(of: replicaSets[0].nextVoters).map(\.node).filter {
+      member($0)?.isLeaving ?? false
+    }
     return chosen.map(\.node)
+      + leaving.prefix(max(0, min(Int(replication), Limits.metaVoters) - chosen.count))
   }
 }

@@ -19,12 +19,12 @@ import Testing
 
   /// Four nodes and one partition: the position of its leader, a follower, and the position of the
   /// node without a replica.
-  private func cluster(_ mode: KeyspaceMode) throws -> (
+  private func cluster(_ mode: KeyspaceMode, flushBytes: Int = 64 << 10) throws -> (
     TestCluster, leader: Int, leaver: NodeID, spare: Int
   ) {
     let cluster = try TestCluster(nodes: 4, partitions: 1) {
       $0.defaultMode = mode
-      ($0.flushBytes, $0.logKeepBytes) = (64 << 10, 0)
+      ($0.flushBytes, $0.logKeepBytes) = (flushBytes, 0)
     }
     try cluster.run(milliseconds: 3000)
     let nodes = cluster.nodes[0].core.map.replicaSets[1].nodes
@@ -75,6 +75,35 @@ import Testing
     try cluster.restart(late)
     try cluster.run(milliseconds: 5000)
     #expect(rounds > before)
+  }
+
+  /// `sim --profile ap-members --seconds 30`, seed 404.
+  @Test func noGroupShrinksWhileANodeIsExpectedThatCanTakeTheReplica() throws {
+    let cluster = try TestCluster(partitions: 2)
+    try cluster.run(milliseconds: 3000)
+    var voters: [Int] { cluster.nodes[0].core.map.replicaSets.map(\.voters.count) }
+    try change(cluster, .addMember(MemberRecord(node: NodeID(4), incarnation: 0, address: "h:4")))
+    try change(cluster, .removeMember(NodeID(3)))
+    try cluster.run(milliseconds: 5000)
+    #expect(voters == [3, 3, 3])
+    try change(cluster, .removeMember(NodeID(4)))
+    try cluster.run(milliseconds: 5000)
+    #expect(voters == [2, 2, 2])
+  }
+
+  /// Its log says that it has joined a later version of the replicas than an older map has.
+  @Test func afterAMoveAnApReplicaServesThoughItRestartsCutOff() throws {
+    let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
+    try change(cluster, .removeMember(leaver))
+    try cluster.run(milliseconds: 600)
+    // The members stay the same, whose change would have the map flushed in any case.
+    try change(cluster, .undrainMember(leaver))
+    try cluster.run(milliseconds: 10_000)
+    #expect(cluster.nodes[leader].core.map.replicaSets[1].epoch > Epoch(1))
+    for at in cluster.nodes.indices where at != leader { try cluster.setDown(at) }
+    try cluster.restart(leader, losingPower: true)
+    try cluster.run(milliseconds: 3000)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "1", at: leader, .one))
   }
 
   /// Raft dissertation §4.2.1, and then the deadline of a move.

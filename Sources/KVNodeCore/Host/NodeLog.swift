@@ -50,8 +50,10 @@ struct NodeLog: Sendable {
 
   /// A node starts with the map of its last flush, and needs a leader to apply a later one. A map
   /// with other addresses is flushed at once: else the node might know of no member's present one.
+  /// So is one in which moves have ended: an ap replica serves by no map older than it has joined.
   mutating func mapChanged(from old: ClusterMap, to new: ClusterMap) {
     if old.isFormed, old.members.map(\.address) != new.members.map(\.address) { flushes.request() }
+    if new.hasHadQuorums, old.isChangingMembers, !new.isChangingMembers { flushes.request() }
   }
 
   mutating func flushIfDue(_ gauges: NodeGauges, _ outputs: inout NodeOutputs) {
