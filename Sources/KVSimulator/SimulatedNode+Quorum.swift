@@ -80,7 +80,9 @@ extension SimulatedNode {
     if world.options.profile.changesMembers, let map = process.map {
       world.observer.jointQuorums.holds(map, node: index, at: world.time)
     }
-    guard !carried.persists.isEmpty else { return }
+    guard !carried.persists.isEmpty else {
+      return world.observer.quorumLogs.gathered(wallMilliseconds: now.wallMilliseconds, by: index)
+    }
     var written: [WrittenQuorumEntries] = []
     for persist in carried.persists {
       for case .data(.ap, let partition, let payload) in persist.records {

@@ -74,6 +74,14 @@ import Testing
     #expect(findings([update(latest, of: 2)]) == [])
     #expect(findings([update(latest + 1, of: 2)]) == [.versions])
     #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])
+    // A clock that was set back excuses what had gathered before, and nothing after.
+    let found = findings([]) { checks in
+      checks.gathered(wallMilliseconds: 51, by: 0)
+      for number in [2, 3] as [UInt64] {
+        self.write([self.update(latest + 1, of: 2)], number, &checks)
+      }
+    }
+    #expect(found == [.versions])
   }
 
   @Test func fencesAndStableTimesAreKept() {

@@ -41,6 +41,8 @@ struct QuorumLogChecks {
     /// Of the log when the process began.
     var firstCeiling = HybridTime.zero
     var ceiling = HybridTime.zero
+    /// The highest that its wall clock has shown since its last write.
+    var wallMilliseconds: UInt64 = 0
     /// By number of the write that has them.
     var undurable: [(number: UInt64, ceiling: HybridTime)] = []
     /// What it gave and has not applied itself.
@@ -95,12 +97,19 @@ struct QuorumLogChecks {
 
   // MARK: What is written
 
+  /// A turn that writes nothing. What it took may wait for a stalled log while the clock is set
+  /// back (`sim --profile ap-aborts --seconds 30`, seed 23).
+  mutating func gathered(wallMilliseconds: UInt64, by node: Int) {
+    nodes[node].wallMilliseconds = max(nodes[node].wallMilliseconds, wallMilliseconds)
+  }
+
   /// Everything that a node writes for its ap replicas in one turn.
   mutating func written(
     _ entries: [WrittenQuorumEntries], wallMilliseconds: UInt64, by node: Int
   ) {
-    let limit = HybridTime(milliseconds: wallMilliseconds)
+    let limit = HybridTime(milliseconds: max(wallMilliseconds, nodes[node].wallMilliseconds))
       .adding(milliseconds: Limits.clockAheadMilliseconds)
+    nodes[node].wallMilliseconds = 0
     var given: [(partition: PartitionID, time: HybridTime)] = []
     for written in entries {
       promises.written(written, by: node)
