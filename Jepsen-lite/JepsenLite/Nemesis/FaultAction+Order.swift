@@ -108,7 +108,7 @@ extension FaultAction {
     ("full-disk n1", "no space is left"),
     ("slow-disk n1 by 20 ms", "each sync takes so much longer"),
     ("stalled-disk n1", "syncs do not end before the fault does"),
-    ("flip-bits 3 on n1", "in its files, while it is down"),
+    ("flip-bits 3 on n1", "in its files, after an orderly stop"),
     ("join n4", "a new node; this and the next two last until all replicas have moved"),
     ("remove n1", "it hands its replicas over, and ends"),
     ("replace n1", "kill -9, its data directory is erased, and it joins with an empty one"),
