@@ -102,12 +102,13 @@ import Testing
         let first = try await TestClient.open(loop, target)
         // The runtime's own timers take their descriptors now, and trap where they get none.
         try await Task.sleep(for: .milliseconds(1))
-        // Seven more descriptors: an accepted connection has two here, one at each end.
-        let next = dup(0)
-        close(next)
+        // Seven more descriptors: an accepted connection has two here, one at each end. Their
+        // numbers need not be in a row, since the runtime's threads open files for a moment.
+        let free = (0..<7).map { _ in dup(0) }
+        for descriptor in free { close(descriptor) }
         var limit = rlimit()
         unsafe getrlimit(__rlimit_resource_t(7), &limit)
-        limit.rlim_cur = rlim_t(next) + 7
+        limit.rlim_cur = rlim_t(free.reduce(0, max)) + 1
         unsafe setrlimit(__rlimit_resource_t(7), &limit)
         var ended = 0
         var others: [TestClient] = []
