@@ -19,11 +19,12 @@ import Testing
   }
 
   private func update(
-    _ milliseconds: UInt64, of node: UInt32 = 1, key: String = "o1", _ value: String? = "v"
+    _ milliseconds: UInt64, of node: UInt32 = 1, key: String = "o1", _ value: String? = "v",
+    policy: ConflictPolicy = .lastWriteWins
   ) -> QuorumEntry {
     let live = VersionedValue(version(milliseconds, node), value.map { Bytes($0) })
     return .update(
-      KeyedRecord(KeyName(key), QuorumRecord(.lastWriteWins, live: [live])), floor: .zero, hints: []
+      KeyedRecord(KeyName(key), QuorumRecord(policy, live: [live])), floor: .zero, hints: []
     )
   }
 
@@ -204,6 +205,36 @@ import Testing
     checks.forget(0, isLost: isLost)
     checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
     #expect(checks.hasFound != (isLost && holders == [0]))
+  }
+
+  @Test(arguments: [19, 20] as [UInt64])
+  func aWriteThatARoundHasSpreadOutlastsItsFirstDisk(stable: UInt64) {
+    var checks = QuorumChecks(nodes: 3, partitions: 1, changesMembers: true)
+    write(update(20), by: [0], &checks)
+    acknowledge(version(20), of: "o1", at: .one, &checks)
+    var status = QuorumStatus(partition: Self.partition)
+    (status.stable, status.fence) = (time(stable), time(stable))
+    _ = checks.reported(status, by: 1, "n2")
+    checks.forget(0, isLost: true)
+    checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
+    #expect(checks.hasFound == (stable == 20))
+  }
+
+  @Test(arguments: [false, true])
+  func aSiblingComesBackOnlyIfAllThatSupersededItAreLost(isSupersededTwice: Bool) {
+    var checks = checks()
+    let writes = [10, 20, 30].map { update($0, policy: .siblings) }
+    for (entry, holders) in zip(writes, [[1, 2], [0], [1, 2]]) {
+      write(entry, by: holders, &checks)
+    }
+    acknowledge(version(20), of: "o1", at: .one, shown: [version(10)], &checks)
+    acknowledge(
+      version(30), of: "o1", at: .quorum, shown: isSupersededTwice ? [version(10)] : [], &checks)
+    checks.forget(0, isLost: true)
+    let live = [10, 30].map { VersionedValue(version($0), Bytes("v")) }
+    let record = KeyedRecord(KeyName("o1"), QuorumRecord(.siblings, live: live))
+    checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n3")
+    #expect(checks.hasFound == isSupersededTwice)
   }
 
   @Test func aLaterWriteHasAHigherVersion() {

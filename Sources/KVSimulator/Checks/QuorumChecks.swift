@@ -15,22 +15,6 @@ import KVWire
 /// - At the end all replicas hold the same, are stable beyond all that was written, and owe
 ///   nothing.
 struct QuorumChecks {
-  private struct Update {
-    let version: Version
-    let record: QuorumRecord
-    /// Nodes whose state was given it by an update, not by a merge.
-    var holders: Set<Int> = []
-    var isAcknowledged = false
-    /// By one replica alone: with its disk the write may go.
-    var isAtOne = false
-    /// What its client had been shown, and so has superseded.
-    var shown: [Version] = []
-    /// Holders whose disks are gone, and whether any was lost: a node that leaves loses nothing.
-    var departed: Set<Int> = []
-    var hasLostHolder = false
-    var isGone: Bool { isAtOne && hasLostHolder && departed == holders }
-  }
-
   /// What the first replica that committed a stable time held at and below it.
   private struct Committed {
     let stable: HybridTime
@@ -39,7 +23,7 @@ struct QuorumChecks {
   }
 
   /// By key; for look-up only.
-  private var updates: [KeyName: [Update]] = [:]
+  private var updates: [KeyName: [ObservedUpdate]] = [:]
   /// What was acknowledged before it was written, which periodic writes may be.
   private var early: [(key: KeyName, version: Version)] = []
   /// The same keys, in the order of their first write.
@@ -105,7 +89,7 @@ struct QuorumChecks {
         }
         continue
       }
-      var update = Update(version: version, record: keyed.record)
+      var update = ObservedUpdate(version: version, record: keyed.record)
       if let at = early.firstIndex(where: { $0.key == keyed.name && $0.version == version }) {
         early.remove(at: at)
         update.isAcknowledged = true
@@ -125,6 +109,7 @@ struct QuorumChecks {
         let version = keyed.record.givenVersion
         if let at = updates[keyed.name]?.firstIndex(where: { $0.version == version }) {
           updates[keyed.name]?[at].holders.insert(node)
+          updates[keyed.name]?[at].departed.remove(node)
         }
       case .merge(let records, _): for keyed in records { merged(keyed, by: node) }
       default: continue
@@ -143,13 +128,18 @@ struct QuorumChecks {
   /// Another disk takes the place of the node's.
   mutating func forget(_ node: Int, isLost: Bool) {
     for name in names {
+      let stable = highestStable(of: Ring.partition(of: name.key, partitions: partitions))
       for (at, update) in (updates[name] ?? []).enumerated()
       where update.holders.contains(node) && !update.departed.contains(node) {
         updates[name]?[at].departed.insert(node)
-        if isLost { updates[name]?[at].hasLostHolder = true }
+        if isLost, update.version.time > stable { updates[name]?[at].hasLostHolder = true }
       }
     }
     for at in 0..<partitions { forget(PartitionID(UInt16(at)), of: node) }
+  }
+
+  private func highestStable(of partition: PartitionID) -> HybridTime {
+    statuses.compactMap { $0[Int(partition.rawValue)]?.stable }.max() ?? .zero
   }
 
   private mutating func merged(_ keyed: KeyedRecord, by node: Int) {
@@ -169,7 +159,7 @@ struct QuorumChecks {
       findings.append(
         (.stableTime, "\(name), \(status.partition) is stable beyond its fence: \(status)"))
     }
-    if status.stable > (statuses.compactMap { $0[at]?.stable }.max() ?? .zero) {
+    if status.stable > highestStable(of: status.partition) {
       checkExchange(status.partition, through: status.stable, name)
     }
     statuses[node][at] = status
@@ -383,7 +373,7 @@ struct QuorumChecks {
 
   /// The write is there, or a later one was made; where nothing is, the last of them has ended.
   private func isThere(
-    _ update: Update, _ record: QuorumRecord?, _ key: KeyName, _ stable: HybridTime
+    _ update: ObservedUpdate, _ record: QuorumRecord?, _ key: KeyName, _ stable: HybridTime
   ) -> Bool {
     if record?.live.contains(where: { $0.version == update.version }) ?? false { return true }
     if let last = record?.live.last { return last.version > update.version }

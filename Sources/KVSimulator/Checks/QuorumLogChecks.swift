@@ -85,6 +85,7 @@ struct QuorumLogChecks {
     }
     nodes[node].ceiling = statuses.map(\.ceiling).max() ?? .zero
     nodes[node].firstCeiling = nodes[node].ceiling
+    nodes[node].wallMilliseconds = 0
     nodes[node].undurable = []
     nodes[node].open = []
     promises.recovered(statuses, by: node)

@@ -9,13 +9,13 @@ struct SiblingChecks {
   struct Known {
     /// Puts that were acknowledged.
     fileprivate(set) var acknowledged: Set<Version> = []
-    /// What an acknowledged write has superseded.
-    fileprivate(set) var gone: Set<Version> = []
+    /// By how many acknowledged writes a version was superseded; for look-up only.
+    fileprivate var superseded: [Version: Int] = [:]
 
     /// A write at level `one` went with the only disk that had it.
     mutating func lose(_ version: Version, shown: [Version]) {
       acknowledged.remove(version)
-      gone.subtract(shown)
+      for old in shown { superseded[old]? -= 1 }
     }
   }
 
@@ -35,14 +35,14 @@ struct SiblingChecks {
   /// `version`: of a put; `nil`: a deletion.
   mutating func acknowledged(_ key: KeyName, _ version: Version?, shown: [Version]) {
     if let version { known[key, default: Known()].acknowledged.insert(version) }
-    known[key, default: Known()].gone.formUnion(shown)
+    for old in shown { known[key, default: Known()].superseded[old, default: 0] += 1 }
   }
 
   /// What is wrong with what is there now, when at least `known` had happened before: sentences.
   func judge(_ live: [Version], of key: KeyName, after known: Known) -> [String] {
     let there = Set(live)
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()
-    let back = live.filter(known.gone.contains)
+    let back = live.filter { known.superseded[$0, default: 0] > 0 }
     return lost.map {
       "\($0) of \(key.key) was acknowledged, and is gone; no client had seen it that wrote since"
     }
