@@ -83,8 +83,9 @@ package struct MovePlan: Sendable {
       }
       // A missing copy comes before all else, whatever the limit is.
       if renewed.live(of: set.nextVoters) != set.nextVoters {
-        let voters = isPaused || wouldWait ? set.voters.map(\.node) : nodes
-        return .move(group, voters: voters, learners: [])
+        // A node that was removed as lost would never fill a new replica.
+        let present = map.members.filter(\.isLeaving).live(of: set.voters).map(\.node)
+        return .move(group, voters: isPaused || wouldWait ? present : nodes, learners: [])
       }
       guard next == nil, !isPaused, !wouldWait, !set.nextVoters.are(on: nodes),
         set.move == nil ? hasRoom : maySupersedeMove(of: set, map)

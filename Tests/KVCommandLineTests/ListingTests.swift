@@ -85,6 +85,15 @@ import Testing
     }
   }
 
+  /// Removing the expected node, too, would be refused.
+  @Test func aRemovalThatWaitsForASuccessorIsToBeCalledOff() {
+    let successor = MemberRecord(node: NodeID(4), incarnation: 0, address: "h:4")
+    let waiting = map([.addMember(successor), .removeMember(NodeID(3))])
+    let advice = PlanListing(status(waiting, down: 4), after: waiting).waits(for: [NodeID(4)])
+    #expect(
+      advice.first?.contains("'kvctl members undrain 3' and 'kvctl members remove 4'") == true)
+  }
+
   @Test func movesShowTheirProgressAndWhomTheyWaitFor() {
     #expect(
       MovesListing(status(joining)).text(width: 80) == """

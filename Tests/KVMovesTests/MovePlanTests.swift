@@ -11,15 +11,18 @@ import Testing
       node: NodeID(id), incarnation: UInt64(id), address: "n\(id):1", zone: "z\(id % zones)")
   }
 
-  private static func formed(_ nodes: UInt32, zones: UInt32, _ mode: KeyspaceMode) -> ClusterMap {
+  private static func formed(
+    _ nodes: UInt32, zones: UInt32, _ mode: KeyspaceMode, replication: Int = 3
+  ) -> ClusterMap {
     let members = (1...nodes).map { member($0, zones: zones) }
     let placement = Placement.initial(
       members: members.map { PlacementMember(node: $0.node, zone: $0.zone) }, partitions: 64,
-      replication: 3)
+      replication: replication)
     let sets = ([members.map(\.node)] + placement.replicas).map { nodes in
       ReplicaSet(epoch: Epoch(1), voters: nodes.map { ReplicaID(node: $0) })
     }
-    return ClusterMap(forming: 7, members: members, replicaSets: sets, defaultMode: mode)
+    return ClusterMap(
+      forming: 7, members: members, replicaSets: sets, defaultMode: mode, replication: replication)
   }
 
   private func join(_ id: UInt32, _ map: inout ClusterMap, zones: UInt32 = 1) {
@@ -123,6 +126,20 @@ import Testing
       (set.move?.voters ?? set.voters).contains { map.member(NodeID(2))?.hasLost($0) ?? false }
     }
     #expect(lost.isEmpty)
+  }
+
+  /// Such a move could neither end nor be aborted.
+  @Test(arguments: [MetaCommand.pauseMoves(true), .addMember(member(6, zones: 1))])
+  func aRepairMakesNoReplicaOnANodeThatWasRemovedAsLost(_ obstacle: MetaCommand) {
+    var map = Self.formed(5, zones: 1, .cp, replication: 5)
+    var disk = Self.member(4, zones: 1)
+    disk.incarnation = 40
+    for command in [
+      obstacle, .replaceMember(NodeID(5), incarnation: 5), .removeMember(NodeID(5)),
+      .replaceMember(NodeID(4), incarnation: 4), .registerMember(disk),
+    ] { _ = map.apply(command) }
+    let targets = begin(&map).map { $0.nextVoters.map(\.node.rawValue).sorted() }
+    #expect(targets.count == 64 && Set(targets) == [[1, 2, 3, 4]])
   }
 
   @Test func theForecastIsWhatHappens() {

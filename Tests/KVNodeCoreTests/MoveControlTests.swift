@@ -92,12 +92,13 @@ import Testing
   }
 
   /// Its log says that it has joined a later version of the replicas than an older map has.
-  @Test func afterAMoveAnApReplicaServesThoughItRestartsCutOff() throws {
+  @Test(arguments: [false, true])
+  func afterAMoveAnApReplicaServesThoughItRestartsCutOff(isRemovalPending: Bool) throws {
     let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
     try change(cluster, .removeMember(leaver))
     try cluster.run(milliseconds: 600)
     // The members stay the same, whose change would have the map flushed in any case.
-    try change(cluster, .undrainMember(leaver))
+    try change(cluster, isRemovalPending ? .abortMoves : .undrainMember(leaver))
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].core.map.replicaSets[1].epoch > Epoch(1))
     for at in cluster.nodes.indices where at != leader { try cluster.setDown(at) }

@@ -100,10 +100,19 @@ package struct PlanListing: ClusterListing {
       let id = node.rawValue
       let head = "\(Measure.counted(count, "move")) can't end without \(node)"
       return member.isExpected
-        ? "\(head): start it with an empty --data-dir and --join, or 'kvctl members remove \(id)'."
+        ? "\(head): start it with an empty --data-dir and --join, or \(doingWithout(node))."
         : "\(head), which does not answer: start it. If its disk is lost: 'kvctl members replace "
           + "\(id)', or, to go on without the node, 'kvctl members remove \(id) --lost'."
     }
+  }
+
+  /// The commands that give up an expected node. Where too few would be left, a leaver stays.
+  private func doingWithout(_ node: NodeID) -> String {
+    let removal = "'kvctl members remove \(node.rawValue)'"
+    guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,
+      let leaver = map.members.first(where: { $0.isLeaving && !$0.isExpected })
+    else { return removal }
+    return "'kvctl members undrain \(leaver.node.rawValue)' and \(removal)"
   }
 
   // MARK: Text

@@ -199,7 +199,7 @@ struct Host: Sendable {
     if isCurrent { formation.makeReplicas(map, &orders) }
     orders.append(.followMap(isCurrent: isCurrent))
     orders.append(.dropRecords)
-    log.flushIfDue(gauges, &outputs)
+    log.flushIfDue(gauges, now: now, &outputs)
   }
 
   // MARK: The log
@@ -236,7 +236,7 @@ struct Host: Sendable {
       fence(because: Membership.replaced(own).message, .givenUp, now: now, &orders)
     }
     guard !participation.isFenced else { return }
-    log.mapChanged(from: membership.map, to: map)
+    log.mapChanged(from: membership.map, to: map, now: now)
     membership.update(map)
     membership.tellClusterID(&outputs)
     startWatch.mayHaveChanged()

@@ -6,11 +6,15 @@ internal import KVLog
 /// they go to, the cover that closes it when nothing more is written, and the flushes of the state
 /// that let the log forget.
 struct NodeLog: Sendable {
+  /// Moves that end within this time of each other share a flush.
+  private static let moveFlushDelay = TimeAmount.seconds(5)
+
   /// What a write takes while nothing is in its way; `nil`: there was none.
   private(set) var fastestWrite: TimeAmount?
   private var writes = LogWrites()
   private var disk: DiskWatch
   private var flushes: FlushSchedule
+  private var moveFlushAt = Instant.distantFuture
   private var cover = CoverSchedule()
 
   init(_ configuration: NodeConfiguration) {
@@ -50,13 +54,22 @@ struct NodeLog: Sendable {
 
   /// A node starts with the map of its last flush, and needs a leader to apply a later one. A map
   /// with other addresses is flushed at once: else the node might know of no member's present one.
-  /// So is one in which moves have ended: an ap replica serves by no map older than it has joined.
-  mutating func mapChanged(from old: ClusterMap, to new: ClusterMap) {
+  /// One in which a move has ended is flushed soon: an ap replica serves by no map older than it
+  /// has joined.
+  mutating func mapChanged(from old: ClusterMap, to new: ClusterMap, now: Instant) {
     if old.isFormed, old.members.map(\.address) != new.members.map(\.address) { flushes.request() }
-    if new.hasHadQuorums, old.isChangingMembers, !new.isChangingMembers { flushes.request() }
+    if new.hasHadQuorums,
+      zip(old.replicaSets, new.replicaSets).contains(where: { $0.epoch != $1.epoch })
+    {
+      moveFlushAt = now + Self.moveFlushDelay
+    }
   }
 
-  mutating func flushIfDue(_ gauges: NodeGauges, _ outputs: inout NodeOutputs) {
+  mutating func flushIfDue(_ gauges: NodeGauges, now: Instant, _ outputs: inout NodeOutputs) {
+    if now >= moveFlushAt {
+      moveFlushAt = .distantFuture
+      flushes.request()
+    }
     if flushes.isDue(gauges) { outputs.flushState = true }
   }
 
