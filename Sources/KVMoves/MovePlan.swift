@@ -84,8 +84,10 @@ package struct MovePlan: Sendable {
       // A missing copy comes before all else, whatever the limit is.
       if renewed.live(of: set.nextVoters) != set.nextVoters {
         // A node that was removed as lost would never fill a new replica.
-        let present = map.members.filter(\.isLeaving).live(of: set.voters).map(\.node)
-        return .move(group, voters: isPaused || wouldWait ? present : nodes, learners: [])
+        let gone = map.members.filter { $0.isLeaving && $0.isExpected }
+        let present = gone.live(of: set.voters).map(\.node)
+        let stays = (isPaused || wouldWait) && !present.isEmpty
+        return .move(group, voters: stays ? present : nodes, learners: [])
       }
       guard next == nil, !isPaused, !wouldWait, !set.nextVoters.are(on: nodes),
         set.move == nil ? hasRoom : maySupersedeMove(of: set, map)

@@ -142,6 +142,18 @@ import Testing
     #expect(targets.count == 64 && Set(targets) == [[1, 2, 3, 4]])
   }
 
+  @Test(arguments: [1, 3])
+  func aLeaverWithANewDiskKeepsItsReplicasWhileMovesArePaused(replication: Int) {
+    var map = Self.formed(3, zones: 1, .cp, replication: replication)
+    var disk = Self.member(3, zones: 1)
+    disk.incarnation = 30
+    for command in [
+      MetaCommand.pauseMoves(true), .removeMember(NodeID(3)),
+      .replaceMember(NodeID(3), incarnation: 3), .registerMember(disk),
+    ] { _ = map.apply(command) }
+    #expect(Set(begin(&map).map(\.nextVoters.count)) == [replication])
+  }
+
   @Test func theForecastIsWhatHappens() {
     var map = Self.formed(4, zones: 2, .cp)
     for change in [MetaCommand.addMember(Self.member(5, zones: 2)), .removeMember(NodeID(2))] {

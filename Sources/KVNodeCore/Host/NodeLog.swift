@@ -6,7 +6,7 @@ internal import KVLog
 /// they go to, the cover that closes it when nothing more is written, and the flushes of the state
 /// that let the log forget.
 struct NodeLog: Sendable {
-  /// Moves that end within this time of each other share a flush.
+  /// Moves that end within this time share a flush.
   private static let moveFlushDelay = TimeAmount.seconds(5)
 
   /// What a write takes while nothing is in its way; `nil`: there was none.
@@ -61,7 +61,7 @@ struct NodeLog: Sendable {
     if new.hasHadQuorums,
       zip(old.replicaSets, new.replicaSets).contains(where: { $0.epoch != $1.epoch })
     {
-      moveFlushAt = now + Self.moveFlushDelay
+      moveFlushAt = min(moveFlushAt, now + Self.moveFlushDelay)
     }
   }
 
