@@ -149,6 +149,7 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
+    host.dismissClientsIfDue(hasHandedOver: hasHandedOver, now: now.instant, &outputs)
   }
 
   /// There are as many connections as there may be, and one more wants in. True where one has been
@@ -160,7 +161,8 @@ package struct NodeCore: Sendable {
   // MARK: What it says of itself
 
   /// After `shutdown`: nothing is left to do.
-  package var isDrained: Bool { host.isShuttingDown && shard.isDrained }
+  package var isDrained: Bool { hasHandedOver && host.haveClientsLeft }
+  private var hasHandedOver: Bool { host.isShuttingDown && shard.isDrained }
 
   /// To be made durable when the process ends.
   package var history: DirectoryHistory { host.history }

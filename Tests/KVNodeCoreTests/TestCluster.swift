@@ -228,7 +228,7 @@ final class TestCluster {
   private static let client = ConnectionID(1)
   private var clientsOf: Set<TestTransports.End> = []
 
-  private func greet(_ at: Int, from client: ConnectionID) throws {
+  func greet(_ at: Int, from client: ConnectionID) throws {
     guard clientsOf.insert(.init(node: at, connection: client)).inserted else { return }
     let hello = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), incarnation: 0,

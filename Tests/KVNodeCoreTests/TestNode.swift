@@ -43,6 +43,8 @@ final class TestNode {
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionOrder] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
+  /// Where it has sent GOAWAY.
+  var sentAway: [ConnectionID] = []
   var fatal: String?
   var warnings: [String] = []
   var errors: [String] = []
@@ -165,6 +167,7 @@ final class TestNode {
   /// What it sent, answered and said.
   private func note(_ asked: NodeOutputs) throws {
     for frame in asked.frames {
+      if frame.type == .goaway { sentAway.append(frame.connection) }
       frames.append(
         (
           frame.connection,

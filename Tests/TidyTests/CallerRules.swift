@@ -22,7 +22,6 @@ enum Callers {
     "Sources/KVRaft/RaftCore.swift": [
       "installAbandoned": "the other end of `beginInstall`, beside `installed`"
     ],
-    "Sources/KVLink/Link.swift": ["leave": "a node that is drained parts from the others by it"],
     "Jepsen-lite/JepsenHistory/Promises/Promises+Staleness.swift": [
       "versionStaleness": "the bounds of reads in ap keyspaces are held by it"
     ],

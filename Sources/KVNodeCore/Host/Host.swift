@@ -12,6 +12,8 @@ internal import KVWire
 /// what the log keeps, and the rounds of maintenance. What it decides goes to the shard as
 /// `ShardInput`s.
 struct Host: Sendable {
+  /// A node that others keep busy may never be idle: its clients leave before it is stopped anyway.
+  private static let handOverTimeout = TimeAmount.seconds(5)
   private static let maintenanceInterval = TimeAmount.milliseconds(100)
   /// Leaderships handed to their preferred nodes in one round of maintenance.
   private static let transfersPerRound = 4
@@ -29,7 +31,7 @@ struct Host: Sendable {
   private(set) var gauges = NodeGauges()
   private var nextMaintenance: Instant
   private let startedAt: Instant
-  private(set) var isShuttingDown = false
+  private var shutdownAt: Instant?
   private var hasStarted = false
   private var participation: Participation
   private var copies: CopyWatch
@@ -57,6 +59,8 @@ struct Host: Sendable {
   }
 
   var isAdmitted: Bool { formation.isAdmitted && participation.runsReplicas }
+  var isShuttingDown: Bool { shutdownAt != nil }
+  var haveClientsLeft: Bool { inbound.haveClientsLeft }
   var hasLeft: Bool { participation.hasLeft }
   var history: DirectoryHistory { copies.history }
   var holdsPartitions: Bool { formation.holdsPartitions }
@@ -465,13 +469,21 @@ struct Host: Sendable {
     orders.append(.fenced)
   }
 
+  /// `hasHandedOver`: the node shuts down, and its replicas have nothing left to do.
+  mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)
+  {
+    let isOverdue = shutdownAt.map { now - $0 >= Self.handOverTimeout } ?? false
+    guard participation.isFenced || hasHandedOver || isOverdue else { return }
+    inbound.dismissClients(now: now, &outputs)
+  }
+
   mutating func beginShutdown(
     now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     guard !isShuttingDown else { return }
     members.stop(peers, &outputs)
     positions.send(to: peers, atOnce: true, now: now, &outputs)
-    isShuttingDown = true
+    shutdownAt = now
     orders.append(.shutdown)
     orders.append(.handOver)
   }

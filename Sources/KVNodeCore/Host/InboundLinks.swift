@@ -40,6 +40,8 @@ struct InboundLinks: Sendable {
     case report(NodeID, incarnation: UInt64)
   }
 
+  private static let dismissalTimeout = TimeAmount.seconds(1)
+
   private let clientLimit: Int
   private let node: NodeID
   /// For look-up only.
@@ -49,6 +51,8 @@ struct InboundLinks: Sendable {
   private var timed: [ConnectionID] = []
   private(set) var clientCount = 0
   private var endedClients: [ConnectionID] = []
+  /// Clients were told to leave; those that are still here at this time are hung up on.
+  private var dismissalEndsAt: Instant?
 
   init(node: NodeID, clientLimit: Int) {
     self.node = node
@@ -72,6 +76,13 @@ struct InboundLinks: Sendable {
   }
 
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
+
+  /// After `dismissClients`: none is left.
+  var haveClientsLeft: Bool { dismissalEndsAt != nil && clientCount == 0 }
+
+  private var clients: [ConnectionID] {
+    links.keys.sorted(by: { $0.rawValue < $1.rawValue }).filter { links[$0]?.party == .client }
+  }
 
   // MARK: Events
 
@@ -114,7 +125,7 @@ struct InboundLinks: Sendable {
     _ connection: ConnectionID, _ hello: Hello, _ problem: Goaway?, own: Hello, now: Instant,
     _ outputs: inout NodeOutputs
   ) -> Bool {
-    let problem = problem ?? (hello.role == .client ? tooManyClients : nil)
+    let problem = problem ?? (hello.role == .client ? refusalOfClient : nil)
     if let problem {
       let action = links[connection]?.link.refuse(problem, now: now) ?? .none
       carryOut(action, connection, now: now, &outputs)
@@ -133,7 +144,10 @@ struct InboundLinks: Sendable {
     return true
   }
 
-  private var tooManyClients: Goaway? {
+  private var shuttingDown: Goaway { Goaway(.shuttingDown, Refusals.shuttingDown(node).message) }
+
+  private var refusalOfClient: Goaway? {
+    if dismissalEndsAt != nil { return shuttingDown }
     guard clientCount >= clientLimit else { return nil }
     return Goaway(
       .tooManyClients,
@@ -155,6 +169,9 @@ struct InboundLinks: Sendable {
   }
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
+    if let dismissalEndsAt, now >= dismissalEndsAt {
+      for client in clients { hangUp(client, now: now, &outputs) }
+    }
     // Ended ones leave the list while it is walked.
     for connection in timed {
       guard let at = links.index(forKey: connection),
@@ -171,8 +188,7 @@ struct InboundLinks: Sendable {
     guard let oldest = timed.first(where: { links[$0]?.party == .unknown }),
       let since = links[oldest]?.since, now - since >= Limits.helloTimeoutWhenFull
     else { return false }
-    let action = links[oldest]?.link.hangUp(now: now) ?? .none
-    carryOut(action, oldest, now: now, &outputs)
+    hangUp(oldest, now: now, &outputs)
     return true
   }
 
@@ -182,9 +198,27 @@ struct InboundLinks: Sendable {
       guard case .node(let node, _)? = links[connection]?.party, nodes.contains(node) else {
         continue
       }
-      let action = links[connection]?.link.hangUp(now: now) ?? .none
-      carryOut(action, connection, now: now, &outputs)
+      hangUp(connection, now: now, &outputs)
     }
+  }
+
+  /// The node is about to end. Clients hang up when they have their answers: an ap write that met a
+  /// closing connection could not be sent again, and its outcome would be unknown.
+  mutating func dismissClients(now: Instant, _ outputs: inout NodeOutputs) {
+    guard dismissalEndsAt == nil else { return }
+    dismissalEndsAt = now + Self.dismissalTimeout
+    let goaway = shuttingDown
+    for client in clients {
+      let action = links[client]?.link.leave(goaway, now: now) ?? .none
+      carryOut(action, client, now: now, &outputs)
+    }
+  }
+
+  private mutating func hangUp(
+    _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    let action = links[connection]?.link.hangUp(now: now) ?? .none
+    carryOut(action, connection, now: now, &outputs)
   }
 
   private mutating func carryOut(
@@ -193,11 +227,12 @@ struct InboundLinks: Sendable {
     switch action {
     case .end(let end): self.end(connection, end, &outputs)
     case .sendPing: outputs.sendPing(on: connection)
+    case .sendGoaway(let goaway): outputs.send(goaway, on: connection)
     case .drain:
       // What was asked and has no answer yet is not waited for: the other side is leaving.
       let action = links[connection]?.link.drained(now: now) ?? .none
       carryOut(action, connection, now: now, &outputs)
-    case .none, .open, .sendHello, .judge, .deliver, .sendPong, .sendGoaway: break
+    case .none, .open, .sendHello, .judge, .deliver, .sendPong: break
     }
   }
 

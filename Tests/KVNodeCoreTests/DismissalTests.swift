@@ -1,0 +1,63 @@
+import KVBase
+import KVCommand
+import KVNodeCore
+import KVWire
+import Testing
+
+/// A node that ends in order tells its clients first. An ap write that meets a closing connection
+/// can't be sent again, and its outcome is unknown.
+@Suite struct DismissalTests {
+  private let client = ConnectionID(1)
+
+  /// The last node has a client.
+  private func cluster() throws -> (TestCluster, TestNode) {
+    let cluster = try TestCluster(nodes: 4, partitions: 2)
+    try cluster.run(milliseconds: 3000)
+    _ = try cluster.ask(3, cluster.get("a"))
+    return (cluster, cluster.nodes[3])
+  }
+
+  @Test func aRemovedNodeSendsClientsAwayBeforeItEnds() throws {
+    let (cluster, node) = try cluster()
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(NodeID(4)))), timeout: 500)
+    for _ in 0..<2000 where !node.core.hasLeft { try cluster.run(milliseconds: 10) }
+    #expect(node.core.hasLeft && node.fatal == nil && node.sentAway.contains(client))
+
+    // What was on its way is still answered, and no new client is let in.
+    guard case .failed(let failure)? = try cluster.ask(3, cluster.put("a", "1")) else {
+      throw QuorumTests.TestFailure("not refused")
+    }
+    #expect(failure.notStarted)
+    let late = ConnectionID(2)
+    try cluster.greet(3, from: late)
+    #expect(node.sentAway.contains(late))
+  }
+
+  @Test func aNodeThatCannotFinishSendsClientsAwayAllTheSame() throws {
+    let cluster = try TestCluster { $0.defaultMode = .ap }
+    try cluster.run(milliseconds: 3000)
+    let node = cluster.nodes[0]
+    node.isDiskStuck = true
+    _ = try cluster.ask(0, cluster.put("a", "1"))
+    try node.give(.shutdown, cluster.now)
+    try cluster.run(milliseconds: 4000)
+    #expect(!node.sentAway.contains(client))
+    try cluster.run(milliseconds: 2000)
+    #expect(node.sentAway.contains(client))
+  }
+
+  @Test(arguments: [true, false])
+  func aShutdownWaitsUpToASecondForClientsToHangUp(hangsUp: Bool) throws {
+    let (cluster, node) = try cluster()
+    try node.give(.shutdown, cluster.now)
+    try cluster.run(milliseconds: 500)
+    #expect(node.sentAway.contains(client) && !node.core.isDrained)
+    if hangsUp {
+      try node.give(.closed(client, isRefused: false), cluster.now)
+    } else {
+      try cluster.run(milliseconds: 1000)
+    }
+    #expect(node.core.isDrained)
+  }
+}
