@@ -137,6 +137,9 @@ package struct Goaway: Hashable, Sendable {
     /// The other node's data directory is an older copy, or is run twice. Final: it must stop.
     case wentBack = 12
 
+    /// Whether the refused node must stop, because waiting cannot change the decision.
+    package var isFinal: Bool { self == .wipedDisk || self == .notAMember || self == .wentBack }
+
     /// The status code that goes with it.
     package var code: StatusCode {
       switch self {
@@ -155,6 +158,9 @@ package struct Goaway: Hashable, Sendable {
   package var code: StatusCode
   package var reason: Reason
   package var message: String
+  /// The sender's HELLO. A node attaches it to a final refusal unless a majority has accepted that
+  /// node, so that the receiver can validate the sender before it stops.
+  package var unconfirmedSender: Hello?
 
   package init(_ reason: Reason, _ message: String) {
     self.init(reason.code, reason, message)
@@ -174,6 +180,7 @@ package struct Goaway: Hashable, Sendable {
     writer.append(code.rawValue)
     writer.append(reason.rawValue)
     writer.append(message: message)
+    unconfirmedSender?.encode(into: &writer)
   }
 
   package init(decoding bytes: Bytes) throws(WireError) {
@@ -181,5 +188,8 @@ package struct Goaway: Hashable, Sendable {
     code = StatusCode(rawValue: try reader.read(UInt8.self)) ?? .unknown
     reason = Reason(rawValue: try reader.read(UInt8.self)) ?? .unspecified
     message = try reader.readMessage()
+    // Trailing bytes that are not a HELLO are ignored, so that later versions can add fields.
+    guard reason.isFinal else { return }
+    unconfirmedSender = try? Hello(decoding: bytes[(bytes.count - reader.remaining)..<bytes.count])
   }
 }

@@ -55,10 +55,7 @@ struct CopyWatch: Sendable {
     let known = indices(hello.node, hello.incarnation)
     if let first = known.first, let last = known.last {
       let written = history.peers[first]
-      // Without a position, the first start that was seen may itself have been a copy's.
-      if written.position > .zero, isOlder(hello.starts, than: written) {
-        return .refused(Self.older(than: written))
-      }
+      if isRolledBack(hello) { return .refused(Self.older(than: written)) }
       guard nonce != history.peers[last].nonce else {
         // Directories that were not heard of for longest are forgotten first.
         for (moved, at) in known.enumerated() {
@@ -75,6 +72,16 @@ struct CopyWatch: Sendable {
     history.peers.append(new)
     saveAt = now
     return verdict
+  }
+
+  /// Whether the sender's data directory lacks something that this node has seen it make durable.
+  func isRolledBack(_ hello: Hello) -> Bool {
+    guard hello.starts.count > 0, let first = indices(hello.node, hello.incarnation).first else {
+      return false
+    }
+    let written = history.peers[first]
+    // Without a reported position, the recorded start may itself have come from a copy.
+    return written.position > .zero && isOlder(hello.starts, than: written)
   }
 
   /// A directory's records: of the last start that has written and, where that is another one, of

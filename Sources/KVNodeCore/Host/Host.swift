@@ -328,13 +328,14 @@ struct Host: Sendable {
     _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
     _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
-    let problem =
+    var problem =
       switch hello.role {
       case .client: membership.problem(withClient: hello)
       case .node:
         membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
           ?? compare(hello, now: now, &orders, &outputs)
       }
+    MutualRefusal.identifySender(of: &problem, membership, peers, participation)
     let isLetIn = inbound.decide(
       connection, hello, problem, own: membership.hello, now: now, &outputs)
     if isLetIn, hello.role == .node {
@@ -417,6 +418,7 @@ struct Host: Sendable {
     case .down(let node, let end):
       orders.append(.peer(node, nil, isRefusing: end.cause == .refused))
       if end.wasReady { outputs.events.append(.peer(node, connected: false)) }
+      let end = MutualRefusal.resolve(end, from: node, membership, copies)
       note(end, of: node, because: because, now: now, &orders, &outputs)
     }
     if participation.begins(peers, now: now) { orders.append(.admitted) }
@@ -436,7 +438,7 @@ struct Host: Sendable {
     }
     let warning = startWatch.ended(end, node, at: peers.address(of: node), because: because)
     guard let warning else { return }
-    if case .goaway(let goaway) = end.cause, isFinal(goaway.reason) {
+    if case .goaway(let goaway) = end.cause, goaway.reason.isFinal {
       guard membership.standing == .begun else { return outputs.fatal = warning }
       let cause: Participation.FenceCause =
         switch goaway.reason {
@@ -448,11 +450,6 @@ struct Host: Sendable {
     } else {
       outputs.events.append(.note(severity, warning))
     }
-  }
-
-  /// Nothing that this process could wait for would change the answer.
-  private func isFinal(_ reason: Goaway.Reason) -> Bool {
-    reason == .wipedDisk || reason == .notAMember || reason == .wentBack
   }
 
   /// The node serves no further request, and ends.

@@ -186,7 +186,7 @@ struct Membership: Sendable {
     return now
   }
 
-  private func problem(withNode hello: Hello) -> Goaway? {
+  func problem(withNode hello: Hello) -> Goaway? {
     guard hello.node != configuration.node else {
       return Goaway(.wrongNode, "both sides are node \(hello.node.rawValue)")
     }

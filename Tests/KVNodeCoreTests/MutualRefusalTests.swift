@@ -1,0 +1,98 @@
+import KVBase
+import KVCommand
+import KVLog
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+/// The whole cluster was restored from copies, and node 3 then starts on the directory that it had
+/// before the restore. Node 3 and the other nodes consider each other rolled back.
+@Suite struct MutualRefusalTests {
+  private let cluster: TestCluster
+  private let abandoned: DirectoryHistory
+
+  init() throws {
+    let cluster = try TestCluster(
+      partitions: 1, adjust: { $0.history.starts.begin(nonce: 1, logEnd: .zero) })
+    try cluster.run(milliseconds: 1_000)
+    let copies = cluster.nodes.map(\.core.history)
+    func runFromCopies(nonce: UInt64) throws {
+      for at in 0..<3 { try cluster.setDown(at) }
+      for at in 0..<3 { try Self.start(cluster, at, copies[at], nonce: nonce) }
+      try cluster.run(milliseconds: 2_000)
+    }
+    try runFromCopies(nonce: 2)
+    abandoned = cluster.nodes[2].core.history
+    try runFromCopies(nonce: 3)
+    self.cluster = cluster
+  }
+
+  private static func start(
+    _ cluster: TestCluster, _ at: Int, _ history: DirectoryHistory, nonce: UInt64
+  ) throws {
+    let end = cluster.nodes[at].log.end
+    try cluster.restart(at) {
+      $0.history = history
+      $0.history.starts.begin(nonce: nonce, logEnd: end)
+    }
+  }
+
+  private var fenced: [Bool] { cluster.nodes.map { $0.core.history.fencedBecause != nil } }
+
+  /// Node 3 hears no refusal at first, so it lives long enough to refuse both other nodes.
+  @Test(arguments: [FrameType.goaway, .hello])
+  func theMajorityKeepsRunningAndTheOtherNodeIsFenced(lost: FrameType) throws {
+    var refusals = 0
+    cluster.loses = { from, to, frame in
+      if from == 2, frame.type == .goaway { refusals += 1 }
+      return frame.type == lost && (lost == .hello ? from : to) == 2
+    }
+    try Self.start(cluster, 2, abandoned, nonce: 4)
+    try cluster.run(milliseconds: 3_000)
+    #expect(refusals >= 2)
+    #expect(fenced == [false, false, false])
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 10_000)
+    #expect(fenced == [false, false, true])
+    #expect(cluster.nodes[2].fatal?.contains("older copy") == true)
+    let leader = try #require(cluster.leader(of: "a"))
+    let reply = try #require(try cluster.ask(leader, cluster.put("a", "1")))
+    if case .failed = reply { Issue.record("\(reply)") }
+  }
+
+  @Test func withoutAMajorityBothWaitForTheNodeThatDecides() throws {
+    let second = cluster.nodes[1].core.history
+    try cluster.setDown(1)
+    try Self.start(cluster, 2, abandoned, nonce: 4)
+    try cluster.run(milliseconds: 5_000)
+    #expect(fenced == [false, false, false])
+    try Self.start(cluster, 1, second, nonce: 4)
+    try cluster.run(milliseconds: 5_000)
+    #expect(fenced == [false, false, true])
+  }
+
+  /// One witness is enough against a plain copy, even if that witness is alone.
+  @Test func aRefusalThatIsNotMutualNeedsNoMajority() throws {
+    var copy = DirectoryHistory()
+    copy.starts.begin(nonce: 1, logEnd: .zero)
+    try cluster.setDown(1)
+    try Self.start(cluster, 2, copy, nonce: 4)
+    try cluster.run(milliseconds: 100)
+    #expect(fenced == [false, false, true])
+  }
+
+  @Test func aNodeOfAnEarlierReleaseReadsTheSameRefusal() throws {
+    var plain = ByteWriter()
+    var extended = ByteWriter()
+    var refusal = Goaway(.wentBack, "x")
+    refusal.encode(into: &plain)
+    refusal.unconfirmedSender = Hello(
+      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), incarnation: 4,
+      isBlank: false, software: "s")
+    refusal.encode(into: &extended)
+    refusal.unconfirmedSender?.encode(into: &plain)
+    #expect(extended.bytes == plain.bytes)
+    #expect(try Goaway(decoding: extended.take()) == refusal)
+  }
+}
