@@ -21,18 +21,36 @@ let fuzzing: [SwiftSetting] =
   ProcessInfo.processInfo.environment["KV_FUZZ"] != nil
   ? [.define("LIBFUZZER"), .enableExperimentalFeature("Extern")] : []
 
-func library(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-  .target(name: name, dependencies: dependencies, swiftSettings: settings)
+/// The folders that group the targets below `Sources` and `Tests`.
+enum Group: String {
+  case base = "Base"
+  case algorithms = "Algorithms"
+  case network = "Network"
+  case storage = "Storage"
+  case node = "Node"
+  case client = "Client"
+  case tools = "Tools"
+  case simulation = "Simulation"
+  case harness = "Harness"
+  case repository = "Repository"
+}
+
+func library(_ name: String, in group: Group, _ dependencies: [Target.Dependency]) -> Target {
+  .target(
+    name: name, dependencies: dependencies, path: "Sources/\(group.rawValue)/\(name)",
+    swiftSettings: settings)
 }
 
 func tool(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
-  .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings)
+  .executableTarget(
+    name: name, dependencies: dependencies, path: path ?? "Sources/Tools/\(name)",
+    swiftSettings: settings)
 }
 
 /// Not optimised in any build: that would take longer than it saves.
-func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
+func tests(_ name: String, in group: Group, _ dependencies: [Target.Dependency]) -> Target {
   .testTarget(
-    name: name, dependencies: dependencies,
+    name: name, dependencies: dependencies, path: "Tests/\(group.rawValue)/\(name)",
     swiftSettings: settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])])
 }
 
@@ -57,38 +75,44 @@ let package = Package(
   targets: [
     // Layer 0: system libraries.
     .systemLibrary(
-      name: "CRocksDB", pkgConfig: "rocksdb", providers: [.apt(["librocksdb-dev"])]),
-    .systemLibrary(name: "CLibUV", pkgConfig: "libuv", providers: [.apt(["libuv1-dev"])]),
-    .systemLibrary(name: "CXXHash", pkgConfig: "libxxhash", providers: [.apt(["libxxhash-dev"])]),
-    .systemLibrary(name: "CMalloc"),
+      name: "CRocksDB", path: "Sources/System/CRocksDB", pkgConfig: "rocksdb",
+      providers: [.apt(["librocksdb-dev"])]),
+    .systemLibrary(
+      name: "CLibUV", path: "Sources/System/CLibUV", pkgConfig: "libuv",
+      providers: [.apt(["libuv1-dev"])]),
+    .systemLibrary(
+      name: "CXXHash", path: "Sources/System/CXXHash", pkgConfig: "libxxhash",
+      providers: [.apt(["libxxhash-dev"])]),
+    .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
-    library("KVBase", ["CXXHash"]),
+    library("KVBase", in: .base, ["CXXHash"]),
     // Layer 2.
-    library("KVCommand", ["KVBase"]),
-    library("KVRaft", ["KVBase"]),
-    library("KVPlacement", ["KVBase"]),
-    library("KVGossip", ["KVBase"]),
-    library("KVQuorum", ["KVBase"]),
-    library("KVSaga", ["KVCommand"]),
+    library("KVCommand", in: .base, ["KVBase"]),
+    library("KVRaft", in: .algorithms, ["KVBase"]),
+    library("KVPlacement", in: .algorithms, ["KVBase"]),
+    library("KVGossip", in: .algorithms, ["KVBase"]),
+    library("KVQuorum", in: .algorithms, ["KVBase"]),
+    library("KVSaga", in: .algorithms, ["KVCommand"]),
     // Layer 3.
-    library("KVMoves", ["KVCommand", "KVPlacement"]),
-    library("KVWire", ["KVCommand", "KVQuorum"]),
-    library("KVLink", ["KVWire"]),
-    library("KVLog", ["KVBase"]),
-    library("KVState", ["KVCommand", "KVQuorum", "KVSaga"]),
+    library("KVMoves", in: .algorithms, ["KVCommand", "KVPlacement"]),
+    library("KVWire", in: .network, ["KVCommand", "KVQuorum"]),
+    library("KVLink", in: .network, ["KVWire"]),
+    library("KVLog", in: .storage, ["KVBase"]),
+    library("KVState", in: .storage, ["KVCommand", "KVQuorum", "KVSaga"]),
     // Layer 4.
-    library("KVClientCore", ["KVLink", "KVPlacement"]),
-    library("KVNodeCore", ["KVLink", "KVLog", "KVState", "KVRaft", "KVMoves", "KVGossip"]),
-    library("KVRocks", ["KVState", "CRocksDB"]),
-    library("KVFiles", ["KVLog"]),
-    library("KVLoop", ["KVBase", "CLibUV"]),
+    library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
+    library(
+      "KVNodeCore", in: .node, ["KVLink", "KVLog", "KVState", "KVRaft", "KVMoves", "KVGossip"]),
+    library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
+    library("KVFiles", in: .storage, ["KVLog"]),
+    library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
-    library("KVServer", ["KVNodeCore", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
-    library("KVSimulator", ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
-    library("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
+    library("KVServer", in: .node, ["KVNodeCore", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
+    library("KVSimulator", in: .simulation, ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
+    library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
-    library("KVCommandLine", ["KVClient", "KVMoves"]),
+    library("KVCommandLine", in: .tools, ["KVClient", "KVMoves"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
@@ -119,45 +143,45 @@ let package = Package(
     tool("jepsen-lite", ["JepsenLite"], path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVNodeCore"], path: "Tests/Fuzz",
+      name: "wire-fuzz", dependencies: ["KVNodeCore"], path: "Tests/Support/Fuzz",
       swiftSettings: settings + fuzzing),
     // What the faults of disk and clocks are tried on.
-    .executableTarget(name: "fault-probe", path: "Tests/FaultProbe"),
+    .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
     // What encoded bytes are held against.
-    .target(name: "GoldenBytes", path: "Tests/GoldenBytes", swiftSettings: settings),
+    .target(name: "GoldenBytes", path: "Tests/Support/GoldenBytes", swiftSettings: settings),
     // A server of one dictionary, for clients.
     .target(
-      name: "Loopback", dependencies: ["KVLoop", "KVWire"], path: "Tests/Loopback",
+      name: "Loopback", dependencies: ["KVLoop", "KVWire"], path: "Tests/Support/Loopback",
       swiftSettings: settings),
-    tests("TidyTests", []),
-    tests("KVBaseTests", ["KVBase"]),
-    tests("KVCommandTests", ["KVCommand"]),
-    tests("KVRaftTests", ["KVRaft"]),
-    tests("KVSagaTests", ["KVSaga"]),
-    tests("KVPlacementTests", ["KVPlacement"]),
-    tests("KVMovesTests", ["KVMoves"]),
-    tests("KVGossipTests", ["KVGossip", "GoldenBytes"]),
-    tests("KVQuorumTests", ["KVQuorum", "GoldenBytes"]),
-    tests("KVWireTests", ["KVWire", "GoldenBytes"]),
-    tests("KVLinkTests", ["KVLink"]),
-    tests("KVLogTests", ["KVFiles"]),
-    tests("KVStateTests", ["KVRocks"]),
-    tests("KVClientCoreTests", ["KVClientCore"]),
-    tests("KVClientTests", ["KVClient", "Loopback"]),
-    tests("KVCommandLineTests", ["KVCommandLine"]),
-    tests("KVNodeCoreTests", ["KVNodeCore", "GoldenBytes"]),
-    tests("KVLoopTests", ["KVLoop", "KVWire"]),
-    tests("KVServerTests", ["KVServer"]),
-    tests("KVNodeTests", ["kvnode"]),
-    tests("AdviceTests", ["KVServer", "kvnode", "kvctl"]),
-    tests("KvctlTests", ["kvctl", "Loopback"]),
-    tests("KvbenchTests", ["kvbench"]),
-    tests("KVSimulatorTests", ["KVSimulator"]),
-    tests("JepsenHistoryTests", ["JepsenHistory"]),
-    tests("JepsenNetworkTests", ["JepsenNetwork"]),
-    tests("JepsenFaultsTests", ["JepsenFaults", "fault-probe", "kvnode", "kvctl"]),
-    tests("JepsenReportTests", ["JepsenReport"]),
-    tests("JepsenLiteTests", ["JepsenLite"]),
+    tests("TidyTests", in: .repository, []),
+    tests("KVBaseTests", in: .base, ["KVBase"]),
+    tests("KVCommandTests", in: .base, ["KVCommand"]),
+    tests("KVRaftTests", in: .algorithms, ["KVRaft"]),
+    tests("KVSagaTests", in: .algorithms, ["KVSaga"]),
+    tests("KVPlacementTests", in: .algorithms, ["KVPlacement"]),
+    tests("KVMovesTests", in: .algorithms, ["KVMoves"]),
+    tests("KVGossipTests", in: .algorithms, ["KVGossip", "GoldenBytes"]),
+    tests("KVQuorumTests", in: .algorithms, ["KVQuorum", "GoldenBytes"]),
+    tests("KVWireTests", in: .network, ["KVWire", "GoldenBytes"]),
+    tests("KVLinkTests", in: .network, ["KVLink"]),
+    tests("KVLogTests", in: .storage, ["KVFiles"]),
+    tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
+    tests("KVClientTests", in: .client, ["KVClient", "Loopback"]),
+    tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVNodeCoreTests", in: .node, ["KVNodeCore", "GoldenBytes"]),
+    tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
+    tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVNodeTests", in: .tools, ["kvnode"]),
+    tests("AdviceTests", in: .node, ["KVServer", "kvnode", "kvctl"]),
+    tests("KvctlTests", in: .tools, ["kvctl", "Loopback"]),
+    tests("KvbenchTests", in: .tools, ["kvbench"]),
+    tests("KVSimulatorTests", in: .simulation, ["KVSimulator"]),
+    tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),
+    tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork"]),
+    tests("JepsenFaultsTests", in: .harness, ["JepsenFaults", "fault-probe", "kvnode", "kvctl"]),
+    tests("JepsenReportTests", in: .harness, ["JepsenReport"]),
+    tests("JepsenLiteTests", in: .harness, ["JepsenLite"]),
   ]
 )
 

@@ -1,0 +1,174 @@
+import Foundation
+import Testing
+
+@testable import JepsenLite
+
+@Suite struct ScheduleTextTests {
+  private static let five = StageAbilities(
+    nodes: 5, hasFramedLinks: true, usesFaultLibrary: true)
+  private static let names = NemesisCatalog.nemeses.map(\.name).filter { $0 != "none" }
+
+  /// What a run has done is done again, whatever it was.
+  @Test(arguments: names) func everyFaultIsReadBackAsItWasWritten(_ name: String) throws {
+    for seed in 1...20 as ClosedRange<UInt64> {
+      let rounds = FaultSchedule.make([name], milliseconds: 60_000, seed: seed, Self.five)
+      let faults = rounds.flatMap(\.plans).map { plan in
+        ScheduledFault(
+          startMilliseconds: plan.startMilliseconds, lengthMilliseconds: plan.lengthMilliseconds,
+          action: plan.action.resolved(of: 5, leader: 2),
+          seed: plan.action.hasDice ? plan.seed : 1)
+      }
+      let text = faults.map { "\($0)\n" }.joined()
+      #expect(try FaultSchedule.parse(text) == faults, "\(text)")
+      #expect(!text.contains("leader") && NemesisCatalog.problem(with: faults, Self.five) == nil)
+    }
+  }
+
+  /// The named victims are those that the leader's choice would have been.
+  @Test(arguments: names) func aResolvedFaultHitsTheSame(_ name: String) {
+    for seed in 1...20 as ClosedRange<UInt64> {
+      for plan in FaultSchedule.make([name], milliseconds: 60_000, seed: seed, Self.five)
+        .flatMap(\.plans)
+      {
+        let resolved = plan.action.resolved(of: 5, leader: 4)
+        switch (plan.action, resolved) {
+        case (.partition(let one), .partition(let other)),
+          (.flapping(let one, _), .flapping(let other, _)):
+          #expect(one.cuts(nodes: 5, leader: 4) == other.cuts(nodes: 5, leader: nil))
+        default:
+          #expect(
+            plan.action.choice?.nodes(of: 5, leader: 4)
+              == resolved.choice?.nodes(of: 5, leader: nil))
+        }
+      }
+    }
+  }
+
+  @Test func schedulesAreWrittenByHand() throws {
+    let faults = try FaultSchedule.parse(
+      """
+      # a long one
+      at 10 s: cut n3 for 1 min
+      at 1.25s: cut n1->n2 for 250 ms   # one way
+
+      at 12 s: kill leader for 3 s
+      at 13 s: cut n1,n2/n3 for 3 s
+      """)
+    #expect(faults.map(\.startMilliseconds) == [10_000, 1_250, 12_000, 13_000])
+    #expect(faults.map(\.lengthMilliseconds) == [60_000, 250, 3_000, 3_000])
+    #expect(faults[0].action == .partition(.isolate(.these([3]))))
+    #expect(faults[1].action == .partition(.links([NodeLink(from: 1, to: 2)])))
+    #expect(faults[2].action == .kill(.leader) && faults[2].plan.nemesis == "kill")
+    #expect(faults[3].action == .partition(.groups([[1, 2], [3]])))
+  }
+
+  @Test(arguments: [
+    ("", "no fault"), ("cut n3 for 5 s", "'at' is expected"), ("at 10: cut n3 for 5 s", "no time"),
+    ("at 0 s: cut n3 for 5 s", "1 s at the earliest"), ("at 5 s: cut 3 for 5 s", "names no nodes"),
+    ("at 5 s: cut n3", "'for' is expected"), ("at 5 s: cut n3 for 0 s", "lasts for some time"),
+    ("at 5 s: burn n3 for 1 s", "no order 'burn'"), ("at 5 s: cut n1->n1 for 1 s", "no link"),
+    ("at 5 s: cut n1/n1 for 1 s", "no groups"), ("at 5 s: kill n1 for 5 s now", "too much"),
+    ("at 5 s: throttle many for 5 s", "no whole number"),
+    ("at 5 s: clock n1 for 5 s", "clock n1 by 5000 ms for 5 s"),
+    ("at 5 m: cut n1 for 5 s", "'5 m'"),
+  ])
+  func whatIsWrongWithAScheduleIsSaid(_ text: String, _ what: String) {
+    let problem = #expect(throws: FaultSchedule.Problem.self) { try FaultSchedule.parse(text) }
+    #expect(problem?.text.contains(what) == true, "\(problem?.text ?? "")")
+  }
+
+  @Test func everyOrderHasAnExample() throws {
+    for (order, _) in FaultAction.examples {
+      let faults = try FaultSchedule.parse("at 10 s: \(order) for 5 s")
+      #expect(faults.count == 1)
+      #expect(order.contains("leader") || faults[0].action.order.hasPrefix(order), "\(order)")
+    }
+    // What a run can write can be looked up.
+    for name in Self.names {
+      let plans = FaultSchedule.make([name], milliseconds: 60_000, seed: 1, Self.five)
+        .flatMap(\.plans)
+      for plan in plans {
+        let verb = plan.action.resolved(of: 5, leader: 1).order.prefix { $0 != " " }
+        #expect(FaultAction.example(of: verb) != nil, "\(name): \(verb)")
+      }
+    }
+    let readme = try String(contentsOfFile: Self.readme, encoding: .utf8)
+    for (order, text) in FaultAction.examples {
+      #expect(readme.contains("| `\(order)` | \(text) |"), "\(order)")
+    }
+  }
+
+  private static let readme =
+    URL(filePath: #filePath).deletingLastPathComponent().appending(
+      path: "../../../Jepsen-lite/README.md"
+    ).path
+
+  @Test func faultsThatCanNotBeAreRefused() throws {
+    let three = StageAbilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
+    for (text, what) in [
+      ("kill n4", "no n4"), ("cut n1->n5", "no n5"), ("power-loss n1", "fault library"),
+      ("duplicate 10", "frames"), ("cut n1,n2,n3", "nothing would be cut"), ("cut n9", "no n9"),
+    ] {
+      let faults = try FaultSchedule.parse("at 5 s: \(text) for 5 s")
+      #expect(NemesisCatalog.problem(with: faults, three)?.contains(what) == true, "\(text)")
+    }
+  }
+
+  // MARK: Shrinking
+
+  private func faults(_ count: Int) -> [ScheduledFault] {
+    (1...count).map {
+      ScheduledFault(
+        startMilliseconds: 1000 * $0, lengthMilliseconds: 1000, action: .kill(.these([$0])))
+    }
+  }
+
+  /// The second and the fifth together do it, and only every third time.
+  @Test func onlyFaultsThatMatterAreLeft() {
+    var shrinker = RealShrinker(faults: faults(6))
+    var runs = 0
+    while let candidate = shrinker.next() {
+      runs += 1
+      let starts = candidate.map(\.startMilliseconds)
+      shrinker.tried(
+        isViolated: starts.contains(2000) && starts.contains(5000) && runs.isMultiple(of: 3))
+    }
+    #expect(shrinker.faults.map(\.startMilliseconds) == [2000, 5000])
+  }
+
+  @Test func aReplayIsHeldAgainstItsRun() {
+    var done = faults(3)
+    done[1].startMilliseconds += 40
+    #expect(ReplayCommand.difference(faults(3), done).contains("within 40 ms"))
+    done[2].action = .kill(.these([1]))
+    #expect(ReplayCommand.difference(faults(3), done).contains("other faults"))
+  }
+}
+
+@Suite struct StageOrderTests {
+  private func order(_ line: String) throws -> StageOrder? { try StageOrder(line, nodes: 3) }
+
+  @Test func ordersAreUnderstood() throws {
+    #expect(try order("cut n3") == .cut(.isolate(.these([3]))))
+    #expect(try order("cut n1 n2") == .cut(.groups([[1], [2]])))
+    #expect(try order("cut n1->n2") == .cut(.links([NodeLink(from: 1, to: 2)])))
+    #expect(try order("slow 100 ms") == .slow(node: nil, milliseconds: 100))
+    #expect(try order("slow n2 1 s") == .slow(node: 2, milliseconds: 1000))
+    #expect(try order("kill n2 n3") == .kill([2, 3]) && order("start n2") == .start([2]))
+    #expect(try order("  # nothing") == nil && order("") == nil)
+    #expect(try order("quit") == .quit && order("heal") == .heal)
+  }
+
+  @Test(arguments: [
+    "cut", "cut n4", "kill 2", "kill n2 now", "melt n1", "slow", "heal n1", "cut n1 n7",
+    "cut leader", "kill leader",
+  ])
+  func othersAreRefusedInASentence(_ line: String) {
+    let problem = #expect(throws: FaultSchedule.Problem.self) { try order(line) }
+    #expect(problem?.text.isEmpty == false)
+  }
+
+  @Test func helpFitsTheScreen() {
+    for line in StageOrder.overview.split(separator: "\n") { #expect(line.count <= 78, "\(line)") }
+  }
+}

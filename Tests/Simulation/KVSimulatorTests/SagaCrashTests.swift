@@ -1,0 +1,84 @@
+import Foundation
+import KVBase
+import KVCommand
+import KVSaga
+import Testing
+
+@testable import KVSimulator
+
+/// The examples on a simulated cluster that loses a node at every single entry that any of them
+/// applies: the one that leads the home, those that lead the partitions of the keys, and followers.
+@Suite struct SagaCrashTests {
+  private static func plan(_ file: String, _ inputs: [String: String]) throws -> SagaPlan {
+    let path = URL(filePath: #filePath).deletingLastPathComponent()
+      .appending(path: "../../../examples/sagas/\(file).json")
+    let definition = try SagaDefinition(parsing: Array(Data(contentsOf: path)))
+    return try definition.plan(
+      inputs: inputs, createdMilliseconds: SimulatedClock.wallStart
+    ) { KeyspaceDescriptor(id: .default, name: $0, mode: .cp) }
+  }
+
+  private static var setup: SagaPlan {
+    let steps = [("account/al", 100), ("stock/tea", 2)].map { key, value in
+      SagaOperation(
+        .default, Bytes(key), .add(delta: Int64(value), minimum: 0, maximum: 1000),
+        role: .compensatable)
+    }
+    return SagaPlan(
+      createdMilliseconds: SimulatedClock.wallStart, title: "setup", steps: steps)
+  }
+
+  private static func run(_ plan: SagaPlan, powerLossAt entry: UInt64?) throws -> SimulationReport {
+    var profile = SimulationProfile(name: "calm")
+    profile.workload.script = [setup, plan]
+    profile.workload.clients = 1
+    profile.workload.lanes = 1
+    var options = SimulationOptions(seed: 11, profile: profile, seconds: 2)
+    options.powerLossAtEntry = entry
+    return try Simulation(options).run()
+  }
+
+  @Test(arguments: [
+    (
+      "transfer", ["from": "al", "to": "bo", "amount": "30"],
+      ["account/al": "70", "account/bo": "30", "stock/tea": "2"]
+    ),
+    ("transfer", ["from": "al", "to": "bo", "amount": "300"], [:]),
+    (
+      "order", ["id": "7", "customer": "al", "item": "tea", "price": "30"],
+      ["account/al": "70", "order/7": "al buys tea; left: 1; paid", "stock/tea": "1"]
+    ),
+    ("order", ["id": "7", "customer": "al", "item": "tea", "price": "300"], [:]),
+    (
+      "signup", ["user": "al", "email": "a@b"],
+      [
+        "account/al": "100", "count/users": "1", "email/a@b": "al", "stock/tea": "2",
+        "user/al": "a@b",
+      ]
+    ),
+  ])
+  func examplesEndWholeOrUndoneWhicheverNodeEndsAtWhicheverEntry(
+    _ file: String, _ inputs: [String: String], _ whole: [String: String]
+  ) throws {
+    let plan = try Self.plan(file, inputs)
+    let calm = try Self.run(plan, powerLossAt: nil)
+    let undone = ["account/al": "100", "stock/tea": "2"]
+    #expect(calm.records == (whole.isEmpty ? undone : whole))
+    let entries = calm.counts.entriesApplied
+    try #require(entries > 60)
+    var wholeEnds = 0
+    for entry in 1...entries {
+      let report = try Self.run(plan, powerLossAt: entry)
+      #expect(report.violations == [], "entry \(entry)")
+      let ended = report.counts.sagas["completed", default: 0]
+      let isWhole = ended == 2 && report.records == whole
+      let isUndone = ended == 1 && report.records == undone
+      #expect(isWhole || isUndone, "entry \(entry): \(report.records), \(report.counts.sagas)")
+      if isWhole { wholeEnds += 1 }
+      // What was undone in the calm run can't be whole in another.
+      if whole.isEmpty { #expect(isUndone, "entry \(entry)") }
+    }
+    // A new leader goes on where the last one was, and does not give up.
+    #expect(whole.isEmpty || wholeEnds * 10 >= Int(entries) * 9, "\(wholeEnds) of \(entries)")
+  }
+}
