@@ -23,18 +23,20 @@ enum Banned {
     isRepeatable(file) && file.module != "KVSimulator"
   }
 
-  private static let tools: Set<String> = [
+  static let tools: Set<String> = [
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCommandLine",
   ]
 
   /// Cores that may say `unsafe`, each for a reason given there.
-  private static let unsafeCores: Set<String> = ["Sources/KVPlacement/Ring.swift"]
+  static let unsafeCores: Set<String> = ["Sources/Algorithms/KVPlacement/Ring.swift"]
 
   /// What can be done about a data directory is said in one place.
   @Sendable private static func mayNotAdvise(_ file: SourceFile) -> Bool {
     file.path.hasPrefix("Sources/") && !tools.contains(file.module)
-      && file.path != "Sources/KVBase/DirectoryAdvice.swift"
+      && file.path != adviceFile
   }
+
+  static let adviceFile = "Sources/Base/KVBase/Diagnostics/DirectoryAdvice.swift"
 
   @Sendable private static func source(_ file: SourceFile) -> Bool { file.isSource }
   @Sendable private static func everything(_ file: SourceFile) -> Bool { true }

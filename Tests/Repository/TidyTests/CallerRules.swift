@@ -19,7 +19,7 @@ enum Callers {
   /// What stays without a caller, by file and name, each with its reason. Each must still be a
   /// finding.
   static let exceptions: [String: [String: String]] = [
-    "Sources/KVRaft/RaftCore.swift": [
+    "Sources/Algorithms/KVRaft/RaftCore.swift": [
       "installAbandoned": "the other end of `beginInstall`, beside `installed`"
     ],
     "Jepsen-lite/JepsenHistory/Promises/Promises+Staleness.swift": [

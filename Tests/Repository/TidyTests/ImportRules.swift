@@ -65,6 +65,8 @@ enum Imports {
     var line: Int
     var dependencies: [String] = []
     var path: String?
+
+    var folder: String { path?.split(separator: "/").last.map(String.init) ?? name }
   }
 
   /// Libraries that a target needs at run time only, each with its reason.
@@ -83,8 +85,7 @@ enum Imports {
     }
     var result: [Finding] = []
     for target in targets {
-      let folder = target.path?.split(separator: "/").last.map(String.init) ?? target.name
-      guard let names = imported[folder] else { continue }
+      guard let names = imported[target.folder] else { continue }
       for dependency in target.dependencies
       where libraries.contains(dependency) && !names.contains(dependency) {
         guard withoutImport[target.name]?.contains(dependency) != true else { continue }
@@ -108,7 +109,8 @@ enum Imports {
     var result: [Target] = []
     for (line, arguments) in targetTexts(of: manifest) {
       let parts = arguments.split(separator: "\"", omittingEmptySubsequences: false)
-      guard parts.count > 1 else { continue }
+      // The manifest's helper functions take the name as a parameter and declare no target.
+      guard parts.count > 1, !parts[0].contains("name: name") else { continue }
       var target = Target(name: String(parts[1]), line: line)
       var position = 3
       while position < parts.count {

@@ -4,8 +4,12 @@
 /// Finds names that a file, or another of the same type (`Type.swift`, `Type+More.swift`), declares
 /// as dictionaries or sets, and then where they are iterated. Sorting first is fine.
 enum Iteration {
+  static func applies(to file: SourceFile) -> Bool {
+    Banned.isCore(file) || file.isSource && file.module == "KVSimulator"
+  }
+
   static func findings(_ files: [SourceFile]) -> [Finding] {
-    let cores = files.filter { Banned.isCore($0) || $0.path.hasPrefix("Sources/KVSimulator/") }
+    let cores = files.filter(applies)
     var names: [String: Set<String>] = [:]
     for file in cores {
       names[family(file), default: []].formUnion(unorderedNames(file))

@@ -56,7 +56,7 @@ enum Layers {
   static let simulated: Set<String> = ["KVWire", "KVLog", "KVState", "KVSimulator"]
 
   /// Modules that call the system: files, sockets, threads, signals.
-  private static let system: Set<String> = [
+  static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "JepsenLite",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",
@@ -142,19 +142,13 @@ enum Layers {
   /// table, or fewer.
   static func manifestFindings(_ file: SourceFile) -> [Finding] {
     guard file.path == "Package.swift" else { return [] }
-    var result: [Finding] = []
-    for number in 0..<file.lineCount {
-      let line = file.text(ofLine: number)
-      let quoted = line.split(separator: "\"", omittingEmptySubsequences: false)
-      let opening = quoted[0].trimmingPrefix { $0 == " " }
-      guard opening == "library(" || opening == "tool(", quoted.count > 2 else { continue }
-      let names = quoted.enumerated().filter { $0.offset % 2 == 1 }.map { String($0.element) }
-      let allowed = table.first { $0.module == names[0] }?.imports
-      for name in names.dropFirst() where !name.contains("/") {
-        guard let allowed, !allowed.contains(name) else { continue }
-        result.append(file.finding(number, "\(names[0]) depends on \(name): not in its row"))
+    return Imports.targets(of: file).flatMap { target -> [Finding] in
+      guard let allowed = table.first(where: { $0.module == target.name })?.imports else {
+        return []
+      }
+      return target.dependencies.filter { !allowed.contains($0) }.map {
+        file.finding(target.line, "\(target.name) depends on \($0): not in its row")
       }
     }
-    return result
   }
 }

@@ -3,7 +3,7 @@ import Testing
 /// The rules about what is declared and used catch the faults that they are there for, and let
 /// their neighbours pass.
 @Suite struct PlantedCodeTests {
-  private static let path = "Sources/KVRaft/Planted.swift"
+  private static let path = "Sources/Algorithms/KVRaft/Planted.swift"
 
   private func index(_ texts: (path: String, text: String)...) -> CodeIndex {
     CodeIndex(texts.map { SourceFile(path: $0.path, text: $0.text) })
@@ -63,7 +63,7 @@ import Testing
   }
 
   @Test func whatOnlyTestsUseIsFoundUnlessItSaysSo() {
-    let test = ("Tests/KVRaftTests/Planted.swift", "func f() { probe(); _ = T().probe }")
+    let test = ("Tests/Algorithms/KVRaftTests/Planted.swift", "func f() { probe(); _ = T().probe }")
     func findings(_ text: String) -> [Int] {
       Callers.findings(index((Self.path, text), test)).map(\.line)
     }
@@ -97,7 +97,7 @@ import Testing
   // MARK: Imports
 
   private static let base = (
-    "Sources/KVBase/Planted.swift",
+    "Sources/Base/KVBase/Planted.swift",
     "package struct Thing {\n  package var size = 1\n  package func grow(by n: Int) {}\n"
       + "  private var own = 1\n}\npackage func make() -> Thing { Thing() }"
   )
@@ -136,11 +136,12 @@ import Testing
         ]
         """)
     let files = [
-      ("Sources/KVBase/A.swift", "import CXXHash"), ("Sources/KVRaft/A.swift", "import KVBase"),
-      ("Sources/KVWire/A.swift", "import KVBase"),
+      ("Sources/Base/KVBase/A.swift", "import CXXHash"),
+      ("Sources/Algorithms/KVRaft/A.swift", "import KVBase"),
+      ("Sources/Network/KVWire/A.swift", "import KVBase"),
       ("Jepsen-lite/JepsenLite/A.swift", "import KVWire"),
-      ("Sources/kvctl/A.swift", "import KVWire"),
-      ("Tests/KVRaftTests/A.swift", "@testable import KVRaft"),
+      ("Sources/Tools/kvctl/A.swift", "import KVWire"),
+      ("Tests/Algorithms/KVRaftTests/A.swift", "@testable import KVRaft"),
     ].map { SourceFile(path: $0, text: $1) }
     #expect(Imports.manifestFindings(manifest, files).map(\.line) == [5, 6])
   }
@@ -149,8 +150,14 @@ import Testing
 
   @Test func aNameThatIsGoneIsFoundInTheWayOfARequest() {
     let code = index(
-      ("Sources/KVWire/A.swift", "struct Request { enum Kind { case get } }\nfunc send() {}"),
-      ("Sources/KVNodeCore/A.swift", "struct NodeCore {}\nextension NodeCore { func finish() {} }"))
+      (
+        "Sources/Network/KVWire/A.swift",
+        "struct Request { enum Kind { case get } }\nfunc send() {}"
+      ),
+      (
+        "Sources/Node/KVNodeCore/A.swift",
+        "struct NodeCore {}\nextension NodeCore { func finish() {} }"
+      ))
     func findings(_ line: String) -> Int {
       let text = "## Words\n`gone`\n## The way of a request\n\n\(line)\n\n## Layers\n`gone`\n"
       return Documents.findings(SourceFile(path: "ARCHITECTURE.md", text: text), code).count

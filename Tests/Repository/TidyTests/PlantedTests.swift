@@ -2,7 +2,9 @@ import Testing
 
 /// Each rule catches the fault that it is there for, and lets its neighbour pass.
 @Suite struct PlantedTests {
-  private func file(_ text: String, _ path: String = "Sources/KVRaft/Planted.swift") -> SourceFile {
+  private func file(_ text: String, _ path: String = "Sources/Algorithms/KVRaft/Planted.swift")
+    -> SourceFile
+  {
     SourceFile(path: path, text: text)
   }
 
@@ -19,7 +21,7 @@ import Testing
     ("KVState", "import Foundation"), ("KVWire", "import Glibc"),
   ])
   func aForbiddenImportIsFound(_ module: String, _ line: String) {
-    #expect(Layers.findings(file("\(line)\n", "Sources/\(module)/Planted.swift")).count == 1)
+    #expect(Layers.findings(file("\(line)\n", "Sources/Group/\(module)/Planted.swift")).count == 1)
   }
 
   @Test(arguments: [
@@ -31,7 +33,7 @@ import Testing
     ("KVBase", "internal import CXXHash"),
   ])
   func anAllowedImportPasses(_ module: String, _ line: String) {
-    #expect(Layers.findings(file("\(line)\n", "Sources/\(module)/Planted.swift")).isEmpty)
+    #expect(Layers.findings(file("\(line)\n", "Sources/Group/\(module)/Planted.swift")).isEmpty)
   }
 
   @Test func theHarnessIsHeldToo() {
@@ -89,8 +91,8 @@ import Testing
 
   // Words.
 
-  private static let anywhere = "Sources/KVServer/Planted.swift"
-  private static let core = "Sources/KVRaft/Planted.swift"
+  private static let anywhere = "Sources/Node/KVServer/Planted.swift"
+  private static let core = "Sources/Algorithms/KVRaft/Planted.swift"
 
   /// A word that must not stand in this file either is broken by a `~`.
   private static let banned: [(String, String)] = [
@@ -103,12 +105,13 @@ import Testing
     (core, "x.hashValue"), (core, "func f(_ a: any P)"), (core, "func f() async {"),
     (core, "await f()"), (core, "let m = Mutex(1)"), (core, "let m = Locked(1)"),
     (anywhere.replacing("KVServer", with: "KVLoop"), "let m = Mutex(1)"),
-    ("Tests/KVLoopTests/Planted.swift", "let m = Mutex(1)"), (core, "f(_ done: @escaping Done)"),
+    ("Tests/Network/KVLoopTests/Planted.swift", "let m = Mutex(1)"),
+    (core, "f(_ done: @escaping Done)"),
     (core, "unsafe bytes.withUnsafeBytes { 1 }"), (core, "let text = \"\\(Date())\""),
-    ("Sources/KVSimulator/Planted.swift", "Bool.random()"),
-    ("Sources/KVBase/Planted.swift", "let x: any P"),
-    ("Sources/KVState/Planted.swift", "let now = Date()"),
-    ("Tests/KVRaftTests/Planted.swift", "let x = try! f()"),
+    ("Sources/Simulation/KVSimulator/Planted.swift", "Bool.random()"),
+    ("Sources/Base/KVBase/Planted.swift", "let x: any P"),
+    ("Sources/Storage/KVState/Planted.swift", "let now = Date()"),
+    ("Tests/Algorithms/KVRaftTests/Planted.swift", "let x = try! f()"),
     ("deploy/planted", "cd /~root/kv"), ("README.md", "see /~home/me/kv"),
     (anywhere, "let path = \"/~tmp/kv\""), ("README.md", "see DESIGN~.md"),
     (".ci/run", "cd /~work/kv"), (anywhere, "\"choose another --data-dir\""),
@@ -121,14 +124,14 @@ import Testing
   }
 
   private static let allowed: [(String, String)] = [
-    ("Sources/KVState/Planted.swift", "let m = Locked(1)"), (anywhere, "let x = try f()"),
+    ("Sources/Storage/KVState/Planted.swift", "let m = Locked(1)"), (anywhere, "let x = try f()"),
     (anywhere, "// try! is banned"), (anywhere, "let d = Date()"),
     (anywhere, "let s = \"fatalError(\""), (anywhere, "blueprint(1)"), (anywhere, "/* as! */"),
-    ("Sources/kvctl/main.swift", "print(1)"), (core, "list.shuffled(using: &random)"),
+    ("Sources/Tools/kvctl/main.swift", "print(1)"), (core, "list.shuffled(using: &random)"),
     (core, "let many = 1"), (core, "precondition(a == b)"), (core, "random.below(9)"),
-    ("Tests/KVRaftTests/Planted.swift", "print(1)"), (anywhere, "func f(_ a: any P)"),
+    ("Tests/Algorithms/KVRaftTests/Planted.swift", "print(1)"), (anywhere, "func f(_ a: any P)"),
     ("deploy/planted", "cd \"$root/build\""), (core, "let isUnsafe = 1"),
-    ("Sources/kvctl/main.swift", "\"kvctl import data.jsonl\""),
+    ("Sources/Tools/kvctl/main.swift", "\"kvctl import data.jsonl\""),
   ]
 
   @Test(arguments: allowed)
@@ -150,9 +153,9 @@ import Testing
   }
 
   @Test func iteratingInAnotherFileOfTheTypeIsFound() {
-    let state = file("var peers: [NodeID: Peer]", "Sources/KVRaft/Group.swift")
-    let more = file("for p in peers {", "Sources/KVRaft/Group+Votes.swift")
-    let other = file("for p in peers {", "Sources/KVRaft/Other.swift")
+    let state = file("var peers: [NodeID: Peer]", "Sources/Algorithms/KVRaft/Group.swift")
+    let more = file("for p in peers {", "Sources/Algorithms/KVRaft/Group+Votes.swift")
+    let other = file("for p in peers {", "Sources/Algorithms/KVRaft/Other.swift")
     #expect(Iteration.findings([state, more, other]).map(\.path) == [more.path])
   }
 

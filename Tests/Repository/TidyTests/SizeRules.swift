@@ -7,15 +7,15 @@ enum Sizes {
 
   /// Files that may pass `fileLines`, each with its reason. Never past `fileLinesEver`.
   static let longFiles: [String: String] = [
-    "Sources/KVState/ApplyTurn.swift":
+    "Sources/Storage/KVState/Apply/ApplyTurn.swift":
       "every kind of entry in one place; what each does is decided by its parts",
-    "Sources/KVNodeCore/RaftGroup/RaftGroup.swift":
+    "Sources/Node/KVNodeCore/RaftGroup/RaftGroup.swift":
       "every input of an engine in one place; what each means is decided by its parts",
-    "Sources/KVNodeCore/Host/Host.swift":
+    "Sources/Node/KVNodeCore/Host/Host.swift":
       "every input of a host in one place; what each means is decided by its parts",
-    "Sources/KVNodeCore/Shard/Shard.swift":
+    "Sources/Node/KVNodeCore/Shard/Shard.swift":
       "every input of a shard in one place; the engines and the ap plane decide",
-    "Sources/KVNodeCore/Quorum/QuorumReplica.swift":
+    "Sources/Node/KVNodeCore/AP/QuorumReplica.swift":
       "every input of an engine in one place; what each means is decided by its parts",
   ]
 

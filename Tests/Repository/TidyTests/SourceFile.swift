@@ -1,4 +1,5 @@
 import Foundation
+import Testing
 
 /// A text file of the repository, by its path from the root. Rules work on bytes: in a debug build
 /// they are many times cheaper than characters.
@@ -25,10 +26,11 @@ struct SourceFile: Sendable {
   var isSwift: Bool { path.hasSuffix(".swift") }
   var isSource: Bool { isSwift && (path.hasPrefix("Sources/") || path.hasPrefix("Jepsen-lite/")) }
 
-  /// The module that the file belongs to: the folder below `Sources`, `Jepsen-lite` or `Tests`.
+  /// The file's module: `Sources/GROUP/MODULE`, `Tests/GROUP/MODULE` or `Jepsen-lite/MODULE`.
   var module: String {
-    let parts = path.split(separator: "/")
-    return parts.count > 1 ? String(parts[1]) : ""
+    let folders = path.split(separator: "/").dropLast()
+    let depth = folders.first == "Jepsen-lite" ? 1 : 2
+    return folders.count > depth ? String(folders[depth]) : ""
   }
 
   var name: String { String(path.split(separator: "/").last ?? "") }
@@ -100,6 +102,7 @@ enum Repository {
   /// The folder that holds `Package.swift`, found from where this file was compiled.
   static let root: URL = URL(filePath: #filePath).resolvingSymlinksInPath()
     .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent()
 
   /// What is written by hand and belongs to the repository. Each file is read once.
   static let files: [SourceFile] = {
@@ -127,4 +130,14 @@ enum Repository {
   }()
 
   static let index = CodeIndex(files)
+
+  /// The files that a rule applies to. The test fails if there are none, because a rule whose files
+  /// have moved would otherwise pass without checking anything.
+  static func files(
+    sourceLocation: SourceLocation = #_sourceLocation, where applies: (SourceFile) -> Bool
+  ) throws -> [SourceFile] {
+    let matching = files.filter(applies)
+    try #require(!matching.isEmpty, "the rule matches no file", sourceLocation: sourceLocation)
+    return matching
+  }
 }

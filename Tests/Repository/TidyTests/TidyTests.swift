@@ -3,71 +3,100 @@ import Testing
 
 /// Holds the repository against its own rules.
 @Suite struct TidyTests {
-  @Test func theSourcesAreFound() {
-    #expect(Repository.files.contains { $0.path == "Package.swift" })
-    #expect(Repository.files.contains { $0.path == "Sources/KVBase/Bytes.swift" })
-    #expect(Repository.files.count { $0.isSource } > 20)
+  @Test func theSourcesAreFound() throws {
+    #expect(try Repository.files(where: \.isSource).count > 20)
+    _ = try manifest()
   }
 
-  @Test func importsFollowTheLayers() { expectNone(Repository.files.flatMap(Layers.findings)) }
-
-  @Test func thePackageFollowsTheLayers() {
-    expectNone(Repository.files.flatMap(Layers.manifestFindings))
+  @Test func aRuleThatMatchesNoFileFails() {
+    withKnownIssue { _ = try Repository.files { $0.path == "no such file" } }
   }
 
-  @Test func filesFunctionsAndLinesAreShort() {
+  @Test func everyModuleThatARuleNamesHasFiles() {
+    let named = Set(Layers.table.map(\.module)).union(Layers.cores).union(Layers.simulated)
+      .union(Layers.system).union(Banned.tools)
+    #expect(named.subtracting(Repository.files.map(\.module)).isEmpty)
+  }
+
+  @Test func importsFollowTheLayers() throws {
+    expectNone(try Repository.files(where: \.isSource).flatMap(Layers.findings))
+  }
+
+  @Test func thePackageFollowsTheLayers() throws {
+    expectNone(Layers.manifestFindings(try manifest()))
+  }
+
+  @Test func filesFunctionsAndLinesAreShort() throws {
+    _ = try Repository.files(where: \.isSwift)
     expectNone(Repository.files.flatMap(Sizes.findings))
   }
 
-  @Test func longFilesExist() {
-    for (path, _) in Sizes.longFiles {
+  @Test func exemptFilesExist() {
+    for path in Array(Sizes.longFiles.keys) + Banned.unsafeCores + [Banned.adviceFile] {
       #expect(Repository.files.contains { $0.path == path }, "\(path) is gone: remove its row")
     }
   }
 
-  @Test func bannedWordsAreAbsent() { expectNone(Repository.files.flatMap(Banned.findings)) }
-
-  @Test func coresDoNotIterateDictionaries() { expectNone(Iteration.findings(Repository.files)) }
-
-  @Test func declarationsHaveCallers() {
-    expectNone(Callers.findings(Repository.index))
-    #expect(Callers.staleExceptions(Repository.index).isEmpty)
-  }
-
-  @Test func parametersAreUsed() {
-    expectNone(Callers.parameterFindings(Repository.index))
-  }
-
-  @Test func importsAreUsed() {
-    expectNone(Imports.findings(Repository.index))
-  }
-
-  @Test func dependenciesAreImported() {
-    for file in Repository.files where file.path == "Package.swift" {
-      expectNone(Imports.manifestFindings(file, Repository.files))
+  @Test func bannedWordsAreAbsent() {
+    for rule in Banned.rules {
+      #expect(Repository.files.contains(where: rule.applies), "`\(rule.word)` matches no file")
     }
+    expectNone(Repository.files.flatMap(Banned.findings))
   }
 
-  @Test func theWayOfARequestNamesWhatThereIs() {
-    for file in Repository.files where file.path == "ARCHITECTURE.md" {
-      expectNone(Documents.findings(file, Repository.index))
+  @Test func coresDoNotIterateDictionaries() throws {
+    expectNone(Iteration.findings(try Repository.files(where: Iteration.applies)))
+  }
+
+  @Test func declarationsHaveCallers() throws {
+    expectNone(Callers.findings(try index()))
+    #expect(Callers.staleExceptions(try index()).isEmpty)
+  }
+
+  @Test func parametersAreUsed() throws {
+    expectNone(Callers.parameterFindings(try index()))
+  }
+
+  @Test func importsAreUsed() throws {
+    expectNone(Imports.findings(try index()))
+  }
+
+  @Test func dependenciesAreImported() throws {
+    let targets = Imports.targets(of: try manifest())
+    let modules = Set(Repository.files.map(\.module))
+    #expect(targets.count >= Layers.table.count)
+    for target in targets { #expect(modules.contains(target.folder), "\(target.name) has no file") }
+    expectNone(Imports.manifestFindings(try manifest(), Repository.files))
+  }
+
+  @Test func theWayOfARequestNamesWhatThereIs() throws {
+    expectNone(Documents.findings(try file("ARCHITECTURE.md"), try index()))
+  }
+
+  @Test func theTrackRecordNamesWhatThereIs() throws {
+    expectNone(TrackRecord.findings(try file("Tests/TRACK-RECORD.md"), try index()))
+  }
+
+  @Test func scriptsCanBeRun() throws {
+    let scripts = try Repository.files {
+      ($0.path.hasPrefix("deploy/") || $0.path == ".ci/run") && $0.bytes.starts(with: "#!".utf8)
     }
-  }
-
-  @Test func theTrackRecordNamesWhatThereIs() {
-    for file in Repository.files where file.path == "Tests/TRACK-RECORD.md" {
-      expectNone(TrackRecord.findings(file, Repository.index))
-    }
-  }
-
-  @Test func scriptsCanBeRun() {
-    for file in Repository.files
-    where file.path.hasPrefix("deploy/") || file.path == ".ci/run" {
-      guard file.bytes.starts(with: "#!".utf8) else { continue }
+    for file in scripts {
       let path = Repository.root.appending(path: file.path).path
       #expect(
         FileManager.default.isExecutableFile(atPath: path), "\(file.path) lacks its executable bit")
     }
+  }
+
+  private func file(_ path: String) throws -> SourceFile {
+    try Repository.files { $0.path == path }[0]
+  }
+
+  private func manifest() throws -> SourceFile { try file("Package.swift") }
+
+  private func index() throws -> CodeIndex {
+    _ = try Repository.files { $0.isSource && !$0.module.isEmpty }
+    return Repository.index
   }
 
   private func expectNone(_ findings: [Finding]) {
