@@ -1,28 +1,30 @@
 internal import KVBase
 
-/// What a replica must not forget (Raft paper figure 2, "persistent state on all servers"): term
-/// and vote, and the log with its configurations.
+/// The state that a replica must keep across restarts: term, vote, and the log with its
+/// configurations (Raft paper figure 2, "persistent state on all servers").
 ///
-/// Every change goes through this type, which therefore knows what the next persist must carry, and
-/// what a message that vouches for some of it must wait for (`durability`). Nothing here decides
-/// anything.
+/// All changes go through this type. It therefore knows the contents of the next persist request,
+/// and which write a message must wait for before it may be sent (`durability`). It makes no
+/// protocol decisions.
 ///
-/// Invariants: the term is at least that of every entry; the tail in memory reaches back to the
-/// first entry that is not durable; the configuration in force is that of the log's last
-/// configuration entry.
+/// Invariants:
+/// - The current term is at least the term of every entry.
+/// - The in-memory tail includes every entry that is not yet durable.
+/// - The current configuration is the last configuration in the log.
 struct PersistentState: Sendable {
   private let id: ReplicaID
   private(set) var hardState: HardState
   private(set) var log: RaftLog
   private(set) var durability: Durability
-  /// The highest log time seen.
+  /// The highest log time seen, in milliseconds.
   private(set) var logTime: UInt64
-  /// The configuration in force, the index of its entry, and whether this replica votes in it: kept
-  /// beside the log, since they are asked for much more often than they change.
+  /// The current configuration, the index of its entry, and whether this replica is a voter in it.
+  /// These are cached from the log because they are read much more often than they change.
   private(set) var configuration: GroupConfiguration
   private(set) var configurationIndex: LogIndex
   private(set) var isVoter: Bool
-  /// The entries of one message, all of which were new: the next persist carries the same array.
+  /// The entries of an append request, if all of them were new. The next persist request reuses
+  /// this array.
   private var received: [LogEntry] = []
 
   init(_ recovery: RaftRecovery, id: ReplicaID) {
@@ -38,12 +40,13 @@ struct PersistentState: Sendable {
   }
 
   var term: Term { hardState.term }
-  /// The last entry that is durable here.
+  /// Index of the last entry that is durable on this replica.
   var stableIndex: LogIndex { durability.stableIndex }
 
   // MARK: Term and vote
 
-  /// A term never goes back, and a vote in it never changes (Raft paper §5.2).
+  /// Advances to `term`. The term never decreases, and a vote never changes within a term (Raft
+  /// paper §5.2).
   mutating func enter(_ term: Term, votingFor vote: ReplicaID? = nil) {
     precondition(term > hardState.term, "term \(term) entered after \(hardState.term)")
     hardState = HardState(term: term, vote: vote)
@@ -61,8 +64,8 @@ struct PersistentState: Sendable {
   #if PlantedFaults
     mutating func forgetVote() { hardState.vote = nil }
 
-    /// The next persist carries the entry before its first one as well, where that is of this term
-    /// and comes after `commit`.
+    /// Planted fault: extends the next persist request backwards by one entry, if that entry is
+    /// from the current term and comes after `commit`.
     mutating func writeAgain(after commit: LogIndex) {
       guard let from = durability.dirtyFrom, from.previous > commit,
         from.previous >= log.tailFirst, log.term(at: from.previous) == term
@@ -71,9 +74,9 @@ struct PersistentState: Sendable {
     }
   #endif
 
-  // MARK: The log
+  // MARK: Log
 
-  /// As leader: appends an entry of the present term, stamped.
+  /// Appends an entry of the current term, stamped with the log time. Leader only.
   mutating func appendOwn(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64,
     configuration: GroupConfiguration? = nil
@@ -91,14 +94,15 @@ struct PersistentState: Sendable {
 
   enum Merge: Sendable {
     case done
-    /// The log has an entry of another term there, which is committed: one of the two leaders broke
-    /// Raft's rules.
+    /// The leader's entry conflicts with a committed entry of another term. One of the two leaders
+    /// violated the Raft protocol.
     case conflict(LogIndex, committedTerm: Term, receivedTerm: Term)
   }
 
-  /// As follower: appends what is new of a well-formed message of the leader. What is already there
-  /// stays: a message may be old, and entries after its last one may have been acknowledged. Only
-  /// an entry of another term removes anything.
+  /// Appends the new entries of a well-formed append request. Follower only.
+  ///
+  /// The log is truncated only at an entry whose term conflicts. Otherwise existing entries are
+  /// kept, because the request may be old and this replica may have acknowledged later entries.
   mutating func merge(
     _ entries: [LogEntry], commitIndex: LogIndex, into outputs: inout RaftOutputs
   ) -> Merge {
@@ -145,7 +149,7 @@ struct PersistentState: Sendable {
     if log.truncate(after: index) { configurationChanged(into: &outputs) }
   }
 
-  /// A follower may become a learner by it, or the other way round.
+  /// A configuration change can turn a follower into a learner or a learner into a follower.
   private mutating func configurationChanged(into outputs: inout RaftOutputs) {
     let wasVoter = isVoter
     refreshConfiguration()
@@ -160,7 +164,7 @@ struct PersistentState: Sendable {
     isVoter = present.configuration.isVoter(id)
   }
 
-  /// A snapshot was installed, durably: the log begins after it.
+  /// Resets the log to start after a snapshot that has been installed durably.
   mutating func install(index: LogIndex, term: Term, configuration: GroupConfiguration) {
     received = []
     log.reset(index: index, term: term, configuration: configuration)
@@ -168,14 +172,15 @@ struct PersistentState: Sendable {
     refreshConfiguration()
   }
 
-  /// The state has reached that log time: that of entries which this process has not seen.
+  /// Raises the log time to that of the applied state, which may come from entries that this
+  /// process has not seen.
   mutating func note(logTime: UInt64) { self.logTime = max(self.logTime, logTime) }
 
-  /// The store no longer keeps entries up to and including `index`.
+  /// Records that the log store has discarded the entries up to and including `index`.
   mutating func compact(through index: LogIndex) { log.compact(through: index) }
 
-  /// Keeps the memory bounded. What is not durable stays; what is not applied stays while there is
-  /// room for it.
+  /// Evicts entries from memory to bound the size of the tail. Entries that are not durable are
+  /// never evicted. Unapplied entries are kept as long as they fit in their budget.
   mutating func evict(applied: LogIndex, settings: RaftSettings) {
     log.evict(through: min(applied, stableIndex), maxBytes: settings.tailBytes)
     let unapplied = min(settings.unappliedTailBytes, settings.uncommittedBytes)
@@ -184,7 +189,8 @@ struct PersistentState: Sendable {
 
   // MARK: Durability
 
-  /// Emits what changed since the last persist, if anything did; the entries in it.
+  /// Emits a persist request for all changes since the previous request, if there are any. Returns
+  /// the entries in the request.
   mutating func emitPersist(into outputs: inout RaftOutputs) -> EntryBatch {
     guard durability.isDirty else { return EntryBatch() }
     var entries = changedEntries
@@ -207,10 +213,11 @@ struct PersistentState: Sendable {
     return log.entries(from: from, through: log.lastIndex, maxBytes: .max)
   }
 
-  /// Everything up to and including `token` is durable. True where the stable index rose.
+  /// Marks all persist requests up to and including `token` as durable. Returns true if the stable
+  /// index advanced.
   mutating func complete(_ token: PersistToken) -> Bool { durability.complete(token) }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
     if log.lastTerm > term { return "an entry of term \(log.lastTerm)" }
     if let broken = log.brokenInvariant { return broken }

@@ -1,9 +1,9 @@
 internal import KVBase
 
-/// Elections (Raft paper §5.2 and §5.4.1), with pre-vote (dissertation §9.6) and with votes that
-/// are withheld while a lease may be valid (§6.4.1).
+/// Leader election (Raft paper §5.2 and §5.4.1), with pre-vote (dissertation §9.6). Votes are
+/// withheld while the leader's lease may be valid (§6.4.1).
 extension RaftCore {
-  /// No leader was heard from, or no majority answered, for an election time-out.
+  /// Handles an election timeout: no leader was heard from, or no majority responded in time.
   mutating func electionTimedOut(now: Instant, into outputs: inout RaftOutputs) {
     if case .follower(let leader) = roleState, !persistent.isVoter {
       election.rearm(now: now)
@@ -20,11 +20,11 @@ extension RaftCore {
     startPreVote(now: now, into: &outputs)
   }
 
-  /// Asks whether an election could be won, in a term that nobody enters yet.
+  /// Starts a pre-vote, which checks whether an election could be won without changing any term.
   ///
-  /// Not while the term or vote that it last had to store is on its way to the disk: what it would
-  /// vote next comes after that. Where every log has a queue that takes longer than an election
-  /// time-out, each candidate's votes would else come in a term that has been left.
+  /// The pre-vote is postponed while the last term or vote is still being written, because the next
+  /// vote would queue behind that write. Otherwise, if every log's write queue is longer than an
+  /// election timeout, each candidate's votes would arrive after it has left their term.
   private mutating func startPreVote(now: Instant, into outputs: inout RaftOutputs) {
     guard !volatile.isInstalling else {
       election.rearm(now: now)
@@ -34,7 +34,7 @@ extension RaftCore {
       election.rearmAfterFailure(now: now)
       return
     }
-    // A candidate is a voter too: it withholds its own vote as well.
+    // A candidate votes for itself, so it must respect the leader's lease like any other voter.
     guard !election.isWithinLeaderLease(now: now) else {
       election.rearmAfterLeaderLease()
       return
@@ -47,7 +47,8 @@ extension RaftCore {
     }
   }
 
-  /// Enters the next term and asks for votes, once term and own vote are durable.
+  /// Advances to the next term and requests votes. The requests are held until the new term and
+  /// this replica's own vote are durable.
   private mutating func startElection(
     isTransfer: Bool, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -55,8 +56,8 @@ extension RaftCore {
     requestVotes(isPreVote: false, isTransfer: isTransfer, into: &outputs)
   }
 
-  /// The leader gave up its lease and asks this replica to campaign: no pre-vote, and the votes are
-  /// not withheld.
+  /// Handles TimeoutNow: the leader has revoked its lease and asks this replica to campaign. The
+  /// election skips the pre-vote, and voters do not withhold their votes.
   mutating func handleTimeoutNow(
     from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -90,8 +91,8 @@ extension RaftCore {
 
   // MARK: Voting
 
-  /// Any replica votes when asked, a learner too: the asker may know a later configuration, in
-  /// which this one is a voter (Raft paper §6).
+  /// Handles a vote or pre-vote request. Learners vote too, because the candidate may know a later
+  /// configuration in which this replica is a voter (Raft paper §6).
   mutating func handleVoteRequest(
     _ request: RaftMessage.VoteRequest, term: Term, from: ReplicaID, now: Instant,
     into outputs: inout RaftOutputs
@@ -135,15 +136,15 @@ extension RaftCore {
     _ request: RaftMessage.VoteRequest, term: Term, from: ReplicaID, now: Instant,
     into outputs: inout RaftOutputs
   ) {
-    // Nor while its own term or vote is not durable: see `startPreVote`.
+    // A pre-vote is also refused while the local term or vote is not durable; see `startPreVote`.
     let granted =
       term > persistent.term && !isWithinLeaderLease(now: now) && isUpToDate(request)
       && isVoteDurable
     outputs.send(
       .voteResponse(.init(isPreVote: true, granted: granted)),
       term: granted ? term : persistent.term, to: from)
-    // Of two that ask at once the one with the shorter log, or else the lower id, yields, so that
-    // they don't split the votes.
+    // If two replicas request pre-votes at the same time, the one with the less up-to-date log (on
+    // a tie, the lower ID) backs off. This avoids a split vote.
     let log = (persistent.log.lastTerm, persistent.log.lastIndex, id)
     if granted, roleState == .preCandidate, (request.lastTerm, request.lastIndex, from) > log {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
@@ -151,7 +152,8 @@ extension RaftCore {
     }
   }
 
-  /// Lexicographic by term, then index (Raft paper §5.4.1).
+  /// Returns whether the candidate's log is at least as up to date as the local log, comparing the
+  /// last term first and then the last index (Raft paper §5.4.1).
   private func isUpToDate(_ request: RaftMessage.VoteRequest) -> Bool {
     #if PlantedFaults
       if has(.voteWithoutComparingLogs) { return true }
@@ -160,7 +162,7 @@ extension RaftCore {
       >= (persistent.log.lastTerm, persistent.log.lastIndex)
   }
 
-  // MARK: Counting
+  // MARK: Counting votes
 
   mutating func handleVoteResponse(
     _ response: RaftMessage.VoteResponse, term: Term, from: ReplicaID, now: Instant,
@@ -168,7 +170,7 @@ extension RaftCore {
   ) {
     if response.isPreVote {
       guard roleState == .preCandidate else { return }
-      // A grant names the term that was asked for: one for an earlier question doesn't count.
+      // A granted pre-vote carries the requested term. Ignore grants for an earlier term.
       guard !response.granted || term == persistent.term.next else { return }
       election.record(response.granted, from: from)
       decidePreVote(now: now, into: &outputs)
@@ -180,7 +182,7 @@ extension RaftCore {
     }
   }
 
-  /// The candidate's own vote counts once it is durable.
+  /// Counts the candidate's own vote, once that vote is durable.
   mutating func countOwnVote(now: Instant, into outputs: inout RaftOutputs) {
     guard case .candidate(let token) = roleState, persistent.durability.completed >= token else {
       return

@@ -1,8 +1,9 @@
 internal import KVBase
 
-/// Following: entries, heartbeats and snapshots from the leader of the present term.
+/// The follower's side: handles appends, heartbeats and snapshots from the current term's leader.
 extension RaftCore {
-  /// `leader` leads this term. False where that can't be: another does.
+  /// Accepts `leader` as the leader of the current term. If the term already has another leader,
+  /// reports a protocol violation and returns false.
   private mutating func follow(
     _ leader: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
@@ -32,7 +33,7 @@ extension RaftCore {
         term: persistent.term, to: from)
       return
     }
-    // Up to the commit index every log is the same (Raft paper §5.4.3): nothing to compare.
+    // All logs agree up to the commit index (Raft paper §5.4.3), so check only later indexes.
     if request.previousIndex > volatile.commitIndex,
       persistent.log.term(at: request.previousIndex) != request.previousTerm
     {
@@ -53,7 +54,8 @@ extension RaftCore {
         "entry \(index) of term \(committedTerm) is committed, and one of \(receivedTerm) came")
       return
     }
-    // What was not taken is not vouched for; only what was asked of it, the previous entry.
+    // If backpressure dropped the entries, do not acknowledge them. Acknowledge only the previous
+    // entry, which passed the consistency check.
     let end = isTaken ? request.entries.count : 0
     let match = max(request.previousIndex + end, volatile.commitIndex)
     advanceCommit(to: min(request.commit, match), into: &outputs)
@@ -80,8 +82,8 @@ extension RaftCore {
     }
   #endif
 
-  /// Indexes without gaps, terms that don't fall, configurations that decode. What is not like that
-  /// comes from a faulty peer and is dropped.
+  /// Checks that the request's indexes are contiguous, its terms do not decrease, and its
+  /// configurations decode. A request that fails the check comes from a faulty peer and is dropped.
   private func isWellFormed(_ request: RaftMessage.AppendRequest) -> Bool {
     var index = request.previousIndex
     var term = request.previousTerm
@@ -101,14 +103,14 @@ extension RaftCore {
     return true
   }
 
-  /// Says where the leader should look next: one step back for each term that differs, not for each
-  /// entry (Raft paper §5.3, at its end).
+  /// Rejects an append, with a hint for where the leader should retry. The hint lets the leader
+  /// back up one step per conflicting term instead of one per entry (Raft paper, end of §5.3).
   private func reject(
     _ request: RaftMessage.AppendRequest, from: ReplicaID, into outputs: inout RaftOutputs
   ) {
     let agree = persistent.log.highestIndex(
       upTo: request.previousIndex, termAtMost: request.previousTerm)
-    // Everything committed is in the leader's log.
+    // The leader's log contains every committed entry, so the logs agree up to the commit index.
     let hint = max(agree, volatile.commitIndex)
     let rejected = RaftMessage.AppendResponse.Outcome.rejected(
       previousIndex: request.previousIndex, hint: hint,
@@ -127,11 +129,13 @@ extension RaftCore {
     if let stamp = echoed(by: heartbeat, now: now) {
       volatile.noteLeaderCommit(heartbeat.leaderCommit, asOf: stamp, now: now)
     }
-    // The leader names no more than it knows to be here; more is a faulty peer's.
+    // A correct leader sends no commit index beyond this replica's match index. Ignore an index
+    // beyond the end of the log, which can only come from a faulty peer.
     if heartbeat.commit <= persistent.log.lastIndex {
       advanceCommit(to: heartbeat.commit, into: &outputs)
     }
-    // The term must be durable: a replica that never knew one withholds no vote when it starts.
+    // The response extends the leader's lease, so it must wait until the term is durable. A replica
+    // that restarts without a stored term does not withhold its vote.
     outputs.send(
       .heartbeatResponse(
         .init(
@@ -146,7 +150,8 @@ extension RaftCore {
     return heartbeat.echo
   }
 
-  /// What the leader says is committed, or as leader what a majority holds.
+  /// Advances the commit index. A follower passes the index reported by the leader. The leader
+  /// passes the highest index that a majority has stored.
   mutating func advanceCommit(to index: LogIndex, into outputs: inout RaftOutputs) {
     guard index <= persistent.log.lastIndex else {
       _ = protocolViolation("commit \(index) of a log up to \(persistent.log.lastIndex)")
@@ -171,7 +176,8 @@ extension RaftCore {
     }
     guard follow(from, now: now, into: &outputs) else { return false }
     if isUseful(snapshot: index, term: snapshotTerm) { return true }
-    // The log holds it all, so all of it is committed.
+    // The log already has all entries of the snapshot, and a snapshot covers only committed
+    // entries.
     advanceCommit(to: index, into: &outputs)
     outputs.send(
       .appendResponse(.init(outcome: .accepted(match: volatile.commitIndex), round: 0)),
@@ -179,12 +185,14 @@ extension RaftCore {
     return false
   }
 
-  /// A snapshot is of use where the log does not hold its last entry (Raft paper §7).
+  /// Returns whether a snapshot is needed, which is the case if the log lacks the snapshot's last
+  /// entry (Raft paper §7).
   func isUseful(snapshot index: LogIndex, term: Term) -> Bool {
     index > volatile.commitIndex && persistent.log.term(at: index) != term
   }
 
-  /// A snapshot was installed: its sender, where that still leads, may go on from there.
+  /// Acknowledges an installed snapshot to its sender, if the sender is still the leader, so that
+  /// replication can continue after `index`.
   func acknowledgeSnapshot(
     _ index: LogIndex, from: ReplicaID, into outputs: inout RaftOutputs
   ) {

@@ -1,24 +1,27 @@
 package import KVBase
 
-/// Leading: the followers' answers, the commit index, membership and transfers. Every function here
-/// is called on a leader, or returns at once.
+/// The leader's side: handles follower responses, the commit index, membership changes and
+/// leadership transfers. These handlers are either called only on a leader or return immediately in
+/// other roles.
 extension RaftCore {
   // MARK: Log time
 
-  /// The next entry's is not less: that of the last entry, or a later one that was truncated.
+  /// Lower bound for the log time of the next entry. This is the log time of the last entry, or of
+  /// a later entry that was truncated.
   package var logTimeMilliseconds: UInt64 { persistent.logTime }
 
-  /// The state has reached that log time, by entries of before this process or by a snapshot.
+  /// Reports the log time of the applied state, which may come from a snapshot or from entries
+  /// written before this process started.
   package mutating func noteLogTime(_ milliseconds: UInt64) {
     persistent.note(logTime: milliseconds)
   }
 
-  /// Nobody can take back any more who is in the group.
+  /// Whether the current configuration is committed, so that it can no longer be rolled back.
   package var isConfigurationCommitted: Bool {
     persistent.configurationIndex <= volatile.commitIndex
   }
 
-  /// Whether the configuration in force at an entry of the log names this replica.
+  /// Returns whether this replica is a member of the configuration in effect at `index`.
   package func isMember(at index: LogIndex) -> Bool {
     let inForce = persistent.log.outline.configurations.last { $0.index <= index }
     return inForce?.configuration.contains(id) ?? false
@@ -26,7 +29,8 @@ extension RaftCore {
 
   mutating func tickAsLeader(now: Instant, into outputs: inout RaftOutputs) {
     leadership.giveUpExpiredTransfer(now: now)
-    // Check-quorum (dissertation §6.2): one that reaches no majority makes room, and tells clients.
+    // Check-quorum (dissertation §6.2): a leader that cannot reach a majority steps down, so that
+    // another can be elected and its clients are notified.
     if now - majorityContact(now: now) >= settings.electionTimeout {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       return
@@ -36,10 +40,10 @@ extension RaftCore {
     }
   }
 
-  /// When a majority, itself counted, was last heard from.
+  /// Returns the time at which a majority, including this replica, was last heard from.
   func majorityContact(now: Instant) -> Instant { replication.majorityContact(now: now) }
 
-  // MARK: Answers
+  // MARK: Responses
 
   mutating func handleAppendResponse(
     _ response: RaftMessage.AppendResponse, from: ReplicaID, now: Instant,
@@ -83,7 +87,7 @@ extension RaftCore {
   private mutating func heard(
     fromPeerAt position: Int, round: UInt64, now: Instant, into outputs: inout RaftOutputs
   ) {
-    // No honest peer answers a round that has not begun.
+    // Only a faulty peer responds to a heartbeat round that has not started.
     guard round <= rounds.current else { return }
     if replication.heard(fromPeerAt: position, round: round, now: now) {
       confirmRounds(into: &outputs)
@@ -100,10 +104,11 @@ extension RaftCore {
     continueTransfer(to: replica, into: &outputs)
   }
 
-  // MARK: Commit
+  // MARK: Commit index
 
-  /// Commits what a majority holds durably, if it is of this term: an entry of an earlier term on a
-  /// majority can still be replaced (Raft paper §5.4.2, figure 8).
+  /// Commits the highest entry that is durable on a majority, if it is from the current term. An
+  /// entry from an earlier term can still be overwritten even if a majority has it (Raft paper
+  /// §5.4.2, figure 8).
   mutating func advanceCommitByMajority(now: Instant, into outputs: inout RaftOutputs) {
     let held = heldByMajority
     guard held > volatile.commitIndex, leadership.hasCommittedInOwnTerm(held) || commitsOldTerms
@@ -121,7 +126,7 @@ extension RaftCore {
     return replication.majorityMatch(own: ownMatch)
   }
 
-  /// Its own copy counts once it is durable, which may be after the followers'.
+  /// The leader's own match index. Only durable entries count, so it may trail the followers'.
   private var ownMatch: LogIndex {
     #if PlantedFaults
       if has(.countLeaderBeforeDurable) { return persistent.log.lastIndex }
@@ -137,8 +142,8 @@ extension RaftCore {
     #endif
   }
 
-  /// What a new commit index means for the configuration: a joint one is left, and a leader that is
-  /// no longer a member goes once that is committed (dissertation §4.2.2).
+  /// Continues a membership change once its configuration is committed. The leader leaves a joint
+  /// configuration, or steps down if it is no longer a voter (dissertation §4.2.2).
   private mutating func followUpCommit(now: Instant, into outputs: inout RaftOutputs) {
     guard persistent.configurationIndex <= volatile.commitIndex,
       leadership.hasCommittedInOwnTerm(volatile.commitIndex)
@@ -147,7 +152,7 @@ extension RaftCore {
       _ = appendConfiguration(
         persistent.configuration.afterJoint, wallMilliseconds: 0, now: now, into: &outputs)
     } else if !persistent.isVoter {
-      // The others should know that it is committed before they elect.
+      // Tell the other replicas that the configuration is committed before they hold an election.
       sendHeartbeats(toVotersOnly: false, into: &outputs)
       handOverAndFollow(now: now, into: &outputs)
     }
@@ -155,8 +160,9 @@ extension RaftCore {
 
   // MARK: Membership (Raft paper §6, dissertation §4.3)
 
-  /// A leader that has not committed in its own term may not know the present configuration (the
-  /// single-server change fault of 2015).
+  /// Whether a membership change may start. The leader must first commit an entry of its own term,
+  /// because until then it may not know the current configuration (the single-server membership
+  /// change bug of 2015).
   var mayChangeConfiguration: Bool {
     leadership.hasCommittedInOwnTerm(volatile.commitIndex)
       && persistent.configurationIndex <= volatile.commitIndex
@@ -179,7 +185,7 @@ extension RaftCore {
     return appendConfiguration(next, wallMilliseconds: wallMilliseconds, now: now, into: &outputs)
   }
 
-  /// In force from here on, committed or not.
+  /// Appends a configuration entry. The configuration takes effect immediately, before it commits.
   private mutating func appendConfiguration(
     _ configuration: GroupConfiguration, wallMilliseconds: UInt64, now: Instant,
     into outputs: inout RaftOutputs
@@ -193,7 +199,7 @@ extension RaftCore {
     return index
   }
 
-  // MARK: Transfer (dissertation §3.10)
+  // MARK: Leadership transfer (dissertation §3.10)
 
   mutating func beginTransfer(
     to target: ReplicaID, now: Instant, into outputs: inout RaftOutputs
@@ -208,7 +214,7 @@ extension RaftCore {
     return true
   }
 
-  /// Once the target holds all there is, it is told to campaign.
+  /// Sends TimeoutNow to the target of a leadership transfer once the target has the whole log.
   private mutating func continueTransfer(
     to replica: ReplicaID, into outputs: inout RaftOutputs
   ) {

@@ -1,8 +1,9 @@
 internal import KVBase
 
-/// What a planted fault changes; in a build without them, what the rules say.
+/// Protocol rules that a planted fault can override. In a build without planted faults, each member
+/// implements the correct rule.
 extension RaftCore {
-  /// Emits what is to be persisted: nothing that a leader has in its log is written again (Raft
+  /// Emits the next persist request. A correct leader never rewrites an entry in its own log (Raft
   /// paper §5.3).
   mutating func emitPersist(into outputs: inout RaftOutputs) -> EntryBatch {
     #if PlantedFaults
@@ -13,8 +14,8 @@ extension RaftCore {
     return persistent.emitPersist(into: &outputs)
   }
 
-  /// The term and the vote that it last had to store are durable, so that it may campaign, and say
-  /// that it would vote.
+  /// Whether the latest term and vote are durable. Until they are, this replica neither campaigns
+  /// nor grants pre-votes.
   var isVoteDurable: Bool {
     #if PlantedFaults
       if has(.campaignsBeforeDurable) { return true }
@@ -22,8 +23,8 @@ extension RaftCore {
     return persistent.durability.outstandingHardState == nil
   }
 
-  /// Whose votes a candidate asks for: the voters of the last configuration in its log, committed
-  /// or not (Raft paper §6).
+  /// The configuration whose voters a candidate requests votes from: the latest one in its log,
+  /// whether or not it is committed (Raft paper §6).
   var electorate: GroupConfiguration {
     #if PlantedFaults
       let known = persistent.log.outline.configurations
@@ -49,7 +50,7 @@ extension RaftCore {
     return election.outcome(in: electorate)
   }
 
-  /// What is committed may be applied up to here.
+  /// The highest index that may be applied, provided that it is committed.
   var applicableThrough: LogIndex {
     #if PlantedFaults
       if has(.appliedBeforeDurable) { return persistent.log.lastIndex }
@@ -57,7 +58,8 @@ extension RaftCore {
     return persistent.stableIndex
   }
 
-  /// A stamp that comes now is given back once a later round than this one is confirmed.
+  /// The heartbeat round to record with a follower stamp that arrives now. The stamp is echoed once
+  /// a later round is confirmed.
   var roundOfStamps: UInt64 {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return 0 }
@@ -65,7 +67,7 @@ extension RaftCore {
     return rounds.current
   }
 
-  /// Whether a sign of life of the peer leads to the question what it lacks.
+  /// Returns whether a heartbeat response from the peer triggers a check for lost appends.
   func noticesLoss(atPeerAt position: Int) -> Bool {
     #if PlantedFaults
       if has(.lostAppendNotRepeated) { return replication.peers[position].state != .replicate }

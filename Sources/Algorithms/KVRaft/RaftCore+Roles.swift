@@ -1,20 +1,20 @@
 package import KVBase
 
-/// Changes of role, and of the term that brings them about (Raft paper figure 4 and §5.1). Nothing
-/// else assigns `roleState`.
+/// Role transitions and the term changes that cause them (Raft paper figure 4 and §5.1). Only this
+/// extension assigns `roleState`.
 ///
 /// ```
 ///              deadline              majority              majority
 ///  follower ------------> preCandidate -----> candidate ------------> leader
 ///     ^  ^                    |   |               |                      |
 ///     |  '--------------------'---'---------------'                      |
-///     |     refused, a leader of the term, or a higher term              |
+///     |     election lost, leader discovered, or a higher term           |
 ///     '------------------------------------------------------------------'
 ///           a higher term, no majority in contact, or no longer a member
 /// ```
 extension RaftCore {
-  /// Follows `leader`, or nobody, in `term`. A higher term comes with no vote. The election
-  /// deadline stays as it is, but for a leader's: it had none.
+  /// Becomes a follower in `term`; `leader` is `nil` if no leader is known. A higher term clears
+  /// the vote. The election deadline is unchanged, except on a former leader, which had none.
   mutating func becomeFollower(
     term: Term, leader: ReplicaID?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -29,8 +29,8 @@ extension RaftCore {
     }
   }
 
-  /// Asks for pre-votes: the term stays, so that nothing is lost where the election can't be won.
-  /// The answers to earlier questions count no longer, and its own is yes.
+  /// Starts a pre-vote. The term is unchanged, so an election that cannot be won has no cost.
+  /// Discards earlier responses and counts this replica's own pre-vote as granted.
   mutating func becomePreCandidate(now: Instant, into outputs: inout RaftOutputs) {
     roleState = .preCandidate
     outputs.roleChanged = true
@@ -42,8 +42,8 @@ extension RaftCore {
     #endif
   }
 
-  /// Enters the next term with its own vote, which counts once it is durable: after a crash the
-  /// same term could be entered again.
+  /// Advances to the next term and votes for this replica. The vote counts only once it is durable,
+  /// because after a crash the replica could otherwise enter the same term again.
   mutating func becomeCandidate(now: Instant, into outputs: inout RaftOutputs) {
     persistent.enter(persistent.term.next, votingFor: id)
     roleState = .candidate(ownVote: persistent.durability.nextToken)
@@ -51,8 +51,8 @@ extension RaftCore {
     election.campaignBegan(now: now)
   }
 
-  /// Leads: knows nothing of its peers' logs, and appends an entry of its own term, with which what
-  /// came before commits (Raft paper §5.4.2 and §8).
+  /// Becomes the leader, with no knowledge of the peers' logs. Appends a no-op entry of the new
+  /// term, whose commit also commits all earlier entries (Raft paper §5.4.2 and §8).
   mutating func becomeLeader(now: Instant, into outputs: inout RaftOutputs) {
     roleState = .leader
     outputs.roleChanged = true
@@ -67,8 +67,8 @@ extension RaftCore {
     startFirstRound(now: now, into: &outputs)
   }
 
-  /// Gives leadership up by its own choice: asks the best successor to campaign, so that the group
-  /// need not wait for time-outs.
+  /// Steps down voluntarily. Asks the best successor to campaign, so that the group does not have
+  /// to wait for an election timeout.
   mutating func handOverAndFollow(now: Instant, into outputs: inout RaftOutputs) {
     if let successor = bestSuccessor(.atOnce, now: now) {
       askToCampaign(successor.replica, into: &outputs)
@@ -77,21 +77,22 @@ extension RaftCore {
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
   }
 
-  /// The votes that are on their way count no longer. It tries again when it would have.
+  /// Returns to the follower role, so that votes in flight are ignored. The election deadline is
+  /// unchanged.
   mutating func giveUpCandidacy(now: Instant, into outputs: inout RaftOutputs) {
     if case .follower = roleState { return }
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
   }
 
-  /// Voters grant a transfer's votes whatever they would withhold, so from here on there is no
-  /// lease.
+  /// Sends TimeoutNow to `replica`. The leader revokes its lease first, because voters do not
+  /// withhold their votes during a leadership transfer.
   mutating func askToCampaign(_ replica: ReplicaID, into outputs: inout RaftOutputs) {
     rounds.giveUpLease()
     outputs.send(.timeoutNow, term: persistent.term, to: replica)
   }
 
-  /// Clears what only a leader has; the caller sets the new role. What it appended and did not
-  /// commit stays in the log, and its fate is unknown.
+  /// Clears the leader-only state; the caller sets the new role. Uncommitted entries stay in the
+  /// log and may or may not commit later.
   private mutating func endLeadership(now: Instant, into outputs: inout RaftOutputs) {
     outputs.leadershipLost = true
     rounds.abort(into: &outputs)
@@ -103,26 +104,27 @@ extension RaftCore {
 
   // MARK: Terms
 
-  /// Whether another may name this term. One that is too far above its own is a protocol violation:
-  /// once entered it could not be left, for the last number has no next one.
+  /// Returns whether a message with this term is acceptable. A term too far above the local term is
+  /// a protocol violation: a replica that adopted the largest possible term could never advance.
   package func admits(_ term: Term) -> Bool {
     guard term > persistent.term else { return true }
     return term.rawValue - persistent.term.rawValue <= Limits.termJump
       && term.rawValue <= Limits.highestTerm
   }
 
-  /// A message of a higher term: false where it is not to be looked at any further.
+  /// Handles the term of a message whose term is higher than the local one. Returns false if the
+  /// message must be ignored.
   mutating func adoptTerm(
     of message: RaftMessage, from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
     switch message.body {
     case .voteRequest(let request) where request.isPreVote:
-      // The term is one that nobody is in yet.
+      // A pre-vote carries a term that no replica has entered yet, so do not adopt it.
       return true
     case .voteResponse(let response) where response.isPreVote && response.granted:
       return true
     case .voteRequest(let request) where !request.isTransfer && isWithinLeaderLease(now: now):
-      // Neither term nor vote may change while a lease may be in use (dissertation §4.2.3).
+      // Neither the term nor the vote may change while a lease may be valid (dissertation §4.2.3).
       return false
     case .voteRequest, .voteResponse, .appendResponse, .heartbeatResponse, .timeoutNow:
       becomeFollower(term: message.term, leader: nil, now: now, into: &outputs)
@@ -133,13 +135,13 @@ extension RaftCore {
     }
   }
 
-  /// A message of a lower term. Its sender may not know the present one: an answer in it tells.
+  /// Responds to a message with a lower term, so that its sender learns the current term.
   func answerStale(
     _ message: RaftMessage, from: ReplicaID, into outputs: inout RaftOutputs
   ) {
     switch message.body {
     case .append, .heartbeat:
-      // A leader of an earlier term that can't be heard by the others would else go on without end.
+      // Without this response, a stale leader that the others ignore would never step down.
       outputs.send(.heartbeatResponse(.init(round: 0)), term: persistent.term, to: from)
     case .voteRequest(let request):
       outputs.send(
@@ -150,9 +152,9 @@ extension RaftCore {
     }
   }
 
-  /// No vote is given while this holds: a leader was accepted so lately that its lease may be
-  /// valid, or this replica is the leader. Transfers are exempt, since their leader gave its lease
-  /// up.
+  /// Returns whether votes must be withheld: either this replica is the leader, or it heard from a
+  /// leader whose lease may still be valid. Leadership transfers are exempt, because the leader has
+  /// revoked its lease.
   func isWithinLeaderLease(now: Instant) -> Bool {
     roleState.isLeader || election.isWithinLeaderLease(now: now)
   }

@@ -1,22 +1,24 @@
 internal import KVBase
 
-/// Rounds: the heartbeats that keep followers, and by whose answers linearizable reads and the
-/// lease go (dissertation §6.4).
+/// Heartbeat rounds. Heartbeats keep followers from starting elections, and the responses confirm
+/// leadership for linearizable reads and the lease (dissertation §6.4).
 extension RaftCore {
-  /// What every append and heartbeat says at this moment.
+  /// The term, commit index and round to put in appends and heartbeats that are sent now.
   var heading: Replication.Heading {
     Replication.Heading(
       term: persistent.term, commit: volatile.commitIndex, round: rounds.current)
   }
 
-  /// The first round of a term; the peers learn of it by the appends that follow in the same turn.
+  /// Starts the first heartbeat round of a term. No heartbeats are sent, because the appends that
+  /// follow in the same event loop iteration carry the round number.
   mutating func startFirstRound(now: Instant, into outputs: inout RaftOutputs) {
     rounds.start(at: now, serving: nil)
     confirmRounds(into: &outputs)
   }
 
-  /// One round for all reads that came in this turn, begun after they came. It goes by heartbeat,
-  /// whose answer waits for no disk.
+  /// Starts one heartbeat round for all reads of this event loop iteration, after they have
+  /// arrived. It uses heartbeats instead of appends, because their responses do not wait for
+  /// entries to be written.
   mutating func startReadRound(now: Instant, into outputs: inout RaftOutputs) {
     guard rounds.hasUnassignedTickets, rounds.hasRoom, let index = readIndexForNewRound else {
       return
@@ -26,7 +28,7 @@ extension RaftCore {
     confirmRounds(into: &outputs)
   }
 
-  /// The heartbeat of every interval is a round too, so that the lease goes on.
+  /// Sends the periodic heartbeats. They also form a round, which keeps extending the lease.
   mutating func startHeartbeatRound(now: Instant, into outputs: inout RaftOutputs) {
     rounds.start(at: now, serving: readIndexForNewRound)
     sendHeartbeats(toVotersOnly: false, into: &outputs)
@@ -38,8 +40,9 @@ extension RaftCore {
       toVotersOnly: toVotersOnly, heading, echoing: roundForEchoes, into: &outputs)
   }
 
-  /// Stamps that came before this round began may be given back; `nil`: none may. Before an entry
-  /// of this term is committed an earlier leader may have committed more, whoever follows this one.
+  /// Follower stamps that arrived before this round started may be echoed. The value is `nil` (echo
+  /// nothing) until an entry of the current term is committed. Until then an earlier leader may
+  /// have committed more than this leader knows, even if a majority follows this leader.
   private var roundForEchoes: UInt64? {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return rounds.current }
@@ -61,9 +64,9 @@ extension RaftCore {
     return replication.majorityRound(own: rounds.current)
   }
 
-  /// What reads of a new round are served at. Before an entry of this term is committed the commit
-  /// index may be lower than what an earlier leader told its clients (dissertation §6.4, step 1):
-  /// reads wait.
+  /// The read index for a new heartbeat round, or `nil` if reads must wait. Until an entry of the
+  /// current term is committed, the commit index may be lower than an index that an earlier leader
+  /// acknowledged to clients (dissertation §6.4, step 1).
   private var readIndexForNewRound: LogIndex? {
     #if PlantedFaults
       if has(.readBeforeOwnTermCommit) { return volatile.commitIndex }

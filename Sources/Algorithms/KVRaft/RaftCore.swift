@@ -1,58 +1,56 @@
 package import KVBase
 
-/// One replica of one Raft group: a value that takes inputs and appends outputs.
+/// One replica of one Raft group, implemented as a pure state machine.
 ///
-/// This file is the whole surface. Each input is given with `now` and appends to the caller's
-/// `RaftOutputs`; the caller carries the outputs out and reports back by further inputs. What an
-/// input does stands in the extension of its subject: roles (`+Roles`), votes (`+Elections`), the
-/// follower's side (`+Following`), the leader's side (`+Leading`), reads and heartbeats
-/// (`+Rounds`). These route and decide; the state is in parts with rules of their own:
+/// The caller passes inputs with the current time, executes the resulting `RaftOutputs`, and
+/// reports completions as further inputs. This file has the main entry points. The logic is in the
+/// extensions `+Roles`, `+Elections`, `+Following`, `+Leading` and `+Rounds` (reads and
+/// heartbeats). The state is split into components that enforce their own invariants:
 ///
-/// | part | what it holds | Raft paper |
+/// | component | contents | Raft paper |
 /// | --- | --- | --- |
-/// | `roleState` | what the replica is in its term | figure 4 |
-/// | `persistent` | term, vote, log with configurations; what is durable | figure 2, persistent |
-/// | `volatile` | commit, handed out, applied | figure 2, volatile |
-/// | `election` | when to campaign, when to withhold a vote, the votes given | §5.2 |
-/// | `replication` | what the leader knows of each peer, and sends it | figure 2, leaders; §5.3 |
-/// | `rounds` | reads, the rounds that confirm leadership, the lease | dissertation §6.4 |
-/// | `leadership` | heartbeat, transfer and proposals of the term led | dissertation §3.10 |
+/// | `roleState` | the role in the current term | figure 4 |
+/// | `persistent` | term, vote, log, configurations, durability | figure 2, persistent |
+/// | `volatile` | commit, dispatched and applied indexes | figure 2, volatile |
+/// | `election` | election timer, vote withholding, votes received | §5.2 |
+/// | `replication` | each peer's progress; sends the appends | figure 2, leaders; §5.3 |
+/// | `rounds` | pending reads, heartbeat rounds, the lease | dissertation §6.4 |
+/// | `leadership` | heartbeat timer, leadership transfer, proposals | dissertation §3.10 |
 ///
-/// **A turn.** The caller gives any number of inputs (messages by `receive`, proposals, reads,
-/// `tick` at `nextDeadline`) and then calls `flush` once. Inputs only change the log in memory;
-/// `flush` emits one persist for all that changed, one round for all reads that were asked, and
-/// appends for the followers. So a batch forms by itself, and the leader's disk works in parallel
-/// with the network.
+/// **Batching.** In each event loop iteration the caller passes any number of inputs (`receive`,
+/// proposals, reads, `tick` at `nextDeadline`) and then calls `flush` once. Inputs change the log
+/// only in memory. `flush` emits one persist request for all changes, one heartbeat round for all
+/// new reads, and the appends, so the leader's disk write runs in parallel with replication.
 ///
-/// **What waits for the disk.** A persist has a token. A message that vouches for something that is
-/// not durable names the token in `after`, and the caller holds it until then: a vote and the
-/// acknowledgement of entries wait for everything that came before; a rejection and the answer to a
-/// heartbeat wait for the term only. `persisted` says that all up to a token is durable. The leader
-/// counts its own copy, and a candidate its own vote, only then; so a commit may precede the
-/// leader's own disk, but never a majority's.
+/// **Durability.** Each persist request has a token, which the caller passes to `persisted` after
+/// the write. A message that depends on the write names the token in `after`, and the caller holds
+/// it until then. Votes and append acknowledgements wait for all earlier writes. Append rejections
+/// and heartbeat responses wait only for the term. A leader counts its own log, and a candidate its
+/// own vote, only once durable. So an entry may commit before it is on the leader's disk, but never
+/// before it is durable on a majority.
 ///
-/// **What waits for the commit.** `nextToApply` hands out, in order, what is committed *and*
-/// durable here; `commitAdvanced` says when to ask. `applied` reports back, and lets memory go.
+/// **Applying.** `nextToApply` returns, in order, the entries that are committed *and* locally
+/// durable. `commitAdvanced` signals when to call it. `applied` lets the core free them.
 ///
-/// **Elections.** A voter that hears of no leader asks for pre-votes in a term that nobody enters
-/// (dissertation §9.6), and campaigns once a majority would vote for it. A voter withholds its vote
-/// for the lease length plus the clock drift after it last heard from a leader. A leader that hears
-/// of no majority for an election time-out steps down (check-quorum, §6.2).
+/// **Elections.** A voter that hears from no leader requests pre-votes without changing its term
+/// (dissertation §9.6), and campaigns if a majority grants them. A voter withholds its vote for the
+/// lease length plus the clock drift bound after it last heard from a leader. A leader steps down
+/// if it hears from no majority for an election timeout (check-quorum, §6.2).
 ///
-/// **Reads.** `requestRead` gives a ticket. The next flush starts a round: heartbeats to the
-/// voters, whose answers confirm that no other leader had been elected when they were sent. Then
-/// `outputs.reads` says at which applied index every ticket up to one may be served. A confirmed
-/// round also extends the lease, during which `leaseRead` answers at once: the voters that
-/// confirmed it withhold their votes for longer. Both need a commit in the leader's own term.
+/// **Reads.** `requestRead` returns a ticket, and the next `flush` sends the voters a heartbeat
+/// round. Responses from a majority prove that no other leader had been elected when it was sent.
+/// `outputs.reads` then gives the applied index at which the tickets may be served. A confirmed
+/// round also extends the lease, because the voters withhold their votes for longer than it lasts.
+/// `leaseRead` then needs no round. Both kinds of read need a commit in the leader's own term.
 ///
-/// **Snapshots.** A follower that needs what the log no longer holds is named in `snapshotsNeeded`;
-/// the caller transfers a snapshot and calls `snapshotFinished`. On the follower's side every chunk
-/// is `offeredSnapshot`; `beginInstall` asks, directly before state and log are replaced, whether
-/// that is still right, and stops appends until `installed` or `installAbandoned`.
+/// **Snapshots.** A leader lists followers that need compacted entries in `snapshotsNeeded`. The
+/// caller sends a snapshot and calls `snapshotFinished`. A follower calls `offeredSnapshot` for
+/// every chunk, and `beginInstall` just before it replaces its state and log. That call rechecks
+/// the snapshot and blocks appends until `installed` or `installAbandoned`.
 ///
-/// **Membership** changes by joint consensus (§4.3): a configuration is in force from its append,
-/// and a joint one is left by itself once it is committed. A leader that is no longer a member
-/// steps down then.
+/// **Membership** changes use joint consensus (§4.3). A configuration takes effect when it is
+/// appended. The leader leaves a joint configuration automatically once that is committed, and
+/// steps down if it is then no longer a member.
 package struct RaftCore: Sendable {
   package let group: GroupID
   package let id: ReplicaID
@@ -61,13 +59,13 @@ package struct RaftCore: Sendable {
   var persistent: PersistentState
   var volatile: VolatileState
   var election: ElectionState
-  // The leader's parts; empty in any other role.
+  // Leader-only state; empty in any other role.
   var replication: Replication
   var rounds: ReadRounds
   var leadership: Leadership = .none
   #if PlantedFaults
     package var plantedFault: PlantedFault?
-    /// What an ordinary build would have stopped for.
+    /// Protocol violations that would have crashed a build without planted faults.
     package internal(set) var violations: [String] = []
   #endif
 
@@ -92,7 +90,7 @@ package struct RaftCore: Sendable {
     rounds = ReadRounds(leaseLength: settings.leaseLength)
   }
 
-  // MARK: - What it says of itself
+  // MARK: - Status
 
   package var role: RaftRole {
     switch roleState {
@@ -109,16 +107,16 @@ package struct RaftCore: Sendable {
   var appliedIndex: LogIndex { volatile.appliedIndex }
   package var lastIndex: LogIndex { persistent.log.lastIndex }
   package var lastTerm: Term { persistent.log.lastTerm }
-  /// The last entry that is durable here.
+  /// Index of the last entry that is durable on this replica.
   package var stableIndex: LogIndex { persistent.stableIndex }
-  /// The entry before the first one that the log still knows.
+  /// Index immediately before the first entry that the log retains.
   package var baseIndex: LogIndex { persistent.log.baseIndex }
-  /// The configuration in force: that of the latest entry appended, committed or not.
+  /// The current configuration: the latest one in the log, whether or not it is committed.
   package var configuration: GroupConfiguration { persistent.configuration }
-  /// The term of an entry, where the log still knows it.
+  /// Returns the term of the entry at `index`, or `nil` if the index is outside the log.
   package func term(at index: LogIndex) -> Term? { persistent.log.term(at: index) }
 
-  /// When `tick` next has something to do; calling it earlier or later is allowed.
+  /// The time at which `tick` next has work to do. It may also be called earlier or later.
   package var nextDeadline: Instant {
     switch roleState {
     case .leader: leadership.nextDeadline
@@ -127,27 +125,27 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// As leader: an entry of its own term is committed, so reads can be served.
+  /// Whether this replica is the leader and has committed in its own term, as reads require.
   package var hasCommittedInOwnTerm: Bool {
     roleState.isLeader && leadership.hasCommittedInOwnTerm(volatile.commitIndex)
   }
 
   package var isTransferring: Bool { leadership.isTransferring }
 
-  /// For how long no leader has been heard from, or as leader no majority.
+  /// Returns the time since the last contact with a leader or, on the leader, with a majority.
   package func timeWithoutQuorum(now: Instant) -> TimeAmount {
     now - (roleState.isLeader ? majorityContact(now: now) : election.quorumHeardAt)
   }
 
-  /// How old what is applied here may be: nothing committed longer ago than this is missing. `nil`:
-  /// not known, since no leader has said so yet.
+  /// Returns the maximum staleness of the applied state: it includes everything committed longer
+  /// ago than this. Returns `nil` if no leader has confirmed the state's freshness yet.
   package func age(now: Instant) -> TimeAmount? {
     volatile.asOf.map { now - $0 }
   }
 
   // MARK: - Messages and time
 
-  /// A message of another replica of the group. One of a term that is not admitted has no effect.
+  /// Handles a message from another replica, or ignores it if `admits` rejects its term.
   package mutating func receive(
     _ message: RaftMessage, from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -177,7 +175,7 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Elections, heartbeats, check-quorum.
+  /// Runs the timers for elections, heartbeats and check-quorum.
   package mutating func tick(now: Instant, into outputs: inout RaftOutputs) {
     if roleState.isLeader {
       tickAsLeader(now: now, into: &outputs)
@@ -186,15 +184,15 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Campaign soon: this replica is the one that should lead a group that has never had a leader.
+  /// Schedules an early election, on the preferred leader of a group that never had a leader.
   package mutating func campaignSoon(now: Instant) {
     guard !roleState.isLeader, persistent.isVoter else { return }
     election.startFastElection(now: now, delayUpTo: .zero)
   }
 
-  /// The connection to a node broke and refuses to reopen: as follower of a replica there, ask for
-  /// pre-votes soon instead of waiting for the time-out. Endangers no lease: voters still withhold
-  /// their votes until it has run out.
+  /// Reports that the connection to `node` broke and reconnecting was refused. If the leader is on
+  /// that node, requests pre-votes soon instead of waiting for the election timeout. This is safe
+  /// for leases, because voters still withhold their votes until the lease has expired.
   package mutating func nodeUnreachable(
     _ node: NodeID, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -202,8 +200,8 @@ package struct RaftCore: Sendable {
     election.startFastElection(now: now, delayUpTo: ElectionState.fastFirstDelay)
   }
 
-  /// The node can't do a leader's work: as leader, step down, and ask the best successor to
-  /// campaign; as candidate, give up, for the votes that are on their way would make it lead.
+  /// Called when the node is too unhealthy to lead. A leader steps down and asks the best successor
+  /// to campaign. A candidate withdraws, because votes in flight could still elect it.
   package mutating func stepDown(now: Instant, into outputs: inout RaftOutputs) {
     if roleState.isLeader { handOverAndFollow(now: now, into: &outputs) }
     giveUpCandidacy(now: now, into: &outputs)
@@ -211,7 +209,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Proposals
 
-  /// Appends an entry. It is on its way to the followers after `flush`. Configurations go by
+  /// Appends an entry, which the next `flush` replicates. For configuration entries use
   /// `proposeConfiguration`.
   package mutating func propose(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64, now: Instant,
@@ -230,12 +228,10 @@ package struct RaftCore: Sendable {
     return index
   }
 
-  /// Moves the group to `voters` and `learners`: a joint configuration where more than learners
-  /// change, left by itself once it is committed (dissertation §4.3).
-  ///
-  /// A voter that is named as learner stays as learner: its vote counts until the joint
-  /// configuration is left. What can't be a configuration is refused, and changes nothing. `move`:
-  /// its number; `nil`: it is part of the last one.
+  /// Changes the membership to `voters` and `learners`. If the voters change, the group passes
+  /// through a joint configuration, which it leaves automatically once committed (dissertation
+  /// §4.3). A voter demoted to learner keeps its vote until then. An invalid configuration is
+  /// rejected without effect. `move` is the replica move's number; `nil` keeps the current number.
   package mutating func proposeConfiguration(
     voters: [ReplicaID], learners: [ReplicaID], move: UInt32? = nil, wallMilliseconds: UInt64,
     now: Instant, into outputs: inout RaftOutputs
@@ -248,8 +244,8 @@ package struct RaftCore: Sendable {
       wallMilliseconds: wallMilliseconds, now: now, into: &outputs)
   }
 
-  /// As leader, hands over to `target` once it has caught up; given up after an election time-out.
-  /// False where it can't begin.
+  /// Starts a leadership transfer, or returns false if that is not possible. `target` takes over
+  /// once it has caught up. The transfer is aborted after an election timeout.
   package mutating func transferLeadership(
     to target: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
@@ -259,22 +255,22 @@ package struct RaftCore: Sendable {
 
   // MARK: - Reads
 
-  /// A linearizable read by ReadIndex (dissertation §6.4): answered by `outputs.reads`; `nil`
-  /// where this is not the leader.
+  /// Starts a linearizable read with ReadIndex (dissertation §6.4). The result arrives in
+  /// `outputs.reads`. Returns `nil` if this replica is not the leader.
   package mutating func requestRead() -> ReadTicket? {
     roleState.isLeader ? rounds.ask() : nil
   }
 
-  /// A linearizable read by lease (dissertation §6.4.1): the index that must be applied first;
-  /// `nil` where there is no valid lease: use `requestRead`.
+  /// Returns the index that must be applied before a linearizable lease read (dissertation §6.4.1).
+  /// Returns `nil` if there is no valid lease; use `requestRead` in that case.
   package func leaseRead(now: Instant) -> LogIndex? {
     hasCommittedInOwnTerm && hasLease(now: now) ? volatile.commitIndex : nil
   }
 
-  // MARK: - The end of a turn, and the disk
+  // MARK: - Flushing and storage
 
-  /// Ends a turn: emits what is to be persisted, sends appends for what was proposed, and begins a
-  /// read round for the tickets given out since the last one.
+  /// Ends an event loop iteration: emits the persist request, starts a heartbeat round for the new
+  /// read tickets, and sends appends for the new proposals.
   package mutating func flush(now: Instant, into outputs: inout RaftOutputs) {
     var batch = emitPersist(into: &outputs)
     guard roleState.isLeader else { return }
@@ -283,7 +279,7 @@ package struct RaftCore: Sendable {
       of: persistent.log, heading, sharing: &batch, now: now, into: &outputs)
   }
 
-  /// Everything up to and including this token is durable.
+  /// Reports that all persist requests up to and including `token` are durable.
   package mutating func persisted(
     _ token: PersistToken, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -301,7 +297,7 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Answers the open `ReadLog`: its entries, or `nil` where they are no longer kept.
+  /// Completes the pending `ReadLog` request. `entries` is `nil` if they have been compacted.
   package mutating func logRead(
     from: LogIndex, entries: [LogEntry]?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -310,7 +306,7 @@ package struct RaftCore: Sendable {
       from: from, entries: entries, log: persistent.log, heading, now: now, into: &outputs)
   }
 
-  /// The store no longer keeps entries up to and including this one.
+  /// Reports that the log store has discarded the entries up to and including `index`.
   package mutating func compacted(through index: LogIndex) {
     precondition(
       index <= volatile.appliedIndex, "compacted to \(index), applied \(volatile.appliedIndex)")
@@ -319,8 +315,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Applying
 
-  /// What is committed and durable here and follows what was last handed out by this call; marks it
-  /// as handed out.
+  /// Returns the next committed and locally durable entries, and marks them as dispatched.
   package mutating func nextToApply(maxBytes: Int) -> NextToApply {
     let ready = volatile.readyToApply(stable: applicableThrough)
     guard let (from, through) = ready else { return .nothing }
@@ -334,7 +329,7 @@ package struct RaftCore: Sendable {
     return .entries(entries)
   }
 
-  /// Applied through this index: older entries may leave the memory.
+  /// Reports that entries through `index` are applied, so they may be evicted from memory.
   package mutating func applied(through index: LogIndex) {
     guard volatile.applied(through: index) else { return }
     leadership.applied(through: index)
@@ -343,7 +338,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Snapshots
 
-  /// The transfer to a follower ended: it now holds everything up to `index`, or `nil`: it failed.
+  /// Reports that a snapshot through `index` reached a follower. `nil` means the transfer failed.
   package mutating func snapshotFinished(
     to: ReplicaID, index: LogIndex?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -351,8 +346,8 @@ package struct RaftCore: Sendable {
     handleSnapshotEnd(at: to, index: index, now: now, into: &outputs)
   }
 
-  /// A leader of `term` offers a snapshot up to `index`: true where it is of use. Counts as a
-  /// heartbeat of the leader, so it may be called for every chunk.
+  /// Handles a leader's offer of a snapshot through `index`, and returns true if it is needed. The
+  /// call counts as a heartbeat from the leader, so it may be repeated for every chunk.
   package mutating func offeredSnapshot(
     from: ReplicaID, term: Term, index: LogIndex, snapshotTerm: Term, now: Instant,
     into outputs: inout RaftOutputs
@@ -361,9 +356,10 @@ package struct RaftCore: Sendable {
       from: from, term: term, index: index, snapshotTerm: snapshotTerm, now: now, into: &outputs)
   }
 
-  /// Asks, directly before a snapshot replaces state and log, whether that is still right. What was
-  /// emitted comes before it in the log, so `flush` must have been called. True: nothing is added
-  /// or handed out until `installed` or `installAbandoned`. A candidate gives up: it could not win.
+  /// Returns whether a snapshot is still needed, just before it replaces the state and the log.
+  /// Call `flush` first, so that earlier writes precede it in the log. If true, a candidate
+  /// withdraws (it could not win), and no entries are appended or dispatched until the install
+  /// ends.
   package mutating func beginInstall(
     index: LogIndex, term: Term, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
@@ -374,10 +370,10 @@ package struct RaftCore: Sendable {
     return true
   }
 
-  /// The installation was given up with nothing changed. Look at `nextToApply`.
+  /// Reports that the install was abandoned without changes. Check `nextToApply` afterwards.
   package mutating func installAbandoned() { volatile.abandonInstall() }
 
-  /// A snapshot was installed, durably, and the log now begins after it.
+  /// Reports that a snapshot was installed durably. The log now starts after `index`.
   package mutating func installed(
     index: LogIndex, term: Term, configuration: GroupConfiguration, from: ReplicaID, now: Instant,
     into outputs: inout RaftOutputs
@@ -393,8 +389,8 @@ package struct RaftCore: Sendable {
     acknowledgeSnapshot(index, from: from, into: &outputs)
   }
 
-  // MARK: - Checks
+  // MARK: - Invariants
 
-  /// Stops where anything is wrong that can be checked of one replica: for simulated nodes.
+  /// Crashes if any invariant of this replica is violated. Used by the simulator.
   package func checkInvariants() { checkParts() }
 }

@@ -1,9 +1,9 @@
 internal import KVBase
 
-/// What must always hold of a replica.
+/// Invariant checks for one replica.
 extension RaftCore {
-  /// Another replica did what Raft rules out: stops, or where a fault was planted on purpose notes
-  /// it for the checks to find, and answers false.
+  /// Crashes because another replica violated the Raft protocol. If a fault is planted, records the
+  /// violation for the checks to find and returns false instead.
   mutating func protocolViolation(_ message: String) -> Bool {
     #if PlantedFaults
       if plantedFault != nil {
@@ -22,7 +22,7 @@ extension RaftCore {
     func has(_ fault: PlantedFault) -> Bool { plantedFault == fault }
   #endif
 
-  /// Each part's own invariants, and those between them.
+  /// Checks the invariants of each component and the invariants between components.
   func checkParts() {
     let last = persistent.log.lastIndex
     check(persistent.brokenInvariant)

@@ -1,28 +1,31 @@
 package import KVBase
 
-/// Times and sizes of a replica. All replicas of a group must have the same lease length and drift
-/// bound.
+/// Timeouts and size limits of a replica. All replicas of a group must use the same lease length
+/// and drift bound.
 package struct RaftSettings: Sendable {
-  /// A follower that hears of no leader for a random time in [this, 2 × this) asks for pre-votes;
-  /// a leader that hears of no majority for this long steps down (check-quorum).
+  /// A follower requests pre-votes after a random time in [timeout, 2 × timeout) without contact
+  /// with a leader. A leader steps down after this long without contact with a majority
+  /// (check-quorum).
   package var electionTimeout: TimeAmount = .milliseconds(300)
   package var heartbeatInterval: TimeAmount = .milliseconds(30)
-  /// How long after a round was sent its confirmation by a majority lets the leader serve lease
-  /// reads. Below the election time-out.
+  /// How long the leader may serve lease reads, measured from when it sent a heartbeat round that a
+  /// majority confirmed. Must be less than the election timeout.
   package var leaseLength: TimeAmount = .milliseconds(100)
-  /// How far clocks may run apart during a lease; voters wait that much longer.
+  /// Maximum clock drift during a lease. Voters withhold their votes this much longer than the
+  /// lease.
   package var leaseDriftBound: TimeAmount = .milliseconds(10)
   package var appendBytes: Int = Limits.appendBytes
   package var inflightBytes: Int = Limits.inflightBytes
   package var tailBytes: Int = Limits.logTailBytes
   package var uncommittedBytes: Int = Limits.uncommittedBytes
-  /// Entry bytes kept in memory beside the tail while they are durable and not applied.
+  /// Additional bytes of entries, beyond `tailBytes`, kept in memory while they are durable but not
+  /// yet applied.
   package var unappliedTailBytes: Int = Limits.uncommittedBytes
 
   package init() {}
 
-  /// The settings of one of so many groups of a node: what each keeps in memory adds up to the
-  /// node's share.
+  /// Returns the settings for one of `groups` groups on a node. The node's memory budgets are
+  /// divided evenly among the groups.
   package func shared(by groups: Int) -> RaftSettings {
     var settings = self
     let groups = max(1, groups)
@@ -33,19 +36,19 @@ package struct RaftSettings: Sendable {
   }
 }
 
-/// What a replica starts from: what its log held, and what its state had applied.
+/// The state from which a replica starts: the contents of its log and its applied index.
 package struct RaftRecovery: Sendable {
   let hardState: HardState
   let outline: LogOutline
   let appliedIndex: LogIndex
   let logTimeMilliseconds: UInt64
 
-  /// `appliedIndex` is the last entry that the state machine has applied: of `outline`, or its
-  /// base.
+  /// `appliedIndex` is the last entry that the state machine has applied. It must be an entry in
+  /// `outline` or the outline's base index.
   ///
-  /// `logTimeMilliseconds` is the log time of the applied state. Entries after it may be stamped
-  /// later, which a new leader can't know: a state's log time is the maximum of what it was and the
-  /// entry's.
+  /// `logTimeMilliseconds` is the log time of the applied state. Unapplied entries may have later
+  /// log times that a new leader cannot know. The state machine therefore takes the maximum of its
+  /// current log time and each entry's.
   package init(
     hardState: HardState, outline: LogOutline, appliedIndex: LogIndex,
     logTimeMilliseconds: UInt64 = 0
@@ -59,8 +62,8 @@ package struct RaftRecovery: Sendable {
     self.logTimeMilliseconds = logTimeMilliseconds
   }
 
-  /// `termRuns` are those of the entries after `baseIndex`; `configurations` the one in force
-  /// there, then those of the entries.
+  /// `termRuns` gives the terms of the entries after `baseIndex`. `configurations` lists the
+  /// configuration in effect at `baseIndex`, followed by those in later entries.
   package init(
     hardState: HardState, baseIndex: LogIndex, baseTerm: Term, lastIndex: LogIndex,
     termRuns: [TermRun], configurations: [IndexedConfiguration], appliedIndex: LogIndex,

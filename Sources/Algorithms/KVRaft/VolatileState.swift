@@ -1,22 +1,23 @@
 internal import KVBase
 
-/// How far a replica has committed and applied (Raft paper figure 2, "volatile state on all
-/// servers"), and how fresh what it has applied is.
+/// A replica's commit and applied indexes (Raft paper figure 2, "volatile state on all servers"),
+/// and the freshness of its applied state.
 ///
-/// Entries are handed out to be applied once they are committed and durable here: else the state
-/// could be ahead of the log after a crash.
+/// An entry is dispatched to the state machine only once it is both committed and locally durable.
+/// Otherwise the state could be ahead of the log after a crash.
 ///
-/// Invariant: applied ≤ handed out ≤ commit.
+/// Invariant: applied ≤ dispatched ≤ commit.
 struct VolatileState: Sendable {
   private(set) var commitIndex: LogIndex
-  /// Handed out to be applied up to here.
+  /// Index of the last entry that was passed to the caller to be applied.
   private(set) var handedOutIndex: LogIndex
   private(set) var appliedIndex: LogIndex
-  /// A snapshot is about to replace state and log: nothing is appended or handed out.
+  /// Whether a snapshot is about to replace the state and the log. No entries are appended or
+  /// dispatched meanwhile.
   private(set) var isInstalling = false
   private var freshness: Freshness
   private(set) var backlog = ApplyBacklog()
-  /// What this replica says of itself with its answers to a leader.
+  /// The condition that this replica reports in its responses to the leader.
   var condition: FollowerCondition = []
 
   init(applied: LogIndex, random: SeededRandom, now: Instant) {
@@ -26,17 +27,17 @@ struct VolatileState: Sendable {
     appliedIndex = applied
   }
 
-  /// True where it rose.
+  /// Returns true if the commit index advanced.
   mutating func advanceCommit(to index: LogIndex) -> Bool {
     guard index > commitIndex else { return false }
     commitIndex = index
     return true
   }
 
-  /// May be applied up to here, given what is durable.
+  /// Returns the highest index that is both committed and durable, and so may be applied.
   func applicableIndex(stable: LogIndex) -> LogIndex { min(commitIndex, stable) }
 
-  /// What is to be handed out next; `nil` where nothing is.
+  /// Returns the next range of entries to dispatch for applying, or `nil` if there is none.
   func readyToApply(stable: LogIndex) -> (from: LogIndex, through: LogIndex)? {
     let through = applicableIndex(stable: stable)
     guard handedOutIndex < through, !isInstalling else { return nil }
@@ -50,7 +51,7 @@ struct VolatileState: Sendable {
     handedOutIndex = index
   }
 
-  /// True where it rose.
+  /// Returns true if the applied index advanced.
   mutating func applied(through index: LogIndex) -> Bool {
     guard index > appliedIndex else { return false }
     precondition(index <= handedOutIndex, "applied \(index), handed out \(handedOutIndex)")
@@ -59,14 +60,15 @@ struct VolatileState: Sendable {
     return true
   }
 
-  // MARK: What waits to be applied
+  // MARK: Apply backlog
 
-  /// As follower: these entries, new or not, are in the log.
+  /// Records the entries of an append request in the backlog. They are in the log, and may have
+  /// been there before. Follower only.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
     backlog.received(entries, logEnd: logEnd)
   }
 
-  /// Bytes of entries that a leader sent, that are committed, and that are not applied.
+  /// Size in bytes of the entries received from a leader that are committed but not yet applied.
   var committedBacklogBytes: Int { backlog.bytes(through: commitIndex) }
 
   // MARK: Snapshots
@@ -84,24 +86,24 @@ struct VolatileState: Sendable {
 
   // MARK: Freshness
 
-  /// What the next answer to the leader carries, to be given back.
+  /// Returns the stamp to send in the next response to the leader, which later echoes it.
   func stamp(at now: Instant) -> FollowerStamp { freshness.stamp(at: now) }
 
-  /// When this replica took the stamp, nobody had committed more than `commit`.
+  /// Records that no leader had committed beyond `commit` when this replica created `stamp`.
   mutating func noteLeaderCommit(_ commit: LogIndex, asOf stamp: FollowerStamp, now: Instant) {
     freshness.note(leaderCommit: commit, asOf: stamp, applied: appliedIndex, now: now)
   }
 
-  /// As leader: when a round began that a majority has confirmed, nobody had committed more than is
-  /// committed here.
+  /// Records that a majority confirmed a heartbeat round that started at `time`. At that time no
+  /// replica had committed beyond this leader's commit index.
   mutating func noteConfirmedRound(startedAt time: Instant) {
     freshness.note(commit: commitIndex, at: time, applied: appliedIndex)
   }
 
-  /// Nothing that was committed at this time is missing from what is applied; `nil`: not known.
+  /// The applied state includes every entry that was committed at this time. `nil` if unknown.
   var asOf: Instant? { freshness.asOf(applied: appliedIndex) }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(base: LogIndex, stable: LogIndex, last: LogIndex) -> String? {
     if commitIndex > last { return "commit \(commitIndex) of \(last)" }
     if base > appliedIndex { return "base \(base), applied \(appliedIndex)" }

@@ -1,46 +1,46 @@
-/// Mistakes that can be made in the rules of sagas, built in where the package trait
-/// `PlantedFaults` is set, so that the checks prove that they would see them. Never on in a release
+/// Deliberate bugs in the saga rules, which prove that the checks would detect them. They are
+/// compiled in only if the package trait `PlantedFaults` is set, and are never enabled in a release
 /// build.
 package enum SagaFault: String, Sendable, CaseIterable {
-  /// A compensation takes effect each time that it comes.
+  /// A compensation takes effect every time that it is delivered.
   case undoneTwice
-  /// A step takes effect that was given up before it came.
+  /// A step takes effect although it was cancelled before it arrived.
   case fenceForgotten
-  /// A lock stays when its saga has ended.
+  /// A lock is not released when its saga ends.
   case lockLeftBehind
-  /// The step after the pivot is sent before the pivot is done.
+  /// The step after the pivot is sent before the pivot has completed.
   case pivotNotAwaited
-  /// What is remembered of a step goes with its run, and not when no message can come any more.
+  /// A step's row is discarded when its run ends, although late messages can still arrive.
   case rowRemovedEarly
-  /// A step that was not answered is taken for one that was refused.
+  /// A step that timed out is treated as rejected, so it is not compensated.
   case silenceTakenForRefusal
-  /// Readers find what was written under a lock.
+  /// Readers see values that were written under a lock.
   case pendingShown
-  /// A home says of a saga that it has ended while it goes on.
+  /// A coordinator's watermark reports a saga as ended while it is still running.
   case watermarkPassesLive
-  /// A saga that begins anew is as young as its last run.
+  /// A saga that restarts loses the age of its first run, and with it its priority.
   case ageForgotten
-  /// Nobody remembers who has waited for a key for the longest.
+  /// A key does not record the oldest saga that is waiting for it.
   case reservationForgotten
-  /// A late end of one run takes the mark of the next.
+  /// A late end message for one run removes the write intent of the saga's next run.
   case markOfSaga
-  /// A step that was turned away leaves nothing behind: a copy of it may take effect later.
+  /// A step that hit a conflict leaves no row, so a duplicate of it may take effect later.
   case diedWithoutRow
-  /// What was there before a step comes back, whoever has written since.
+  /// A compensation restores the previous value even if the key has been written since.
   case undoOverwrites
-  /// Others add to a record that is locked.
+  /// Other sagas can add to a locked record.
   case lockShared
-  /// Who gives a saga up undoes what was answered, and not what is on its way.
+  /// An abort compensates the acknowledged steps but not the step in flight.
   case abortForgetsLastStep
-  /// A pivot that was not answered is taken for one that was refused.
+  /// A pivot that timed out is treated as rejected.
   case pivotTakenForRefused
-  /// A step in an ap keyspace is written with a new version each time.
+  /// A step in an ap keyspace is written with a new version each time that it is sent.
   case versionGivenAnew
-  /// An id starts a saga again when the first one is forgotten.
+  /// A saga ID can start a second saga once the first one has been purged.
   case idStartsAnew
 
   #if PlantedFaults
-    /// The mistake that is made in this task.
+    /// The fault that is planted in the current task.
     @TaskLocal package static var planted: SagaFault?
   #endif
 

@@ -1,8 +1,10 @@
 package import KVBase
 
-/// Names a saga: its client may start it again, and only one starts. The creation time is the
-/// client's, as that of a session; it says which ids a home may have forgotten, and is no part of
-/// the name.
+/// Identifies a saga. A client may repeat the start request with the same ID, and only one saga
+/// starts.
+///
+/// The creation time comes from the client's clock, as for a client session. It tells the
+/// coordinator whether it may already have purged the ID. It is ignored when IDs are compared.
 package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
   package var createdMilliseconds: UInt64
   package var name: Bytes
@@ -19,12 +21,13 @@ package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
   package var description: String { String(decoding: name.array, as: UTF8.self) }
 }
 
-/// One run of a saga. A saga that dies on another one's mark is undone and begins anew, as another
-/// run: what was meant for the earlier one finds nothing of this one.
+/// Identifies one run of a saga, that is, one attempt to execute all of its steps. A saga that
+/// conflicts with another saga's write intent is compensated and restarts as a new run. Late
+/// messages for the earlier run do not affect the new one.
 package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible {
-  /// The group whose log has the saga.
+  /// The group that coordinates the saga and has it in its log.
   package var home: GroupID
-  /// Of the entry that began the run.
+  /// Index of the log entry that started the run.
   package var index: LogIndex
 
   package init(home: GroupID, index: LogIndex) {
@@ -37,10 +40,10 @@ package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible 
   package var description: String { "\(home)/\(index)" }
 }
 
-/// Who came first. A saga keeps its age over all of its runs, so that it becomes the oldest one in
-/// the end, and nobody can make it die any more.
+/// A saga's priority in conflicts: the older saga has priority. A saga keeps its age across all of
+/// its runs, so it eventually becomes the oldest and can no longer be displaced.
 package struct SagaAge: Hashable, Comparable, Sendable {
-  /// Log time of the home when the first run began.
+  /// The coordinator's log time when the first run started.
   package var milliseconds: UInt64
   package var first: SagaRun
 

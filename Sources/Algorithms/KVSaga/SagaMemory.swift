@@ -1,19 +1,23 @@
 internal import KVBase
 
-/// The sagas of a home that have ended and whose ids start nothing new: by their end, and by id.
-/// Where there are too many, or they are too old, the first ones are forgotten; from then on
-/// unknown ids are refused that are as old as those, since nobody can tell whether they have run.
+/// The ended sagas that a coordinator remembers so that their IDs cannot start a new saga, indexed
+/// by end order and by ID.
+///
+/// The earliest ones are purged when there are too many or they are too old. Unknown IDs created no
+/// later than a purged ID are then rejected, because it is impossible to tell whether they have
+/// already run.
 struct SagaMemory: Sendable {
   private let limit: Int
   private let longestMilliseconds: UInt64
-  /// By their end; those before `first` are forgotten.
+  /// The sagas, earliest end first. Elements before index `first` have been purged.
   private var sagas: [EndedSaga] = []
   private var first = 0
-  /// By the name in the id, for look-up only: where in all that ever were here, forgotten ones too.
+  /// Maps an ID's name to its position among all sagas ever added, including purged ones. Never
+  /// iterated, because dictionary order is not deterministic.
   private var places: [Bytes: Int] = [:]
-  /// How many were dropped from the front of `sagas`.
+  /// The number of elements removed from the front of `sagas`.
   private var dropped = 0
-  /// Ids created at or before this are refused where they are unknown.
+  /// Unknown IDs created at or before this time are rejected.
   private(set) var floorMilliseconds: UInt64?
 
   init(limit: Int, longestMilliseconds: UInt64 = Limits.keptSagaMilliseconds) {
@@ -23,7 +27,7 @@ struct SagaMemory: Sendable {
 
   func saga(_ id: SagaID) -> EndedSaga? { places[id.name].map { sagas[$0 - dropped] } }
 
-  /// Whether nobody can tell any more if a saga of that id has run.
+  /// Returns whether `id` is so old that a saga with this ID may have run and been purged.
   func isExpired(_ id: SagaID) -> Bool {
     guard let floorMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
     return id.createdMilliseconds <= floorMilliseconds
@@ -36,7 +40,8 @@ struct SagaMemory: Sendable {
 
   mutating func restore(floorMilliseconds floor: UInt64?) { floorMilliseconds = floor }
 
-  /// Those that are forgotten as of log time `milliseconds`: some of them at a time.
+  /// Purges the sagas that are too old at log time `milliseconds` or exceed the limit, and returns
+  /// their IDs. One call purges at most `Limits.sagasForgottenAtOnce`.
   mutating func forget(at milliseconds: UInt64) -> [SagaID] {
     var forgotten: [SagaID] = []
     while first < sagas.count, forgotten.count < Limits.sagasForgottenAtOnce {

@@ -1,42 +1,44 @@
 internal import KVBase
 
-/// When a replica campaigns, when it grants votes, and which votes it was given.
+/// A replica's election timers and the votes that it has received.
 ///
-/// Two times rule elections. At `deadline` a voter that has heard of no leader asks for pre-votes.
-/// Before `voteWithheldUntil` it grants no vote and asks for none itself (dissertation §4.2.3 and
-/// §6.4.1): the leader that it accepted last may be serving reads under a lease, which this
-/// replica's answer confirmed. Whatever the leader sends moves both times on.
+/// At `deadline`, a voter that has not heard from a leader requests pre-votes. Before
+/// `voteWithheldUntil`, it neither grants nor requests votes (dissertation §4.2.3 and §6.4.1),
+/// because the last leader may be serving reads under a lease that this replica confirmed. Every
+/// message from the leader postpones both times.
 ///
-/// Where the leader is known to be gone (its node refuses connections) elections are fast for a
-/// while: the deadline comes early, and a failed one is tried again soon. What is withheld stays
-/// withheld.
+/// If the leader is known to be down (its node refuses connections), the replica switches to fast
+/// elections for a while: the deadline comes early, and a failed election is retried soon. Fast
+/// elections do not shorten `voteWithheldUntil`.
 struct ElectionState: Sendable {
-  /// In fast elections, up to this much is waited at first, so that the followers don't all ask at
-  /// once.
+  /// Maximum random delay before the first fast election, so that the followers do not all campaign
+  /// at once.
   static var fastFirstDelay: TimeAmount { .milliseconds(30) }
   static var fastRetryLow: TimeAmount { .milliseconds(30) }
   static var fastRetryHigh: TimeAmount { .milliseconds(50) }
-  /// For how long a disk is taken to need for a vote, at most: in election time-outs.
+  /// Upper bound on the estimated time to write a vote to disk, in election timeouts.
   private static var longestVoteWait: UInt64 { 16 }
 
   private let timeout: TimeAmount
-  /// For how long after a message of the leader its lease may be valid, by this replica's clock.
+  /// How long the leader's lease may be valid after a message from the leader, by the local clock.
   private let leaseGuard: TimeAmount
   private var random: SeededRandom
-  /// When a follower campaigns, or a candidate asks again or begins anew.
+  /// The time at which a follower campaigns, or a candidate resends its vote requests or starts
+  /// over.
   private(set) var deadline: Instant
   private(set) var voteWithheldUntil: Instant
-  /// When a leader, or as leader a majority, was last heard from.
+  /// The time of the last contact with a leader or, while this replica was the leader, a majority.
   private(set) var quorumHeardAt: Instant
   private var fastUntil: Instant = .zero
-  /// Since when a candidate's own vote has been on its way to the disk.
+  /// The time at which a candidate started to write its own vote; `nil` once the vote is durable.
   private var ownVoteSince: Instant?
-  /// For how long a candidate keeps its term, and waits for the votes of others.
+  /// Until this time a candidate stays in its term and waits for the other replicas' votes.
   private var termKeptUntil: Instant = .zero
   private var votes = VoteTally()
 
-  /// A replica that knows a term may have confirmed a lease just before it stopped; one that never
-  /// knew a term never did. One that is the only voter has nobody to wait for.
+  /// A replica with a stored term initially withholds its vote, because it may have confirmed a
+  /// lease just before it stopped. A replica without one has never confirmed a lease. The only
+  /// voter of a group campaigns without waiting for an election timeout.
   init(
     settings: RaftSettings, hasKnownATerm: Bool, isOnlyVoter: Bool, random: SeededRandom,
     now: Instant
@@ -51,9 +53,9 @@ struct ElectionState: Sendable {
     if isOnlyVoter { deadline = max(now, voteWithheldUntil) }
   }
 
-  // MARK: Time
+  // MARK: Timers
 
-  /// The leader of the present term was heard from.
+  /// Records a message from the leader of the current term.
   mutating func leaderHeard(now: Instant) {
     voteWithheldUntil = now + leaseGuard
     quorumHeardAt = now
@@ -61,17 +63,18 @@ struct ElectionState: Sendable {
     rearm(now: now)
   }
 
-  /// This replica led until now, and a majority was last heard from at `time`.
+  /// Records, when this replica steps down as leader, that it last heard from a majority at `time`.
   mutating func quorumHeard(at time: Instant) { quorumHeardAt = max(quorumHeardAt, time) }
 
   func isWithinLeaderLease(now: Instant) -> Bool { now < voteWithheldUntil }
 
-  /// A random time in [T, 2T), so that two replicas rarely campaign at once (Raft paper §5.2).
+  /// Sets the deadline to a random time in [timeout, 2 × timeout) from now, so that two replicas
+  /// rarely campaign at once (Raft paper §5.2).
   mutating func rearm(now: Instant) {
     deadline = now + timeout + TimeAmount(nanoseconds: random.below(max(1, timeout.nanoseconds)))
   }
 
-  /// The next try after one that failed: soon in fast elections.
+  /// Schedules the next attempt after a failed election. During fast elections the delay is short.
   mutating func rearmAfterFailure(now: Instant) {
     if isFast(now: now) {
       deadline = now + random.amount(from: Self.fastRetryLow, to: Self.fastRetryHigh)
@@ -81,11 +84,11 @@ struct ElectionState: Sendable {
   }
 
   #if PlantedFaults
-    /// There is no next try, unless a leader is heard from.
+    /// Planted fault: never campaigns again, unless a message from a leader resets the timer.
     mutating func giveUp() { deadline = .distantFuture }
   #endif
 
-  /// A candidate votes for itself.
+  /// Records that this replica became a candidate and started to write its own vote.
   mutating func campaignBegan(now: Instant) {
     beginCount()
     rearm(now: now)
@@ -93,29 +96,32 @@ struct ElectionState: Sendable {
     termKeptUntil = .zero
   }
 
-  /// That vote is durable, and the others are asked for theirs: their disks may take as long.
+  /// Records that the candidate's own vote is durable, which releases its vote requests. The other
+  /// replicas' disks may be just as slow, so the candidate keeps its term for twice the time that
+  /// the write took.
   mutating func ownVoteIsDurable(now: Instant) {
     guard let since = ownVoteSince else { return }
     ownVoteSince = nil
     termKeptUntil = now + min(now - since, timeout * Self.longestVoteWait) * 2
   }
 
-  /// At its deadline a candidate asks again, in the same term: a request or its answer may be lost.
+  /// Returns whether a candidate whose deadline has passed stays in its term. It then resends its
+  /// vote requests, because a request or a response may have been lost.
   func keepsTerm(now: Instant) -> Bool { now < termKeptUntil }
 
-  /// Split votes are tried again soon where the leader is known to be gone.
+  /// Handles a refused vote. If the leader is known to be down, retries a possible split vote soon.
   mutating func voteRefused(now: Instant) {
     guard isFast(now: now) else { return }
     termKeptUntil = .zero
     rearmAfterFailure(now: now)
   }
 
-  /// The next try once votes are no longer withheld.
+  /// Schedules the next attempt for shortly after the time until which votes are withheld.
   mutating func rearmAfterLeaderLease() {
     deadline = voteWithheldUntil + random.amount(from: .zero, to: Self.fastFirstDelay)
   }
 
-  /// The leader is known to be gone, or there never was one.
+  /// Switches to fast elections, because the leader is known to be down or the group never had one.
   mutating func startFastElection(now: Instant, delayUpTo: TimeAmount) {
     fastUntil = now + timeout * 2
     let soon = max(now, voteWithheldUntil) + random.amount(from: .zero, to: delayUpTo)
@@ -128,7 +134,7 @@ struct ElectionState: Sendable {
 
   // MARK: Votes
 
-  /// A new request for votes or pre-votes: earlier answers count no longer.
+  /// Starts a new count of votes or pre-votes, discarding earlier responses.
   mutating func beginCount() { votes.reset() }
 
   mutating func record(_ granted: Bool, from voter: ReplicaID) {

@@ -1,15 +1,15 @@
 internal import KVBase
 
-/// What a leader keeps for its term, beside the progress of its peers and its rounds: the
-/// next heartbeat, a transfer under way, and how much it has proposed that is not
-/// applied. Begun anew with each term led, and with its end.
+/// A leader's per-term state, apart from peer progress and heartbeat rounds: the heartbeat timer,
+/// any leadership transfer in progress, and the size of its unapplied proposals. It is reset
+/// whenever the replica gains or loses leadership.
 struct Leadership: Sendable {
-  /// A hand-over of leadership (dissertation §3.10).
+  /// A leadership transfer (dissertation §3.10).
   private struct Transfer: Sendable {
     var target: ReplicaID
-    /// Given up then.
+    /// The transfer is aborted at this time.
     var deadline: Instant
-    /// The target was told to campaign.
+    /// Whether TimeoutNow has been sent to the target.
     var isRequested = false
   }
 
@@ -18,15 +18,16 @@ struct Leadership: Sendable {
     var bytes: Int
   }
 
-  /// Its first entry. Once that is committed, so is everything before it (Raft paper §8).
+  /// Index of the leader's first entry in this term. Committing it also commits all earlier entries
+  /// (Raft paper §8).
   let firstIndex: LogIndex
   private(set) var heartbeatAt: Instant
   private var transfer: Transfer?
-  /// Bytes proposed and not applied, and how they go by index.
+  /// Bytes proposed but not yet applied: the total, and its breakdown by log index.
   private(set) var unappliedBytes = 0
   private var unapplied = RingQueue<Proposals>(limit: Limits.unappliedProposals)
 
-  /// Of one that does not lead.
+  /// The value for a replica that is not the leader.
   static var none: Leadership {
     Leadership(firstIndex: .zero, heartbeatAt: .zero)
   }
@@ -36,20 +37,20 @@ struct Leadership: Sendable {
     self.heartbeatAt = heartbeatAt
   }
 
-  /// An entry of its own term is committed.
+  /// Returns whether an entry of the leader's own term is committed.
   func hasCommittedInOwnTerm(_ commitIndex: LogIndex) -> Bool { commitIndex >= firstIndex }
 
-  /// When `tick` next has something to do.
+  /// The time at which `tick` next has work to do.
   var nextDeadline: Instant { min(heartbeatAt, transfer?.deadline ?? .distantFuture) }
 
-  /// True where a heartbeat is due; then the next one is due an interval later.
+  /// Returns true if a heartbeat is due, and in that case schedules the next one `interval` later.
   mutating func beginHeartbeat(now: Instant, interval: TimeAmount) -> Bool {
     guard now >= heartbeatAt else { return false }
     heartbeatAt = now + interval
     return true
   }
 
-  // MARK: Transfer
+  // MARK: Leadership transfer
 
   var transferTarget: ReplicaID? { transfer?.target }
   var isTransferring: Bool { transfer != nil }
@@ -62,7 +63,7 @@ struct Leadership: Sendable {
     if let transfer, now >= transfer.deadline { self.transfer = nil }
   }
 
-  /// True where leadership is to go to `replica`, and it was not told yet.
+  /// Returns true if `replica` is the transfer target and has not been sent TimeoutNow yet.
   func isAwaitingTransfer(to replica: ReplicaID) -> Bool {
     guard let transfer else { return false }
     return transfer.target == replica && !transfer.isRequested
@@ -72,7 +73,8 @@ struct Leadership: Sendable {
 
   // MARK: Proposals
 
-  /// One entry is always admitted, however large.
+  /// Returns whether a proposal of `bytes` fits within `limit`. If no proposals are unapplied, an
+  /// entry of any size is admitted.
   func admits(bytes: Int, limit: Int) -> Bool {
     unappliedBytes == 0 || unappliedBytes + bytes <= limit
   }
@@ -80,7 +82,8 @@ struct Leadership: Sendable {
   mutating func proposed(upTo index: LogIndex, bytes: Int) {
     unappliedBytes += bytes
     var sum = bytes
-    // Full only where nothing is applied for long: then it is counted more coarsely.
+    // The queue fills only if nothing is applied for a long time. In that case merge this proposal
+    // into the last element, which makes the accounting coarser.
     if unapplied.isFull, let last = unapplied.popLast() { sum += last.bytes }
     unapplied.append(Proposals(upTo: index, bytes: sum))
   }
@@ -92,7 +95,7 @@ struct Leadership: Sendable {
     }
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
     var bytes = 0
     var previous = LogIndex.zero

@@ -1,13 +1,13 @@
 internal import KVBase
 
-/// What a replica is in its term (Raft paper figure 4, with the pre-candidate of dissertation
-/// §9.6), and what only that role needs. A leader's arrays stand beside it in `RaftCore`, so that
-/// they are changed in place.
+/// A replica's role in its current term, with the data specific to that role (Raft paper figure 4,
+/// plus the pre-candidate of dissertation §9.6). The leader's arrays are stored directly in
+/// `RaftCore` instead, so that they can be mutated in place.
 enum RoleState: Sendable, Equatable {
-  /// `leader` is `nil` until one of this term is heard from.
+  /// `leader` is `nil` until a message from this term's leader arrives.
   case follower(leader: ReplicaID?)
   case preCandidate
-  /// Its own vote counts once this token is durable.
+  /// The candidate's own vote counts once the persist request `ownVote` is durable.
   case candidate(ownVote: PersistToken)
   case leader
 
@@ -16,7 +16,7 @@ enum RoleState: Sendable, Equatable {
     return false
   }
 
-  /// The leader that a follower follows.
+  /// The leader that this follower knows of; `nil` if it knows of none or in any other role.
   var followed: ReplicaID? {
     if case .follower(let leader) = self { return leader }
     return nil

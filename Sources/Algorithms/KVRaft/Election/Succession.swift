@@ -1,17 +1,18 @@
 package import KVBase
 
-/// A peer that could lead next, where a leader gives leadership up: one order for every reason to
-/// do so.
+/// A peer that could take over leadership. Every leadership transfer that picks a successor uses
+/// this ranking, whatever its reason.
 ///
-/// The best is one that can take over promptly, since it follows and lacks little. Among those, one
-/// that is fit to lead, by what it says of itself; then the one with the longest log. One that
-/// needs a snapshot is none: it can't win an election, nor catch up in time.
+/// Peers are ranked first by being nearly caught up, so that they can take over quickly, then by
+/// reported health, then by log length. A peer that needs a snapshot is never a successor, because
+/// it can neither win an election nor catch up in time.
 package struct Successor: Sendable {
-  /// How it is to take over.
+  /// How the successor takes over.
   package enum Way: Sendable {
-    /// It campaigns with the log that it has: it wins only where that holds all that is committed.
+    /// The successor campaigns with its current log. It wins only if it has all committed entries.
     case atOnce
-    /// It gets what it lacks first, which is quick where the leader has that in memory.
+    /// The successor first receives the entries that it lacks, which is fast if the leader has them
+    /// in memory.
     case onceCaughtUp
   }
 
@@ -20,7 +21,7 @@ package struct Successor: Sendable {
   private let isFit: Bool
   private let match: LogIndex
 
-  /// `needed`: what it must hold to be prompt.
+  /// `needed` is the match index from which the peer counts as nearly caught up.
   fileprivate init?(_ peer: borrowing Progress, needed: LogIndex) {
     guard peer.isIncomingVoter, peer.state != .snapshot else { return nil }
     replica = peer.replica
@@ -29,7 +30,7 @@ package struct Successor: Sendable {
     isFit = peer.condition.isEmpty
   }
 
-  /// It would do better than a leader that can't do its work.
+  /// Whether the peer is nearly caught up and healthy, and so preferable to an unhealthy leader.
   package var isReady: Bool { isPrompt && isFit }
 
   fileprivate func isBetter(than other: Self) -> Bool {
@@ -39,7 +40,8 @@ package struct Successor: Sendable {
 }
 
 extension RaftCore {
-  /// As leader: the best of the peers that were heard from lately and that `isReachable` admits.
+  /// Returns the best successor among the peers that responded recently and satisfy `isReachable`.
+  /// Leader only.
   package func bestSuccessor(
     _ way: Successor.Way, now: Instant, where isReachable: (NodeID) -> Bool = { _ in true }
   ) -> Successor? {

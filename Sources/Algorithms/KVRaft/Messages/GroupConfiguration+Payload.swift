@@ -1,8 +1,8 @@
 internal import KVBase
 
 extension GroupConfiguration {
-  /// What a configuration entry carries; `nil` where the bytes are no configuration, or one without
-  /// voters.
+  /// Decodes the payload of a configuration entry. Returns `nil` if the payload is malformed or the
+  /// configuration has no voters.
   static func decode(_ payload: Bytes) -> GroupConfiguration? {
     var reader = ByteReader(payload)
     guard let decoded = try? GroupConfiguration(from: &reader), reader.isAtEnd,

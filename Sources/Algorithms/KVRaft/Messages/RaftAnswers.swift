@@ -1,16 +1,17 @@
 package import KVBase
 
-/// What inputs and properties of a `RaftCore` answer.
+/// Status properties of `RaftCore`, and the result and error types of its methods.
 extension RaftCore {
-  /// As leader: bytes proposed and not applied.
+  /// Bytes that the leader has proposed but not yet applied.
   package var unappliedBytes: Int { leadership.unappliedBytes }
 
-  /// Something is committed and durable here that was not handed out to be applied.
+  /// Whether any committed and locally durable entries have not been dispatched for applying yet.
   package var hasMoreToApply: Bool {
     volatile.readyToApply(stable: persistent.stableIndex) != nil
   }
 
-  /// The group has removed this replica: a committed configuration has others and not this one.
+  /// Whether this replica was removed from the group: the current configuration is committed and
+  /// has voters, but does not include this replica.
   package var isRemoved: Bool {
     !persistent.configuration.contains(id) && !persistent.configuration.voters.isEmpty
       && persistent.configurationIndex <= volatile.commitIndex
@@ -18,27 +19,29 @@ extension RaftCore {
 
   package enum ProposeRefusal: Error, Sendable {
     case notLeader, transferring, tooMuchUncommitted
-    /// No majority takes entries now: nothing that is appended could be committed.
+    /// Too many followers are refusing entries for a majority to store a new one, so it could not
+    /// be committed.
     case followersAreFull
   }
 
   package enum ConfigurationRefusal: Error, Sendable {
     case notLeader, transferring
-    /// Another change is not committed yet, or the leader has not committed in its own term.
+    /// Another change is not committed yet, or the leader has not committed an entry of its own
+    /// term.
     case inProgress
-    /// Nobody would vote.
+    /// The new configuration has no voters.
     case noVoters
-    /// A replica is named both as voter and as learner.
+    /// A replica is listed as both a voter and a learner.
     case voterAndLearner
-    /// With those of the present configuration more than `Limits.replicasPerGroup`.
+    /// The current and new configurations together exceed `Limits.replicasPerGroup` replicas.
     case tooManyReplicas
   }
 
   package enum NextToApply: Sendable {
     case nothing
     case entries([LogEntry])
-    /// Read these from the store, then apply them; contiguous with what was applied. There may be
-    /// many: read them in several steps.
+    /// The caller must read these entries from the log store and apply them. They directly follow
+    /// the entries applied so far. The range may be large, so read it in several steps.
     case readLog(from: LogIndex, through: LogIndex)
   }
 
@@ -48,16 +51,16 @@ extension RaftCore {
     package var match: LogIndex
     package var state: State
     package var isLearner: Bool
-    /// It follows, and says that it could lead.
+    /// Whether the peer is a voter in the `replicate` state and reports no problems.
     package var isReadyToLead: Bool
-    /// When it was last heard from.
+    /// The time of the peer's last response.
     package var lastContact: Instant?
   }
 
-  /// As leader: what is known of each other replica.
+  /// The leader's view of each other replica.
   package var progress: PeerProgressList { PeerProgressList(peers: replication.peers) }
 
-  /// The progress of each peer, by replica id; a view, which copies nothing.
+  /// The progress of each peer, ordered by replica ID. This is a view and copies nothing.
   package struct PeerProgressList: RandomAccessCollection, Sendable {
     let peers: [Progress]
 

@@ -1,7 +1,7 @@
 package import KVBase
 
-/// What replicas of one group say to each other. The term is the sender's, except in a pre-vote,
-/// where it is the term that the sender would campaign in (dissertation §9.6).
+/// A message between replicas of one group. `term` is normally the sender's term. In a pre-vote, it
+/// is the term in which the candidate would campaign (dissertation §9.6).
 package struct RaftMessage: Hashable, Sendable {
   package var term: Term
   package var body: Body
@@ -18,12 +18,13 @@ package struct RaftMessage: Hashable, Sendable {
     case appendResponse(AppendResponse)
     case heartbeat(Heartbeat)
     case heartbeatResponse(HeartbeatResponse)
-    /// Campaign at once, whatever the leases say: the leader gave its own up
-    /// (dissertation §3.10).
+    /// Tells the receiver to campaign immediately and ignore leases, because the leader has revoked
+    /// its lease (dissertation §3.10).
     case timeoutNow
 
-    /// Of an append that carries entries, what it says beside them: that its sender leads. It then
-    /// counts as contact and acknowledges nothing, as if the entries had been lost on their way.
+    /// Converts an append that has entries into a heartbeat, and leaves other messages unchanged.
+    /// The result counts as contact with the leader but acknowledges nothing, as if the entries had
+    /// been lost in transit.
     package var withoutEntries: Body {
       guard case .append(let append) = self, !append.entries.isEmpty else { return self }
       return .heartbeat(
@@ -36,7 +37,7 @@ package struct RaftMessage: Hashable, Sendable {
     package var isPreVote: Bool
     package var lastIndex: LogIndex
     package var lastTerm: Term
-    /// The leader asked for this campaign, so its lease does not stand against it.
+    /// Whether the leader requested this election. If so, voters ignore the leader's lease.
     package var isTransfer: Bool
 
     package init(isPreVote: Bool, lastIndex: LogIndex, lastTerm: Term, isTransfer: Bool) {
@@ -61,7 +62,7 @@ package struct RaftMessage: Hashable, Sendable {
     package var previousIndex: LogIndex
     package var previousTerm: Term
     package var commit: LogIndex
-    /// The leader's round: the response carries it back, for leases and reads.
+    /// The leader's current heartbeat round. The response echoes it, for leases and reads.
     package var round: UInt64
     package var entries: [LogEntry]
 
@@ -79,10 +80,11 @@ package struct RaftMessage: Hashable, Sendable {
 
   package struct AppendResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
-      /// The follower's log equals the leader's up to here, durably.
+      /// The follower's log matches the leader's through `match`, and those entries are durable.
       case accepted(match: LogIndex)
-      /// No entry (previous index, previous term): where the leader should look next. `hint` is
-      /// the highest index at which the logs may agree, `hintTerm` the follower's term there.
+      /// The follower has no entry with the request's previous index and term. To guide the
+      /// leader's retry, `hint` is the highest index at which the logs may agree, and `hintTerm` is
+      /// the follower's term at that index.
       case rejected(previousIndex: LogIndex, hint: LogIndex, hintTerm: Term)
     }
     package var outcome: Outcome
@@ -97,15 +99,16 @@ package struct RaftMessage: Hashable, Sendable {
   }
 
   package struct Heartbeat: Hashable, Sendable {
-    /// At most what the receiver is known to hold.
+    /// The leader's commit index, capped at the receiver's match index.
     package var commit: LogIndex
     package var round: UInt64
-    /// What the leader has committed, whether or not the receiver holds it: says how fresh the
-    /// receiver's state is, and nothing about what it may apply.
+    /// The leader's commit index, even if the receiver lacks those entries. It is used only to
+    /// compute the freshness of the receiver's state, and never allows the receiver to apply
+    /// entries.
     package var leaderCommit: LogIndex
-    /// The latest of the receiver's stamps since which a majority has confirmed the leader: nobody
-    /// had committed more than `leaderCommit` when the receiver took it. `nil`: there is none, or
-    /// earlier leaders may have committed more than this one knows.
+    /// The latest stamp from the receiver after which a majority confirmed the leader. No replica
+    /// had committed beyond `leaderCommit` when the receiver created this stamp. `nil` if there is
+    /// no such stamp, or if earlier leaders may have committed more than this leader knows.
     package var echo: FollowerStamp?
 
     package init(
@@ -121,7 +124,8 @@ package struct RaftMessage: Hashable, Sendable {
   package struct HeartbeatResponse: Hashable, Sendable {
     package var round: UInt64
     package var condition: FollowerCondition
-    /// When this was said, by the follower's clock: the leader gives it back in a heartbeat.
+    /// The time of this response on the follower's clock. The leader echoes it in a later
+    /// heartbeat.
     package var stamp: FollowerStamp?
 
     package init(round: UInt64, condition: FollowerCondition = [], stamp: FollowerStamp? = nil) {

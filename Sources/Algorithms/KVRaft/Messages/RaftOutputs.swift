@@ -1,23 +1,24 @@
 package import KVBase
 
-/// Names one `persist` of one replica; higher ones were asked for later.
+/// Identifies one persist request of one replica. Later requests have higher tokens.
 package struct PersistToken: Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Names a linearizable read; higher ones were asked for later.
+/// Identifies a linearizable read. Later reads have higher tickets.
 package struct ReadTicket: Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// What a `RaftCore` asks for. It is appended to; the caller empties it.
+/// The actions that a `RaftCore` requests. The core appends to it; the caller executes the actions
+/// and empties it.
 package struct RaftOutputs: Sendable {
-  /// Send. `after` names the persist that must be durable first; `nil`: at once. Messages to one
-  /// replica may be lost, and should not be reordered.
+  /// A message to send once the persist request `after` is durable, or immediately if `after` is
+  /// `nil`. Messages to one replica may be lost but should not be reordered.
   package struct Send: Sendable {
     package var to: ReplicaID
     package var message: RaftMessage
@@ -30,11 +31,12 @@ package struct RaftOutputs: Sendable {
     }
   }
 
-  /// Write to the log in the order in which these are given, then call `persisted(token)`.
+  /// A persist request. The caller writes these to the log in order, then calls `persisted(token)`.
   package struct Persist: Sendable {
     package var token: PersistToken
     package var hardState: HardState?
-    /// Contiguous; the first one's index may lie within the log, which then is replaced from there.
+    /// Contiguous entries. If the first index is already in the log, they replace the log from that
+    /// index on.
     package var entries: [LogEntry]
 
     package init(token: PersistToken, hardState: HardState?, entries: [LogEntry]) {
@@ -44,7 +46,8 @@ package struct RaftOutputs: Sendable {
     }
   }
 
-  /// Read entries of the log from the store, and call `logRead`. At most one is open at a time.
+  /// A request to read entries from the log store and pass them to `logRead`. At most one is
+  /// pending at a time.
   package struct ReadLog: Sendable {
     package var from: LogIndex
     package var through: LogIndex
@@ -58,9 +61,9 @@ package struct RaftOutputs: Sendable {
   }
 
   package enum Read: Sendable {
-    /// Every ticket up to and including this one may be served once `index` is applied.
+    /// All reads with tickets up to and including `through` may be served once `index` is applied.
     case ready(through: ReadTicket, index: LogIndex)
-    /// Leadership is gone: every open ticket fails, and nothing was done.
+    /// Leadership was lost. All pending reads fail, and none of them was executed.
     case aborted
   }
 
@@ -68,18 +71,17 @@ package struct RaftOutputs: Sendable {
   package var persists: [Persist] = []
   package var readLogs: [ReadLog] = []
   package var reads: [Read] = []
-  /// Followers that need what the log no longer holds: start a snapshot transfer, and call
-  /// `snapshotFinished` at its end.
+  /// Followers that need compacted entries. The caller starts a snapshot transfer to each and calls
+  /// `snapshotFinished` when the transfer ends.
   package var snapshotsNeeded: [ReplicaID] = []
   /// The role, term or known leader changed.
   package var roleChanged = false
-  /// `commitIndex` went up, or more of what is committed became durable here; look at
-  /// `nextToApply`.
+  /// The commit index advanced, or more committed entries became locally durable. The caller should
+  /// check `nextToApply`.
   package var commitAdvanced = false
-  /// This replica led and does so no longer: whether what it appended and had not committed takes
-  /// effect is unknown.
+  /// This replica is no longer the leader. Its uncommitted entries may or may not take effect.
   package var leadershipLost = false
-  /// A configuration came into force (or was rolled back).
+  /// A configuration took effect or was rolled back.
   package var configurationChanged = false
 
   package init() {}

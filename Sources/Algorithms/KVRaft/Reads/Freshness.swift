@@ -1,29 +1,31 @@
 internal import KVBase
 
-/// A moment on a follower's own clock, as a number that means nothing to anybody else. A leader
-/// gives it back, and only the replica that took it can read it.
+/// An opaque timestamp from a follower's clock. The leader echoes it back, and only the follower
+/// that created it can interpret it.
 package struct FollowerStamp: Hashable, Sendable {
   package let rawValue: UInt64
   package init(rawValue: UInt64) { self.rawValue = rawValue }
 }
 
-/// When a replica's state was last known to lack nothing, by its own clock: for reads with a
-/// maximum age. A leader knows it by its confirmed rounds, a follower by stamps.
+/// Tracks the latest time, on the local clock, at which a replica's state is known to have been up
+/// to date. Stale reads with a maximum age use it. A leader derives the time from its confirmed
+/// heartbeat rounds, and a follower from echoed stamps.
 ///
-/// Each answer to a heartbeat carries a stamp. The leader gives a stamp back, with its commit
-/// index, once a majority has confirmed a round that began after the stamp had come (`StampEcho`).
-/// So when the stamp was taken nobody had committed more than that, however long stamp or echo were
-/// on their way and however long either side was paused: nothing is concluded from when a message
-/// arrives (etcd#20418). What is applied up to that index is as fresh as the stamp.
+/// Each heartbeat response carries a stamp. The leader echoes the stamp with its commit index once
+/// a majority has confirmed a round that started after the stamp arrived (`StampEcho`). So no
+/// replica had committed beyond that index when the stamp was created, and a state that has applied
+/// the index is as fresh as the stamp. This holds regardless of network delays and process pauses,
+/// because nothing is inferred from a message's arrival time (etcd#20418).
 ///
-/// A stamp is the clock shifted by a random number of this life of the replica, so that one of an
-/// earlier life, whose clock began elsewhere, is not taken for one of this.
+/// A stamp is the clock value plus a random offset that is chosen at each start. This keeps a stamp
+/// from before a restart, when the clock had a different origin, from being taken for a current
+/// one.
 struct Freshness: Sendable {
   private let offset: UInt64
   private let startedAt: Instant
   private var reached: Instant?
-  /// Waits until its commit index is applied, and is replaced by a newer one only then, so that a
-  /// follower that always lags a little still has an age.
+  /// A commit index and its time, pending until the index is applied. Only then does a newer pair
+  /// replace it, so that a follower that always lags slightly still has a known age.
   private var next: (commit: LogIndex, at: Instant)?
 
   init(random: SeededRandom, now: Instant) {
@@ -36,8 +38,8 @@ struct Freshness: Sendable {
     FollowerStamp(rawValue: now.nanoseconds &+ offset)
   }
 
-  /// A leader had committed no more than `leaderCommit` when this replica took the stamp. One that
-  /// it can't have taken is passed over.
+  /// Records that the leader had not committed beyond `leaderCommit` when this replica created
+  /// `stamp`. Ignores a stamp that this replica cannot have created since it started.
   mutating func note(
     leaderCommit: LogIndex, asOf stamp: FollowerStamp, applied: LogIndex, now: Instant
   ) {
@@ -46,7 +48,7 @@ struct Freshness: Sendable {
     note(commit: leaderCommit, at: time, applied: applied)
   }
 
-  /// Nobody had committed more than this at `time`, by this replica's clock.
+  /// Records that no replica had committed beyond `commit` at `time` on the local clock.
   mutating func note(commit: LogIndex, at time: Instant, applied: LogIndex) {
     if let waiting = next {
       guard waiting.commit <= applied else { return }

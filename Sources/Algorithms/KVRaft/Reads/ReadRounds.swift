@@ -1,37 +1,37 @@
 internal import KVBase
 
-/// Rounds of "am I still the leader?", on which reads and the leader's lease rest (dissertation
-/// §6.4).
+/// Tracks the heartbeat rounds that confirm that this replica is still the leader. ReadIndex reads
+/// and the leader's lease depend on them (dissertation §6.4).
 ///
-/// The number of the present round travels in every append and heartbeat, and every answer carries
-/// it back. A round's number is used once in the life of a core. A read waits for a round that
-/// began after the read did; a confirmed round confirms every earlier one.
+/// Every append and heartbeat carries the current round number, and every response echoes it. A
+/// core never reuses a round number. A read waits for a round that started after the read arrived.
+/// Confirming a round also confirms all earlier rounds.
 ///
-/// The lease counts from when the confirmed round was sent: what a voter withholds, it withholds
-/// from a later time on. It is over for the rest of the term once another replica was asked to
-/// campaign, for then voters withhold nothing.
+/// The lease is measured from the time at which the confirmed round was sent, which is before any
+/// voter started to withhold its vote. Once the leader asks another replica to campaign, it has no
+/// lease for the rest of the term, because voters then no longer withhold their votes.
 ///
-/// Invariants: answered ≤ assigned ≤ last ticket; open rounds and their tickets rise.
+/// Invariants: resolved ≤ assigned ≤ last ticket. Open rounds have increasing numbers and tickets.
 struct ReadRounds: Sendable {
   private struct Round: Sendable {
     var number: UInt64
     var startedAt: Instant
-    /// Reads up to this one are served by it, at `index`.
+    /// This round serves the reads up to and including `ticket`, with read index `index`.
     var ticket: ReadTicket?
     var index: LogIndex
   }
 
   private let leaseLength: TimeAmount
-  /// The latest round that was started; never goes back, not even in a new term.
+  /// The latest round that was started. It never decreases, even in a new term.
   private(set) var current: UInt64 = 0
   /// The latest round that a majority has confirmed.
   private(set) var confirmed: UInt64 = 0
   private var open = RingQueue<Round>(limit: Limits.openReadRounds)
   private(set) var lastTicket = ReadTicket(0)
-  /// Tickets up to here belong to a round, or are answered.
+  /// Tickets up to and including this one are assigned to a round or already resolved.
   private var assigned = ReadTicket(0)
   private var answered = ReadTicket(0)
-  /// Reads may be served without a round before this.
+  /// Reads may be served without a heartbeat round until this time.
   private var leaseUntil: Instant = .zero
   private var isLeaseGivenUp = false
 
@@ -47,7 +47,7 @@ struct ReadRounds: Sendable {
   var hasUnassignedTickets: Bool { assigned < lastTicket }
   var hasRoom: Bool { !open.isFull }
 
-  /// Begins a round. Where `index` is given, it serves the reads that no round serves yet.
+  /// Starts a round. If `index` is not `nil`, the round serves all unassigned reads at that index.
   mutating func start(at now: Instant, serving index: LogIndex?) {
     guard hasRoom else { return }
     current += 1
@@ -60,8 +60,9 @@ struct ReadRounds: Sendable {
     open.append(round)
   }
 
-  /// A majority has confirmed rounds up to and including `number`: they serve their reads and
-  /// extend the lease. When the last of those that were open began; `nil`: none was.
+  /// Records that a majority has confirmed the rounds up to and including `number`, which releases
+  /// their reads and extends the lease. Returns the start time of the last newly confirmed round,
+  /// or `nil` if there is none.
   mutating func confirm(
     through number: UInt64, into outputs: inout RaftOutputs
   ) -> Instant? {
@@ -79,8 +80,8 @@ struct ReadRounds: Sendable {
     return startedAt
   }
 
-  /// Leadership began or ended: no open round counts any more, open reads fail, and there is no
-  /// lease.
+  /// Discards the open rounds, fails the pending reads and clears the lease. Called when leadership
+  /// starts or ends.
   mutating func abort(into outputs: inout RaftOutputs) {
     open.removeAll()
     if answered < lastTicket { outputs.reads.append(.aborted) }
@@ -95,13 +96,13 @@ struct ReadRounds: Sendable {
   func hasLease(now: Instant) -> Bool { !isLeaseGivenUp && now < leaseUntil }
 
   #if PlantedFaults
-    /// Whether there would be a lease, if leases had no end.
+    /// Planted fault: whether the lease would be valid if leases never expired.
     var hasEndlessLease: Bool { !isLeaseGivenUp }
   #endif
 
   mutating func giveUpLease() { isLeaseGivenUp = true }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
     if confirmed > current { return "round \(confirmed) of \(current) is confirmed" }
     if assigned > lastTicket || answered > assigned {

@@ -1,20 +1,22 @@
-/// The stamps of one follower at its leader, on their way back to it.
+/// The stamps that a leader has received from one follower and will echo back.
 ///
-/// A stamp may be given back once a majority has confirmed a round that began after the stamp came:
-/// then no other leader had committed anything when it was taken, and this one's commit index
-/// covers what earlier ones had. Two are kept while they wait, the older one and the newest: were
-/// it only the newest, answers that come faster than rounds are confirmed would replace it for
-/// ever.
+/// A stamp may be echoed once a majority has confirmed a heartbeat round that started after the
+/// stamp arrived. That proves that no newer leader had committed anything when the stamp was
+/// created, and this leader's commit index covers the commits of earlier leaders.
+///
+/// Two unconfirmed stamps are kept, the oldest and the newest. If only the newest were kept,
+/// responses that arrive faster than rounds are confirmed would keep replacing it, and no stamp
+/// would ever be echoed.
 struct StampEcho: Sendable {
   private struct Received: Sendable {
     var stamp: FollowerStamp
-    /// The latest round that had begun when it came: a later one must be confirmed.
+    /// The latest round that had started when the stamp arrived. A later round must be confirmed.
     var round: UInt64
   }
 
   private var older: Received?
   private var newest: Received?
-  /// To be given back.
+  /// The latest stamp that may be echoed.
   private(set) var confirmed: FollowerStamp?
 
   mutating func received(_ stamp: FollowerStamp, during round: UInt64) {
@@ -25,7 +27,7 @@ struct StampEcho: Sendable {
     }
   }
 
-  /// A majority has confirmed rounds up to and including this one.
+  /// Records that a majority has confirmed the heartbeat rounds up to and including `round`.
   mutating func confirm(through round: UInt64) {
     while let first = older, first.round < round {
       confirmed = first.stamp

@@ -1,24 +1,25 @@
 internal import KVBase
 
-/// What of a replica's persistent state is durable, what is being written, and what has changed
-/// since the last persist.
+/// Tracks which parts of a replica's persistent state are durable, which are being written, and
+/// which have changed since the last persist request.
 ///
-/// The token of the next persist is known before it is emitted, so that a message can name it in
-/// the turn in which the need for it arose.
+/// The token of the next persist request is known before the request is emitted. A message can
+/// therefore refer to it in the same event loop iteration that made the change.
 ///
-/// Invariants: tokens rise; what is durable, being written or changed lies within the log.
+/// Invariants: tokens increase. All durable, in-flight and dirty indexes are within the log.
 struct Durability: Sendable {
   private struct Write: Sendable {
     var token: PersistToken
-    /// With this token the log is durable up to here. Lowered by truncation: else the completion of
-    /// an old write would vouch for other entries at the same indexes.
+    /// The log is durable through this index once `token` completes. Truncation lowers the index.
+    /// Otherwise the completion of an old write would mark different entries at the same indexes as
+    /// durable.
     var upTo: LogIndex
   }
 
   private(set) var stableIndex: LogIndex
   private(set) var completed = PersistToken(0)
   private(set) var lastEmitted = PersistToken(0)
-  /// The first entry that the next persist must carry.
+  /// Index of the first entry that the next persist request must contain.
   private(set) var dirtyFrom: LogIndex?
   private(set) var isHardStateDirty = false
   private var hardStateToken = PersistToken(0)
@@ -27,16 +28,18 @@ struct Durability: Sendable {
   init(stableIndex: LogIndex) { self.stableIndex = stableIndex }
 
   var isDirty: Bool { isHardStateDirty || dirtyFrom != nil }
-  /// What the next persist will be called.
+  /// The token that the next persist request will have.
   var nextToken: PersistToken { PersistToken(lastEmitted.rawValue + 1) }
 
-  /// What a message must wait for that vouches for the whole of the persistent state.
+  /// The token that a message must wait for if it depends on the whole persistent state; `nil` if
+  /// everything is durable.
   var outstanding: PersistToken? {
     if isDirty { return nextToken }
     return lastEmitted > completed ? lastEmitted : nil
   }
 
-  /// What a message must wait for that vouches for the term or the vote.
+  /// The token that a message must wait for if it depends only on the term or the vote; `nil` if
+  /// both are durable.
   var outstandingHardState: PersistToken? {
     if isHardStateDirty { return nextToken }
     return hardStateToken > completed ? hardStateToken : nil
@@ -48,7 +51,7 @@ struct Durability: Sendable {
     dirtyFrom = min(dirtyFrom ?? index, index)
   }
 
-  /// The log now ends at `index`.
+  /// Records that the log was truncated and now ends at `index`.
   mutating func truncated(after index: LogIndex) {
     stableIndex = min(stableIndex, index)
     var position = writes.count - 1
@@ -59,7 +62,7 @@ struct Durability: Sendable {
     if let first = dirtyFrom, first > index { dirtyFrom = nil }
   }
 
-  /// The log begins anew, durably, after `index`.
+  /// Records that the log was durably reset to start after `index`.
   mutating func reset(to index: LogIndex) {
     truncated(after: .zero)
     for position in 0..<writes.count { writes[position].upTo = index }
@@ -67,20 +70,23 @@ struct Durability: Sendable {
     stableIndex = index
   }
 
-  /// A persist is emitted, with the log's end at `lastIndex`.
+  /// Records that a persist request was emitted while the log ends at `lastIndex`. Returns its
+  /// token.
   mutating func emitted(lastIndex: LogIndex) -> PersistToken {
     let token = nextToken
     lastEmitted = token
     if isHardStateDirty { hardStateToken = token }
     isHardStateDirty = false
     dirtyFrom = nil
-    // Full only where the disk stands still: then completions are known more coarsely.
+    // The queue fills only if the disk is stalled. In that case replace the last write, which makes
+    // the tracking of completions coarser.
     if writes.isFull { _ = writes.popLast() }
     writes.append(Write(token: token, upTo: lastIndex))
     return token
   }
 
-  /// Everything up to `token` is durable. True where the stable index rose.
+  /// Marks all persist requests up to and including `token` as durable. Returns true if the stable
+  /// index advanced.
   mutating func complete(_ token: PersistToken) -> Bool {
     precondition(token <= lastEmitted, "persisted \(token), but emitted only \(lastEmitted)")
     guard token > completed else { return false }
@@ -93,7 +99,7 @@ struct Durability: Sendable {
     return stableIndex > before
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
     if stableIndex > lastIndex { return "stable \(stableIndex) of \(lastIndex)" }
     var previous = completed

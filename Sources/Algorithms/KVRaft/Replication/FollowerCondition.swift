@@ -1,31 +1,33 @@
 internal import KVBase
 
-/// What a follower says of itself with every answer, so that its leader asks nothing of it that it
-/// can't do now: flow control, and no failure.
+/// Flags that a follower reports in every response, so that the leader does not give it work that
+/// it cannot do now. They implement flow control and do not indicate a failure.
 ///
-/// A follower acknowledges what is durable, whether or not it can apply it; so one whose store
-/// can't keep up would take entries, in memory and in its log, without end. Beyond a bound of
-/// entries that are committed and not applied it takes no more: it answers an append as if that had
-/// no entries, and says so. The leader forgets what is in flight to it, sends heartbeats only, and
-/// goes on from what is acknowledged once an answer says that entries are taken again. While no
-/// majority takes entries it refuses proposals before they are appended.
+/// A follower acknowledges entries once they are durable, whether or not it can apply them. Without
+/// flow control, a follower with a slow state store would accumulate entries in memory and in its
+/// log without bound. So once its committed but unapplied entries exceed a limit, the follower
+/// handles each append as if it were empty and reports `refusesEntries`. The leader then discards
+/// its in-flight state for the follower and sends only heartbeats. When the flag clears, the leader
+/// resumes from the last acknowledged entry. While no majority accepts entries, the leader rejects
+/// proposals without appending them.
 ///
-/// Only what is committed counts: a new leader commits nothing before an entry of its own term
-/// (Raft paper §5.4.2), so a follower that refused that one for what waits for the commit would
-/// wait for itself.
+/// Only committed entries count toward the limit. A new leader commits nothing until an entry of
+/// its own term is replicated (Raft paper §5.4.2), so a follower that refused that entry because of
+/// its uncommitted backlog would deadlock.
 package struct FollowerCondition: OptionSet, Hashable, Sendable {
   package let rawValue: UInt8
 
   package init(rawValue: UInt8) { self.rawValue = rawValue }
 
-  /// It has as much to apply as it may have.
+  /// The follower's apply backlog is full.
   package static var takesNoEntries: Self { Self(rawValue: 1) }
-  /// Its disk is stalled or its store can't keep up: another should lead.
+  /// The follower's disk is stalled or its state store cannot keep up, so it should not lead.
   package static var unfitToLead: Self { Self(rawValue: 2) }
   package static var all: Self { [.takesNoEntries, .unfitToLead] }
 }
 
-/// The bytes of entries that a leader sent and that are not applied, in runs by index.
+/// Tracks the size of the entries received from a leader but not yet applied, as runs of
+/// consecutive indexes.
 struct ApplyBacklog: Sendable {
   private struct Run: Sendable {
     var through: LogIndex
@@ -35,8 +37,8 @@ struct ApplyBacklog: Sendable {
   private var runs = RingQueue<Run>(limit: Limits.backlogRuns)
   private(set) var bytes = 0
 
-  /// The entries of one append, which are in the log; `logEnd`: its last entry. Where a conflict
-  /// has truncated the log, what went with it is not counted any more.
+  /// Adds the entries of one append request, which are already in the log. `logEnd` is the log's
+  /// last index. Runs beyond `logEnd` were truncated after a conflict and are no longer counted.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
     while let newest = runs.last, newest.through > logEnd {
       bytes -= newest.bytes
@@ -49,8 +51,8 @@ struct ApplyBacklog: Sendable {
       sum += entries[position].encodedSize
     }
     bytes += sum
-    // Full only where nothing is applied for long: then it is counted more coarsely, at the end
-    // that is committed.
+    // The queue fills only if nothing is applied for a long time. In that case merge the two oldest
+    // runs, so that the accounting becomes coarser at the committed end.
     if runs.isFull, let oldest = runs.popFirst() { runs[0].bytes += oldest.bytes }
     runs.append(Run(through: last, bytes: sum))
   }
@@ -62,7 +64,7 @@ struct ApplyBacklog: Sendable {
     }
   }
 
-  /// Of the entries up to `index`.
+  /// Returns the size in bytes of the backlog up to and including `index`.
   func bytes(through index: LogIndex) -> Int {
     var sum = 0
     for position in 0..<runs.count where runs[position].through <= index {
@@ -73,16 +75,16 @@ struct ApplyBacklog: Sendable {
 }
 
 extension RaftCore {
-  /// What this replica says of itself from now on.
+  /// Sets the condition that this replica reports to the leader from now on.
   package mutating func describe(as condition: FollowerCondition) {
     volatile.condition = condition
   }
 
-  /// Bytes of entries that a leader sent and that are not applied here; about.
+  /// Approximate size in bytes of the entries received from a leader but not yet applied.
   package var backlogBytes: Int { volatile.backlog.bytes }
-  /// Of those, what is committed.
+  /// The part of `backlogBytes` that is committed.
   package var committedBacklogBytes: Int { volatile.committedBacklogBytes }
 
-  /// As leader: a majority takes entries. In any other role true.
+  /// Whether a majority currently accepts entries. Always true on a replica that is not the leader.
   package var majorityTakesEntries: Bool { replication.majorityTakesEntries }
 }

@@ -1,19 +1,20 @@
 internal import KVBase
 
-/// What a leader knows of one other replica, and all that changes it.
+/// The leader's replication state for one peer, with all of its transitions.
 ///
-/// Probing, it sends one message at a time, until one is accepted; then it replicates: ahead of the
-/// answers, within a window. A rejection, or a sign that what was in flight is lost, leads back to
-/// probing; an entry that the log no longer holds leads to a snapshot, whose end leads to probing.
+/// In `probe`, the leader sends one append at a time until the peer accepts one. In `replicate`, it
+/// pipelines appends within a window. A rejection, or evidence that in-flight appends were lost,
+/// returns the peer to `probe`. If the peer needs a compacted entry, it moves to `snapshot`, and
+/// back to `probe` when the snapshot transfer ends.
 ///
-/// Invariants: match < next; what is in flight lies between the two.
+/// Invariants: match < next. All in-flight entries are between the two.
 struct Progress: Sendable {
   enum State: Sendable, Equatable {
-    /// Where its log ends is not known: one message at a time.
+    /// The end of the peer's log is unknown. The leader sends one append at a time.
     case probe
-    /// It follows: messages are sent ahead of their acknowledgements, within a window.
+    /// The leader pipelines appends within a window, without waiting for acknowledgements.
     case replicate
-    /// It needs what the log no longer holds.
+    /// The peer needs entries that have been compacted.
     case snapshot
   }
 
@@ -23,29 +24,31 @@ struct Progress: Sendable {
   }
 
   let replica: ReplicaID
-  /// Which sets of voters it belongs to.
+  /// Whether the peer is in the new (incoming) and the old (outgoing) set of voters.
   private(set) var isIncomingVoter: Bool
   private(set) var isOutgoingVoter: Bool
-  /// Its log equals the leader's up to here, durably.
+  /// The peer's log matches the leader's through this index, and those entries are durable.
   private(set) var match: LogIndex
-  /// The next entry to send.
+  /// Index of the next entry to send.
   private(set) var next: LogIndex
   private(set) var state: State = .probe
-  /// A probe is out; nothing is sent before an answer or a later sign of life.
+  /// Whether a probe is outstanding. No appends are sent until the peer responds to the probe or to
+  /// a later heartbeat.
   private(set) var isPaused = false
-  /// `nil`: it was not heard from in this term.
+  /// The time of the peer's last response; `nil` if it has not responded in this term.
   private(set) var lastContact: Instant?
-  /// When this leader made it a voter; `nil` where it was one from the begin of the term on.
+  /// The time at which this leader made the peer a voter; `nil` if it has been a voter since the
+  /// start of the term.
   private var votesSince: Instant?
-  /// What it last said of itself.
+  /// The condition that the peer last reported.
   private(set) var condition: FollowerCondition = []
-  /// The latest round of this term that it answered.
+  /// The latest heartbeat round of this term to which the peer responded.
   private(set) var confirmedRound: UInt64 = 0
-  /// Its stamps, which are given back for reads with a maximum age.
+  /// The peer's stamps, which the leader echoes to support reads with a maximum age.
   var echo = StampEcho()
   private var inflight = RingQueue<Inflight>(limit: Limits.inflightAppends)
   private(set) var inflightBytes = 0
-  /// When a probe was sent, or `match` last rose while something was in flight.
+  /// The time at which a probe was sent, or at which `match` last advanced with appends in flight.
   private var lastStep: Instant
 
   init(replica: ReplicaID, next: LogIndex, now: Instant) {
@@ -59,8 +62,8 @@ struct Progress: Sendable {
 
   var isVoter: Bool { isIncomingVoter || isOutgoingVoter }
 
-  /// What check-quorum goes by. One that is made a voter has an election time-out to be heard from;
-  /// else one that was never heard from does not count as heard.
+  /// The contact time that check-quorum uses. A newly promoted voter gets one election timeout to
+  /// respond. Any other peer that has never responded counts as out of contact.
   var contactForQuorum: Instant { max(lastContact ?? .zero, votesSince ?? .zero) }
 
   mutating func setVoter(incoming: Bool, outgoing: Bool, since: Instant?) {
@@ -69,7 +72,7 @@ struct Progress: Sendable {
     isOutgoingVoter = outgoing
   }
 
-  /// True where this is the latest round that it answered.
+  /// Records a response to `round`. Returns true if the peer had not confirmed that round before.
   mutating func heard(round: UInt64, at now: Instant) -> Bool {
     lastContact = max(now, lastContact ?? now)
     guard round > confirmedRound else { return false }
@@ -77,8 +80,8 @@ struct Progress: Sendable {
     return true
   }
 
-  /// It said this of itself. Where it takes no more entries, what is in flight is lost, and is sent
-  /// again from `match` on once it takes them again.
+  /// Records the condition that the peer reported. If the peer refuses entries, the in-flight
+  /// appends count as lost. Replication resumes after `match` once the peer accepts entries again.
   mutating func noteCondition(_ condition: FollowerCondition) {
     self.condition = condition
     guard condition.contains(.takesNoEntries), state == .replicate else { return }
@@ -95,7 +98,7 @@ struct Progress: Sendable {
     }
   }
 
-  /// A message with entries up to `last` (or none) is on its way.
+  /// Records that an append was sent. It has entries through `last`, or is empty.
   mutating func sent(upTo last: LogIndex, bytes: Int, at now: Instant) {
     switch state {
     case .probe:
@@ -112,8 +115,8 @@ struct Progress: Sendable {
     }
   }
 
-  /// It holds everything up to `index`. `base` is the entry before the leader's first. True where
-  /// `match` rose.
+  /// Records that the peer has all entries through `index`. `base` is the index before the first
+  /// entry in the leader's log. Returns true if `match` advanced.
   mutating func acknowledge(upTo index: LogIndex, base: LogIndex, at now: Instant) -> Bool {
     let hasRisen = index > match
     if hasRisen {
@@ -135,15 +138,15 @@ struct Progress: Sendable {
     return hasRisen
   }
 
-  /// It has no entry like the leader's at `previous`. `retry` is where the leader would look next.
-  /// False where the answer is stale.
+  /// Handles a rejected append: the peer's log does not match the leader's at `previous`. `retry`
+  /// is the suggested next index. Returns false if the rejection is stale.
   mutating func reject(previous: LogIndex, retry: LogIndex) -> Bool {
     switch state {
     case .probe: guard previous > match && previous == next.previous else { return false }
     case .replicate: guard previous > match && previous < next else { return false }
     case .snapshot: return false
     }
-    // Every rejection must lead further back, whatever the hint says.
+    // Every rejection must move `next` backwards, regardless of the hint.
     let lower = max(min(retry, previous), match.next)
     clearInflight()
     state = .probe
@@ -152,8 +155,9 @@ struct Progress: Sendable {
     return true
   }
 
-  /// A sign of life that says nothing of the log. True where an empty append should ask whether
-  /// what is in flight was lost.
+  /// Handles a heartbeat response, which shows that the peer is alive but carries no information
+  /// about its log. Returns true if the leader should send an empty append to check for lost
+  /// appends.
   mutating func resume(at now: Instant, after interval: TimeAmount) -> Bool {
     switch state {
     case .probe:
@@ -168,10 +172,10 @@ struct Progress: Sendable {
     }
   }
 
-  /// It follows, and says that it could lead.
+  /// Whether the peer is a voter in the `replicate` state and reports no problems.
   var isReadyToLead: Bool { isIncomingVoter && state == .replicate && condition.isEmpty }
 
-  /// Nothing can be sent before it is heard from again.
+  /// Stops probing until the peer responds again.
   mutating func pause() { isPaused = true }
 
   mutating func becomeSnapshot() {
@@ -180,7 +184,8 @@ struct Progress: Sendable {
     isPaused = false
   }
 
-  /// The snapshot transfer ended with everything up to `index`, or failed.
+  /// Ends a snapshot transfer. `index` is the snapshot's last index, or `nil` if the transfer
+  /// failed. Returns true if `match` advanced.
   mutating func snapshotEnded(at index: LogIndex?, now: Instant) -> Bool {
     var hasRisen = false
     if let index, index > match {
@@ -191,7 +196,7 @@ struct Progress: Sendable {
     if state == .snapshot {
       state = .probe
       if index != nil { next = match.next }
-      // A failed one is begun again at the next sign of life, not at once.
+      // Retry a failed transfer only after the peer's next response, not immediately.
       isPaused = index == nil
       lastStep = now
     }
@@ -210,7 +215,7 @@ struct Progress: Sendable {
     inflightBytes = 0
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
     if match >= next { return "\(replica): match \(match), next \(next)" }
     if match > lastIndex { return "\(replica): match \(match) of \(lastIndex)" }

@@ -1,15 +1,15 @@
 internal import KVBase
 
-/// Majorities, of one set of voters and of the two sets of a joint configuration.
+/// Majority calculations for one set of voters. A joint configuration applies them to both sets.
 enum Quorum {
-  /// How many of `count` voters are a majority.
+  /// Returns the size of a majority of `count` voters.
   static func size(of count: Int) -> Int { count / 2 + 1 }
 
-  /// The highest value that a majority has reached: `value` gives that of each position, and `nil`
-  /// where the position does not vote. `nil` where nobody votes.
+  /// Returns the highest value that a majority of the voters has reached, or `nil` if there are no
+  /// voters. `value` returns the value at a position, or `nil` if that position is not a voter.
   ///
-  /// Counts for every value how many reach it. That is quadratic, but groups are small, and unlike
-  /// sorting it needs no memory.
+  /// The algorithm counts, for each value, how many voters have reached it. That is quadratic, but
+  /// groups are small, and unlike sorting it allocates no memory.
   @inline(__always)
   static func reached(positions: Int, _ value: (Int) -> UInt64?) -> UInt64? {
     var voters = 0
@@ -29,7 +29,7 @@ enum Quorum {
   }
 }
 
-/// The answers to a request for votes or pre-votes.
+/// The responses to a vote or pre-vote request.
 struct VoteTally: Sendable {
   private(set) var granted: [ReplicaID] = []
   private(set) var refused: [ReplicaID] = []
@@ -41,8 +41,8 @@ struct VoteTally: Sendable {
     refused.removeAll(keepingCapacity: true)
   }
 
-  /// Who is asked again may grant what it has refused. It never takes back what it has granted: a
-  /// refusal that comes after that was sent before it.
+  /// Records a response. A voter that refused may grant a repeated request. A voter never revokes a
+  /// grant, so a refusal that arrives after a grant is older and is ignored.
   mutating func record(_ granted: Bool, from voter: ReplicaID) {
     guard !self.granted.contains(voter) else { return }
     if granted {
@@ -53,7 +53,8 @@ struct VoteTally: Sendable {
     }
   }
 
-  /// Won with a majority of every set of voters; lost once that can't be any more.
+  /// Returns `won` if a majority of every set of voters has granted its vote, and `lost` if that is
+  /// no longer possible.
   func outcome(in configuration: GroupConfiguration) -> Outcome {
     let first = outcome(among: configuration.voters)
     guard configuration.isJoint else { return first }

@@ -1,48 +1,50 @@
 internal import KVBase
 
-/// A replica's log: its outline (begin, end, terms, configurations), and a tail of entries in
-/// memory.
+/// A replica's log: an outline (index range, terms and configurations) and an in-memory tail of
+/// recent entries.
 ///
-/// Entries before the tail are in the store only. The owner evicts nothing that is not yet durable,
-/// since nothing else could give it back.
+/// Entries before the tail exist only in the log store. The owner must not evict an entry that is
+/// not yet durable, because there is no other copy to read it back from.
 ///
-/// Invariant: the tail is a suffix of the log, and its terms are those of the outline.
+/// Invariant: the tail is a suffix of the log, and its terms agree with the outline.
 struct RaftLog: Sendable {
   private(set) var outline: LogOutline
-  /// The tail is `slots[head...]`. What lies before `head` was evicted, and is removed in one step
-  /// once it is half of the array.
+  /// The tail is `slots[head...]`. Slots before `head` are evicted entries, which are removed all
+  /// at once when they make up half of the array.
   private var slots: [LogEntry] = []
   private var head = 0
-  /// Encoded size of the tail.
+  /// Encoded size of the tail, in bytes.
   private(set) var tailBytes = 0
 
-  /// A log whose entries are all in the store.
+  /// Creates a log with an empty tail: all entries are only in the log store.
   init(_ outline: LogOutline) { self.outline = outline }
 
-  /// The entry before the first one that the log can still say something about.
+  /// Index immediately before the first entry that the log retains.
   var baseIndex: LogIndex { outline.baseIndex }
   var lastIndex: LogIndex { outline.lastIndex }
   var lastTerm: Term { outline.lastTerm }
   var tailCount: Int { slots.count - head }
-  /// The first entry in memory; the index after `lastIndex` where there is none.
+  /// Index of the first entry in memory, or `lastIndex + 1` if the tail is empty.
   var tailFirst: LogIndex { LogIndex(lastIndex.rawValue + 1 - UInt64(tailCount)) }
 
-  /// The term of an entry; `nil` before the base and after the end.
+  /// Returns the term of the entry at `index`, or `nil` if `index` is before the base or after the
+  /// last entry.
   func term(at index: LogIndex) -> Term? { outline.term(at: index) }
 
-  /// The highest index up to `index` whose term is at most `term`: where two logs may agree.
+  /// Returns the highest index up to `index` whose term is at most `term`. This is the last point
+  /// at which two logs may agree.
   func highestIndex(upTo index: LogIndex, termAtMost term: Term) -> LogIndex {
     outline.highestIndex(upTo: index, termAtMost: term)
   }
 
-  /// `configuration` is what the entry carries, where it is of that kind.
+  /// Appends an entry. For a configuration entry, `configuration` is its decoded payload.
   mutating func append(_ entry: consuming LogEntry, configuration: GroupConfiguration? = nil) {
     outline.append(index: entry.index, term: entry.term, configuration: configuration)
     tailBytes += entry.encodedSize
     slots.append(entry)
   }
 
-  /// Removes every entry after `index`. True where a configuration went with them.
+  /// Removes all entries after `index`. Returns true if that rolled back a configuration.
   @discardableResult
   mutating func truncate(after index: LogIndex) -> Bool {
     let remaining = max(0, tailCount - max(0, lastIndex - index))
@@ -52,28 +54,28 @@ struct RaftLog: Sendable {
     return rollsBack
   }
 
-  /// The store no longer keeps entries up to and including `index`.
+  /// Records that the log store has discarded the entries up to and including `index`.
   mutating func compact(through index: LogIndex) {
     guard index > baseIndex else { return }
     while tailCount > 0 && tailFirst <= index { evictFirst() }
     outline.compact(through: index)
   }
 
-  /// Begins anew after a snapshot.
+  /// Empties the log so that it starts after a snapshot.
   mutating func reset(index: LogIndex, term: Term, configuration: GroupConfiguration) {
     evictAll()
     outline = LogOutline(baseIndex: index, baseTerm: term, configuration: configuration)
   }
 
-  /// Entries from `from`, which lies in the tail, up to `through`: at most `maxBytes`, and at least
-  /// one.
+  /// Returns the entries `from...through`, which must be in the tail. The result is limited to
+  /// `maxBytes` but always has at least one entry.
   func entries(from: LogIndex, through: LogIndex, maxBytes: Int) -> [LogEntry] {
     precondition(
       from >= tailFirst && through <= lastIndex && from <= through,
       "entries \(from)...\(through) of a tail \(tailFirst)...\(lastIndex)")
     let start = head + (from - tailFirst)
     let limit = head + (through - tailFirst)
-    // All of it, where all of it is small: the common case needs no look at each entry.
+    // Fast path for the common case: the whole tail is requested and fits within `maxBytes`.
     if start == head && limit == slots.count - 1 && tailBytes <= maxBytes {
       return Array(slots[start...limit])
     }
@@ -87,9 +89,9 @@ struct RaftLog: Sendable {
     return Array(slots[start...end])
   }
 
-  /// Gives these entries of the tail, from `from` on, one buffer of their own where they are small
-  /// parts of larger ones: what a connection read at one time. Else the tail would hold on to all
-  /// that came with them, which may be a hundred times as much.
+  /// Copies payloads that are small slices of a connection's read buffer into one new buffer.
+  /// `entries` are the tail's entries starting at `from`. Without the copy, the tail would retain
+  /// the whole read buffers, which may be a hundred times larger than the payloads.
   mutating func detach(_ entries: inout [LogEntry], from: LogIndex) {
     var bytes = 0
     var count = 0
@@ -113,7 +115,8 @@ struct RaftLog: Sendable {
     }
   }
 
-  /// What the buffers take that the tail holds on to, each counted once. For tests: what bounds it.
+  /// Total size of the buffers that the tail retains, counting each once. For tests of the memory
+  /// bound.
   var heldBytes: Int {
     var bytes = 0
     for position in head..<slots.count {
@@ -126,7 +129,8 @@ struct RaftLog: Sendable {
     return bytes
   }
 
-  /// Evicts the oldest entries until the tail has at most `maxBytes`, but none after `through`.
+  /// Evicts the oldest entries until the tail has at most `maxBytes`. Entries after `through` are
+  /// never evicted.
   mutating func evict(through: LogIndex, maxBytes: Int) {
     while tailBytes > maxBytes && tailCount > 0 && tailFirst <= through { evictFirst() }
   }
@@ -150,7 +154,7 @@ struct RaftLog: Sendable {
     tailBytes = 0
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
     if let broken = outline.brokenInvariant { return broken }
     var bytes = 0
@@ -166,7 +170,8 @@ struct RaftLog: Sendable {
   }
 }
 
-/// Entries cut out of the log once in a turn: the persist and most followers need the same.
+/// Entries copied from the log once per event loop iteration and then shared, because the persist
+/// request and most followers need the same entries.
 struct EntryBatch: Sendable {
   let entries: [LogEntry]
   let bytes: Int
@@ -183,7 +188,7 @@ struct EntryBatch: Sendable {
     self.bytes = bytes
   }
 
-  /// True where these are what one message from `first` on should carry.
+  /// Returns true if this batch can be sent as one append that starts at index `first`.
   func suits(from first: LogIndex, maxBytes: Int) -> Bool {
     guard !entries.isEmpty, entries[0].index == first else { return false }
     return bytes <= maxBytes || entries.count == 1

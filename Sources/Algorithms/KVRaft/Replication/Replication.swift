@@ -1,16 +1,17 @@
 internal import KVBase
 
-/// A leader's view of the other replicas (Raft paper figure 2, "volatile state on leaders"), and
-/// what brings their logs to its own (§5.3). Empty in any other role.
+/// The leader's view of its peers (Raft paper figure 2, "volatile state on leaders"), and the log
+/// replication that brings them up to date (§5.3). Empty in any other role.
 ///
-/// Inputs: the end of a turn (`sendEntries`), a peer's answers, entries read from the store, the
-/// end of a snapshot transfer. Outputs: appends, reads of the store, snapshot transfers; and what a
-/// majority has reached. It reads the log and changes nothing in it.
+/// The inputs are the end of an event loop iteration (`sendEntries`), peer responses, entries read
+/// from the log store, and the end of a snapshot transfer. The outputs are appends, log reads and
+/// snapshot requests. It also computes the values that a majority has reached. It never modifies
+/// the log.
 ///
-/// Invariants: the peers are the members of the configuration in force without this replica; those
-/// of each of them (`Progress`).
+/// Invariants: `peers` are the members of the current configuration other than this replica, and
+/// the invariants of each `Progress` hold.
 struct Replication: Sendable {
-  /// What every append and heartbeat of the moment says.
+  /// The fields that all appends and heartbeats sent at one time have in common.
   struct Heading: Sendable {
     var term: Term
     var commit: LogIndex
@@ -19,22 +20,23 @@ struct Replication: Sendable {
 
   private let settings: RaftSettings
   private(set) var peers: [Progress] = []
-  /// Whether this replica's own copy counts, in each set of voters.
+  /// Whether this replica counts toward the majority of the incoming and the outgoing set of
+  /// voters.
   private var isIncomingVoter = false
   private var isOutgoingVoter = false
   private var isJoint = false
-  /// The read of entries that are no longer in memory which is under way, for followers that lag
-  /// far behind. It may have been asked for in an earlier term.
+  /// First index of the pending log read, which fetches evicted entries for followers that lag far
+  /// behind. The read may have been requested in an earlier term.
   private var openLogRead: LogIndex?
-  /// A majority takes entries, so that what is proposed can be committed.
+  /// Whether a majority accepts entries, so that proposals can be committed.
   private(set) var majorityTakesEntries = true
 
   init(settings: RaftSettings) { self.settings = settings }
 
   // MARK: Peers
 
-  /// A term begins, with the peers of `configuration`. Those that voted for this replica were heard
-  /// from, and no others.
+  /// Starts a term with the peers of `configuration`. Only the peers that voted for this replica
+  /// initially count as in contact.
   mutating func begin(
     as configuration: GroupConfiguration, without id: ReplicaID, electedBy voters: [ReplicaID],
     lastIndex: LogIndex, now: Instant
@@ -47,7 +49,7 @@ struct Replication: Sendable {
     }
   }
 
-  /// The peers are those of `configuration` from now on; what is known of those that stay is kept.
+  /// Sets the peers to the members of `configuration`, keeping the progress of those that remain.
   mutating func arrange(
     as configuration: GroupConfiguration, without id: ReplicaID, lastIndex: LogIndex, now: Instant
   ) {
@@ -85,22 +87,22 @@ struct Replication: Sendable {
     return nil
   }
 
-  // MARK: What a majority has reached
+  // MARK: Majority values
 
-  /// The highest entry that a majority holds durably.
+  /// Returns the highest index that is durable on a majority.
   func majorityMatch(own: LogIndex) -> LogIndex {
     LogIndex(rawValue: majority(own: own.rawValue) { $0.match.rawValue })
   }
 
-  /// The latest round that a majority has answered.
+  /// Returns the latest heartbeat round to which a majority has responded.
   func majorityRound(own: UInt64) -> UInt64 { majority(own: own) { $0.confirmedRound } }
 
-  /// When a majority, this replica counted, was last heard from.
+  /// Returns the time at which a majority, including this replica, was last heard from.
   func majorityContact(now: Instant) -> Instant {
     Instant(nanoseconds: majority(own: now.nanoseconds) { $0.contactForQuorum.nanoseconds })
   }
 
-  /// The highest value that a majority of every set of voters has reached.
+  /// Returns the highest value that a majority of every set of voters has reached.
   @inline(__always)
   private func majority(own: UInt64, _ value: (borrowing Progress) -> UInt64) -> UInt64 {
     let count = peers.count
@@ -116,7 +118,7 @@ struct Replication: Sendable {
     return min(incoming ?? 0, outgoing ?? 0)
   }
 
-  /// Whether the peer was heard from within an election time-out.
+  /// Returns whether the peer responded within the last election timeout.
   func isInContact(peerAt position: Int, now: Instant) -> Bool {
     guard let contact = peers[position].lastContact else { return false }
     return now - contact < settings.electionTimeout
@@ -124,7 +126,7 @@ struct Replication: Sendable {
 
   // MARK: Flow control
 
-  /// The peer said this of itself with an answer.
+  /// Records the condition that the peer reported in a response.
   mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int) {
     let before = peers[position].condition
     guard condition != before || condition.contains(.takesNoEntries) else { return }
@@ -139,15 +141,15 @@ struct Replication: Sendable {
 
   // MARK: Sending
 
-  /// `confirmed`: the latest round that a majority has confirmed; `nil`: no stamp may be given
-  /// back.
+  /// Sends heartbeats that echo the peers' stamps. `confirmed` is the latest round that a majority
+  /// has confirmed, or `nil` if no stamps may be echoed.
   mutating func sendHeartbeats(
     toVotersOnly: Bool, _ heading: Heading, echoing confirmed: UInt64?,
     into outputs: inout RaftOutputs
   ) {
     for position in peers.indices where peers[position].isVoter || !toVotersOnly {
       if let confirmed { peers[position].echo.confirm(through: confirmed) }
-      // At most what it is known to hold: it may have other entries after that.
+      // Cap the commit index at the match index, because the peer's later entries may conflict.
       let heartbeat = RaftMessage.Heartbeat(
         commit: min(heading.commit, peers[position].match), round: heading.round,
         leaderCommit: heading.commit,
@@ -156,8 +158,8 @@ struct Replication: Sendable {
     }
   }
 
-  /// Sends each peer what it lacks, as far as its window goes. `batch` holds the entries that were
-  /// cut out of the log last in this turn.
+  /// Sends each peer its missing entries, as far as its window allows. `batch` caches the entries
+  /// most recently copied from the log in this event loop iteration.
   mutating func sendEntries(
     of log: RaftLog, _ heading: Heading, sharing batch: inout EntryBatch, now: Instant,
     into outputs: inout RaftOutputs
@@ -197,7 +199,8 @@ struct Replication: Sendable {
     }
   }
 
-  /// Sends entries from the peer's next on, or none: then it answers whether it has the previous.
+  /// Sends an append that starts at the peer's next index. An empty append only checks whether the
+  /// peer has the previous entry.
   private mutating func sendAppend(
     _ entries: [LogEntry], bytes: Int, toPeerAt position: Int, of log: RaftLog, _ heading: Heading,
     now: Instant, into outputs: inout RaftOutputs
@@ -218,7 +221,7 @@ struct Replication: Sendable {
   private mutating func requestSnapshot(
     forPeerAt position: Int, now: Instant, into outputs: inout RaftOutputs
   ) {
-    // None is begun for a replica that can't be reached; it waits to be heard from.
+    // Do not start a snapshot transfer to an unreachable peer. Wait until the peer responds.
     guard isInContact(peerAt: position, now: now) else {
       peers[position].pause()
       return
@@ -227,8 +230,8 @@ struct Replication: Sendable {
     outputs.snapshotsNeeded.append(peers[position].replica)
   }
 
-  /// Asks for entries that are no longer in memory. One read at a time; other peers wait for it,
-  /// and most often are served by it.
+  /// Requests entries that were evicted from memory. Only one read is pending at a time. Other
+  /// peers wait for it, and can usually use its result.
   private mutating func readLog(
     from: LogIndex, through: LogIndex, into outputs: inout RaftOutputs
   ) {
@@ -237,15 +240,15 @@ struct Replication: Sendable {
     outputs.readLogs.append(.init(from: from, through: through, maxBytes: settings.appendBytes))
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// Any answer in this term says that the peer follows, and that it did when the round reached it.
-  /// True where that is the latest round that it answered.
+  /// Records a response in this term, which shows that the peer followed this leader when it
+  /// received `round`. Returns true if the peer had not confirmed that round before.
   mutating func heard(fromPeerAt position: Int, round: UInt64, now: Instant) -> Bool {
     peers[position].heard(round: round, at: now)
   }
 
-  /// A stamp of the peer, to be given back: it came during the round `current`.
+  /// Stores a stamp from the peer to be echoed later. The stamp arrived during round `current`.
   mutating func received(
     _ stamp: FollowerStamp, fromPeerAt position: Int, during current: UInt64, confirmed: UInt64
   ) {
@@ -253,49 +256,49 @@ struct Replication: Sendable {
     peers[position].echo.received(stamp, during: current)
   }
 
-  /// True where the peer is now known to hold more than before.
+  /// Handles the outcome of an append. Returns true if the peer's match index advanced.
   mutating func receive(
     _ outcome: RaftMessage.AppendResponse.Outcome, fromPeerAt position: Int, log: RaftLog,
     now: Instant
   ) -> Bool {
     switch outcome {
     case .accepted(let match):
-      // No honest peer holds more than there is.
+      // Only a faulty peer acknowledges entries beyond the leader's log.
       guard match <= log.lastIndex else { return false }
       return peers[position].acknowledge(upTo: match, base: log.baseIndex, at: now)
     case .rejected(let previous, let hint, let hintTerm):
-      // The follower's log has no higher term than `hintTerm` up to `hint`, so what of this log is
-      // of a higher term up to there can't be in it.
+      // Through `hint`, the follower has no entry with a term above `hintTerm`. The leader's
+      // entries with higher terms in that range therefore cannot match and are skipped.
       let agree = log.highestIndex(upTo: hint, termAtMost: hintTerm)
       _ = peers[position].reject(previous: previous, retry: agree.next)
       return false
     }
   }
 
-  /// A sign of life that says nothing of the peer's log: where what is in flight seems to be lost,
-  /// asks.
+  /// Handles a heartbeat response, which carries no information about the peer's log. If in-flight
+  /// appends appear to be lost, sends an empty append to find out.
   mutating func receiveHeartbeatResponse(
     fromPeerAt position: Int, log: RaftLog, _ heading: Heading, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     guard peers[position].resume(at: now, after: settings.heartbeatInterval) else { return }
     if peers[position].next <= log.baseIndex {
-      // The log no longer holds what was in flight.
+      // The entries that were in flight have been compacted.
       requestSnapshot(forPeerAt: position, now: now, into: &outputs)
     } else {
       sendAppend([], bytes: 0, toPeerAt: position, of: log, heading, now: now, into: &outputs)
     }
   }
 
-  /// True where this answers the open read.
+  /// Clears the pending log read and returns true, if that read starts at `from`.
   mutating func endLogRead(from: LogIndex) -> Bool {
     guard openLogRead == from else { return false }
     openLogRead = nil
     return true
   }
 
-  /// The entries from `from` on that were read from the store, or `nil` where they are no longer
-  /// kept there.
+  /// Sends entries that were read from the log store, starting at `from`, to the peers that need
+  /// them. `entries` is `nil` if they have been compacted; those peers then need a snapshot.
   mutating func logRead(
     from: LogIndex, entries: [LogEntry]?, log: RaftLog, _ heading: Heading, now: Instant,
     into outputs: inout RaftOutputs
@@ -307,7 +310,7 @@ struct Replication: Sendable {
       }
       return
     }
-    // The read may be older than a truncation; index and term name an entry.
+    // The log may have been truncated since the read. Index and term identify an entry uniquely.
     guard entries.first?.index == from, log.term(at: last.index) == last.term else { return }
     var batch = EntryBatch(entries)
     for position in peers.indices {
@@ -322,15 +325,15 @@ struct Replication: Sendable {
     }
   }
 
-  /// The snapshot transfer to a peer ended: it holds everything up to `index`, or `nil`: it failed.
-  /// True where the peer is now known to hold more than before.
+  /// Ends a snapshot transfer to a peer. `index` is the snapshot's last index, or `nil` if the
+  /// transfer failed. Returns true if the peer's match index advanced.
   mutating func snapshotEnded(
     forPeerAt position: Int, index: LogIndex?, lastIndex: LogIndex, now: Instant
   ) -> Bool {
     peers[position].snapshotEnded(at: index.map { min($0, lastIndex) }, now: now)
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex, round: UInt64) -> String? {
     for position in peers.indices {
       if let broken = peers[position].brokenInvariant(lastIndex: lastIndex) { return broken }

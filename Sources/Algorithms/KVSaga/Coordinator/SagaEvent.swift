@@ -1,35 +1,35 @@
 internal import KVBase
 
-/// Something that has happened to a saga, for people.
+/// An event in a saga's history, for display to users.
 package struct SagaEvent: Hashable, Sendable {
   package enum Kind: UInt8, Sendable {
-    /// The step has taken effect.
+    /// The step took effect.
     case done = 1
-    /// It was refused, and everything before it is undone.
+    /// The step was rejected, so all earlier steps are compensated.
     case refused = 2
-    /// Another saga had its record: this one is undone, and begins anew.
+    /// The step conflicted with another saga, so this saga is compensated and restarts.
     case died = 3
     case timedOut = 4
-    /// A person has given the saga up.
+    /// An operator aborted the saga.
     case aborted = 5
     case undone = 6
-    /// It was refused where that may not be: a person has to decide.
+    /// A step or compensation that must not fail was rejected. An operator has to intervene.
     case stuck = 7
-    /// It was refused, and is tried again.
+    /// The step was rejected and is retried automatically.
     case retried = 8
-    /// A person has had it tried once more.
+    /// An operator requested a retry.
     case ordered = 9
-    /// A person has left it out, or has let it stand.
+    /// An operator skipped the step or its compensation.
     case skipped = 10
-    /// A person has ended the saga as it is.
+    /// An operator ended the saga in its current state.
     case resolved = 11
-    /// Another run has begun.
+    /// A new run started.
     case begunAnew = 12
   }
 
   package var kind: Kind
   package var step: Int
-  /// Log time of the home; 0: that of the present entry.
+  /// The coordinator's log time. 0 is a placeholder for the time of the entry being applied.
   package var milliseconds: UInt64 = 0
 
   init(_ kind: Kind, step: Int) {
@@ -37,7 +37,7 @@ package struct SagaEvent: Hashable, Sendable {
     self.step = step
   }
 
-  /// u8 kind, u8 step, u64 milliseconds.
+  /// Encoding: u8 kind, u8 step, u64 milliseconds.
   func encode(into writer: inout ByteWriter) {
     writer.append(kind.rawValue)
     writer.append(UInt8(step))

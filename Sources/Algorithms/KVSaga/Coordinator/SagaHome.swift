@@ -1,25 +1,26 @@
 package import KVBase
 
-/// The sagas whose home a group is: a function of the group's entries, equal on all replicas.
+/// The sagas that one group coordinates. This state is a function of the group's log, so it is
+/// identical on all replicas.
 ///
-/// The leader sends what the records ask for (`SagaRecord.messages`) again and again, and proposes
-/// each answer as an entry. What has ended is remembered for a while, so that its id starts nothing
-/// new; older ids are refused (`expired`).
+/// The group's leader keeps resending each saga's pending messages (`SagaRecord.messages`), and
+/// each response is proposed as a log entry. Ended sagas are remembered for a while, so that their
+/// IDs cannot start a new saga. IDs older than that are rejected as `expired`.
 package struct SagaHome: Sendable {
   package enum Start: Hashable, Sendable {
     case started
-    /// The same saga was started before, by the entry of this index.
+    /// The same saga was already started, by the entry at this index.
     case known(LogIndex)
-    /// Another one has that id.
+    /// A different saga already has this ID.
     case otherBody
-    /// It was created before sagas that are forgotten: whether it has run can't be told.
+    /// The ID is no newer than a purged saga's, so it is unknown whether it has already run.
     case expired
     case tooMany
   }
 
   package let group: GroupID
   private let liveLimit: Int
-  /// By id.
+  /// The unfinished sagas, sorted by ID.
   package private(set) var live: [SagaRecord] = []
   private var ended: SagaMemory
   private var applied = LogIndex.zero
@@ -33,13 +34,16 @@ package struct SagaHome: Sendable {
 
   package func record(of id: SagaID) -> SagaRecord? { live.first { $0.id == id } }
 
-  /// Every entry of the group, whatever it is about.
+  /// Records the index of the entry being applied, and checks that indexes never decrease.
   private mutating func advance(to index: LogIndex) {
     precondition(index >= applied, "entry \(index) after \(applied)")
     applied = index
   }
 
-  /// - Parameter milliseconds: log time.
+  /// Starts a saga as the entry at `index`, unless its ID is known or expired or a limit is
+  /// reached.
+  ///
+  /// - Parameter milliseconds: The entry's log time.
   package mutating func start(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation],
     at index: LogIndex, milliseconds: UInt64
@@ -53,7 +57,7 @@ package struct SagaHome: Sendable {
     }
     if ended.isExpired(id) { return .expired }
     let bytes = operations.reduce(0) { $0 + $1.bytes }
-    // Those that wait for a person must not stand in the way of others, within reason.
+    // Stuck sagas must not block new ones, so they count only toward a limit twice as high.
     guard live.count < liveLimit || live.count(where: { !$0.isStuck }) < liveLimit,
       live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= Limits.liveSagaBytes
     else { return .tooMany }
@@ -64,11 +68,11 @@ package struct SagaHome: Sendable {
     return .started
   }
 
-  /// An answer to a run, or an order about a saga (`run`: `nil`), as the entry at `index`. What
-  /// speaks of an earlier run is about nothing that there is.
+  /// Applies a response for `run`, or an operator command if `run` is `nil`, as the entry at
+  /// `index`. A response for an earlier run is ignored.
   ///
-  /// - Parameter milliseconds: log time.
-  /// - Returns: the record as it is now; `nil`: it has not changed.
+  /// - Parameter milliseconds: The entry's log time.
+  /// - Returns: The updated record, or `nil` if it did not change.
   @discardableResult
   package mutating func apply(
     _ id: SagaID, run: SagaRun?, at index: LogIndex, milliseconds: UInt64,
@@ -89,16 +93,16 @@ package struct SagaHome: Sendable {
     return after == before ? nil : after
   }
 
-  /// Those whose records can go, as of log time `milliseconds`. To be asked after each entry about
-  /// a saga.
+  /// Purges ended sagas as of log time `milliseconds`, and returns the IDs whose records can be
+  /// deleted. Must be called after each saga entry.
   package mutating func forget(at milliseconds: UInt64) -> [SagaID] {
     ended.forget(at: milliseconds)
   }
 
-  /// Ids created at or before this are refused where they are unknown.
+  /// Unknown IDs created at or before this time are rejected.
   package var floorMilliseconds: UInt64? { ended.floorMilliseconds }
 
-  /// As it was kept: `ended` by their end.
+  /// Restores the stored state. `ended` must be in the order in which the sagas ended.
   package mutating func restore(
     _ records: [SagaRecord], ended sagas: [EndedSaga], floorMilliseconds: UInt64?
   ) {

@@ -1,10 +1,14 @@
 package import KVBase
 internal import KVCommand
 
-/// u8 version 1, u8 outcome (0: it has not ended), u64 end, u64 index of the first run, id, u64
-/// digest, short title, u8 count of steps and those, age, run, u32 runs, u8 reached, u8 whether it
-/// is incomplete, the results, the cause, the state, u8 count of events and those. A result, as a
-/// cause, is u8 0 where there is none.
+/// The stored form of a saga record, in this order:
+///
+/// - u8 format version (1), u8 outcome (0 if not ended), u64 end time, u64 index of the first run
+/// - the ID, u64 digest, the title (short string), u8 step count, the steps
+/// - the age, the run, u32 `runs`, u8 `reached`, u8 `isIncomplete`
+/// - the results, the cause, the state, u8 event count, the events
+///
+/// An absent result or cause is encoded as u8 0.
 extension SagaRecord {
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(1))
@@ -31,7 +35,7 @@ extension SagaRecord {
     for event in events { event.encode(into: &writer) }
   }
 
-  /// The whole of `bytes`.
+  /// Decodes a record that occupies all of `bytes`.
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     let head = try EndedSaga.Head(from: &reader)
@@ -60,16 +64,17 @@ extension SagaRecord {
   }
 }
 
-/// What a home keeps in memory of a saga that has ended. The rest is in its record.
+/// The summary of an ended saga that its coordinator keeps in memory. The rest is in the stored
+/// record.
 package struct EndedSaga: Hashable, Sendable {
   package var id: SagaID
   package var digest: UInt64
-  /// Log time of its end.
+  /// The log time at which the saga ended.
   package var milliseconds: UInt64
-  /// Of the entry that began it.
+  /// Index of the log entry that started the saga.
   package var first: LogIndex
 
-  /// What a record begins with.
+  /// The header of a stored saga record.
   fileprivate struct Head {
     var saga: EndedSaga
     var hasEnded: Bool
@@ -86,7 +91,7 @@ package struct EndedSaga: Hashable, Sendable {
     }
   }
 
-  /// Of a record's bytes; `nil`: the saga has not ended.
+  /// Reads the summary from an encoded saga record. Returns `nil` if the saga has not ended.
   package static func read(_ record: Bytes) throws(WireError) -> EndedSaga? {
     var reader = ByteReader(record)
     let head = try Head(from: &reader)

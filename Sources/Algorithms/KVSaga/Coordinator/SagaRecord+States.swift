@@ -1,50 +1,53 @@
 package import KVBase
 package import KVCommand
 
-/// Where a saga can stand, and what is known of its steps there.
+/// The states of a saga, and the per-step information in each state.
 extension SagaRecord {
   package enum Outcome: UInt8, Sendable {
     case completed = 1
     case compensated = 2
-    /// A person has decided about what was stuck: some effects may stand.
+    /// An operator skipped or resolved a stuck step, so only some of the effects may remain.
     case resolved = 3
   }
 
   package struct Running: Hashable, Sendable {
     package var step = 0
     package var attempt: UInt32 = 0
-    /// The step is being given up: what its group answers decides whether the saga goes on.
+    /// Whether the step is being cancelled. The participant's response decides whether the saga
+    /// continues.
     package var isFencing = false
-    /// A person has asked for that.
+    /// Whether the cancellation is due to an operator's abort.
     package var isAborted = false
-    /// Of a step in an ap keyspace: it is written with this one, however often it is sent. `nil`:
-    /// it was not sent yet.
+    /// For a step in an ap keyspace, the version with which it is written, however often it is
+    /// resent. `nil` if the write has not been sent yet.
     package var version: Version?
   }
 
   package enum Undoing: Hashable, Sendable {
-    /// It can't have taken effect.
+    /// The step cannot have taken effect.
     case unnecessary
     case waiting
     case done
     case stuck(CommandResult)
-    /// A person lets the effect stand.
+    /// An operator chose to keep the step's effect.
     case closing
   }
 
   package struct Compensating: Hashable, Sendable {
-    /// By step.
+    /// The compensation status of each step.
     package internal(set) var steps: [Undoing]
-    /// The saga died on another one's mark: it begins anew.
+    /// Whether the saga restarts after compensating, because it conflicted with another saga's
+    /// write intent.
     package var beginsAnew: Bool
 
     var isDone: Bool { steps.allSatisfy { $0 == .unnecessary || $0 == .done } }
   }
 
   package struct Ending: Hashable, Sendable {
-    /// `nil`: another run follows.
+    /// `nil` if another run follows.
     package var outcome: Outcome?
-    /// Keys that are still to hear of it, by the first step there.
+    /// The keys that have not yet acknowledged the end, each identified by the first step that uses
+    /// it.
     package internal(set) var keys: [Int]
   }
 
@@ -52,18 +55,18 @@ extension SagaRecord {
     case running(Running)
     case compensating(Compensating)
     case ending(Ending)
-    /// A step after the pivot was refused.
+    /// A step after the pivot was rejected.
     case stuck(Running, CommandResult)
     case ended(Outcome)
   }
 
-  /// Why the steps of a run are undone.
+  /// The reason that a run is compensated.
   package enum Cause: Hashable, Sendable {
     case refused(step: Int, CommandResult)
-    /// Another saga had the key.
+    /// The step conflicted with another saga on its key.
     case died(step: Int, isNext: Bool)
     case timedOut(step: Int)
-    /// A person has given the saga up.
+    /// An operator aborted the saga.
     case aborted(step: Int)
 
     package var step: Int {

@@ -1,39 +1,39 @@
 package import KVBase
 package import KVCommand
 
-/// Where a saga stands, as its home's log says: a value that each entry changes.
+/// The state of one saga at its coordinator. Each saga entry in the coordinator's log updates it.
 ///
 ///     running ── all steps done ─────────────▶ ending ──▶ completed
-///       │ a step refused, or given up             ▲
-///       └──▶ compensating ── all undone ──────────┤────▶ compensated, or the next run
-///                │ a compensation refused         │
-///                └──▶ stuck ── a person decides ──┘────▶ resolved
+///       │ a step failed, or aborted               ▲
+///       └──▶ compensating ── all compensated ─────┤────▶ compensated, or the next run
+///                │ a compensation rejected        │
+///                └──▶ stuck ── operator command ──┘────▶ resolved
 ///
-/// While it is *ending* its marks are removed. A client hears of the end afterwards: by then every
-/// reader sees the outcome.
+/// In the *ending* state, the saga's write intents are removed. Clients learn the outcome only
+/// afterwards, when every reader already sees it.
 package struct SagaRecord: Hashable, Sendable {
   package let id: SagaID
-  /// The definition's, for people.
+  /// The name of the saga's definition, for display.
   package let title: String
-  /// Of what was asked for: the same id with another body is another saga.
+  /// Digest of the plan. A request with the same ID and another digest is a different saga.
   package let digest: UInt64
   package internal(set) var operations: [SagaOperation]
   package let age: SagaAge
   package internal(set) var run: SagaRun
   package internal(set) var runs = 1
   package internal(set) var state = State.running(Running())
-  /// By step, of the present run.
+  /// The result of each step in the current run.
   package internal(set) var results: [CommandResult?]
-  /// Of the last run that was undone.
+  /// The reason for the most recent compensation of a run.
   package internal(set) var cause: Cause?
-  /// What has happened in the present run, and why the one before was undone. Of more than
-  /// `Limits.sagaEvents` the first are forgotten.
+  /// The events of the current run, and the conflict that ended the previous run. The oldest are
+  /// dropped beyond `Limits.sagaEvents`.
   package internal(set) var events: [SagaEvent] = []
-  /// Log time of the home; 0: it has not ended.
+  /// The coordinator's log time when the saga ended; 0 if it has not ended.
   package internal(set) var endedMilliseconds: UInt64 = 0
-  /// Steps that any run may have sent: their keys may have a reservation.
+  /// The number of steps that any run may have sent. Their keys may hold a reservation.
   var reached = 0
-  /// An effect stands that should have been undone, or a step was left out.
+  /// Whether a step was skipped, or an effect remains that should have been compensated.
   var isIncomplete = false
 
   package init(
@@ -50,12 +50,12 @@ package struct SagaRecord: Hashable, Sendable {
     results = Array(repeating: nil, count: operations.count)
   }
 
-  /// What it keeps of values.
+  /// Approximate memory used by the steps' keys and values, in bytes.
   var bytes: Int { operations.reduce(0) { $0 + $1.bytes } }
 
   package var outcome: Outcome? { if case .ended(let outcome) = state { outcome } else { nil } }
 
-  /// A person has to decide.
+  /// Whether the saga cannot continue without an operator command.
   package var isStuck: Bool {
     switch state {
     case .stuck: true
@@ -69,15 +69,15 @@ package struct SagaRecord: Hashable, Sendable {
     events.append(SagaEvent(kind, step: step))
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
   package mutating func answered(_ number: Int, attempt: UInt32, _ answer: SagaStepAnswer) {
     guard case .running(let running) = state, number == running.step else { return }
     switch answer {
     case .applied(let result): advance(result)
-    // It comes again. A run that goes on has not ended anywhere.
+    // A busy step will be resent. No participant reports a run that is still active as ended.
     case .busy, .ended: break
-    // A later attempt, or the fence, decides.
+    // Ignore rejections of earlier attempts. A later attempt or a cancellation decides the outcome.
     case .refused(let result):
       if attempt == running.attempt { refused(running, result) }
     case .died(let isNext):
@@ -106,7 +106,7 @@ package struct SagaRecord: Hashable, Sendable {
     }
   }
 
-  /// A step has not been answered for too long. Steps after the pivot are waited for.
+  /// Handles a step that got no response in time. Steps after the pivot never time out.
   package mutating func timedOut(_ number: Int, attempt: UInt32) {
     guard case .running(var running) = state, number == running.step, attempt == running.attempt,
       !running.isFencing
@@ -133,7 +133,7 @@ package struct SagaRecord: Hashable, Sendable {
     switch answer {
     case .applied(let result): advance(result)
     case .never where operations[number].role == .pivot:
-      // Giving it up was noted when it was asked for.
+      // An abort already recorded its event when it was requested.
       if !running.isAborted { note(.timedOut, number) }
       cause = running.isAborted ? .aborted(step: number) : .timedOut(step: number)
       compensate(mayHaveRun: false, beginsAnew: false)
@@ -142,7 +142,7 @@ package struct SagaRecord: Hashable, Sendable {
     }
   }
 
-  /// A person goes on without the present step.
+  /// Continues without the current step, as an operator requested.
   private mutating func leaveOut() {
     isIncomplete = true
     advance(nil)
@@ -156,7 +156,7 @@ package struct SagaRecord: Hashable, Sendable {
     let next = running.step + 1
     if next == operations.count { return end(isIncomplete ? .resolved : .completed) }
     state = .running(Running(step: next))
-    // What an earlier step answered may make no value for this one.
+    // The next step fails if its value cannot be computed from the results of earlier steps.
     guard operations[next].resolved(results) == nil else { return }
     if operations[next].role == .retriable {
       note(.stuck, next)
@@ -170,7 +170,7 @@ package struct SagaRecord: Hashable, Sendable {
 
   // MARK: Steps in ap keyspaces
 
-  /// A coordinator has a version for the step; the first that is recorded is the one.
+  /// Records the version that an ap replica reserved for the step. Only the first one is kept.
   package mutating func versioned(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step,
       running.version == nil || SagaFault.versionGivenAnew.isPlanted, operations[number].isQuorum
@@ -179,7 +179,7 @@ package struct SagaRecord: Hashable, Sendable {
     state = .running(running)
   }
 
-  /// The version is one that no replica takes any more, and the step had no effect with it.
+  /// Discards a version that no replica accepts any more and with which the step had no effect.
   package mutating func outdated(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step, running.version == version
     else { return }
@@ -189,7 +189,8 @@ package struct SagaRecord: Hashable, Sendable {
 
   // MARK: Compensation
 
-  /// `mayHaveRun`: nobody knows whether the present step has taken effect.
+  /// Starts compensating. `mayHaveRun` means that the current step's outcome is unknown, so that
+  /// step is compensated too.
   private mutating func compensate(mayHaveRun: Bool, beginsAnew: Bool) {
     guard case .running(let running) = state else { return }
     reached = max(reached, running.step + 1)
@@ -217,7 +218,7 @@ package struct SagaRecord: Hashable, Sendable {
       undoing.steps[number] = .done
       isIncomplete = true
     case .stuck(let why):
-      // An answer to what was asked before a person has decided.
+      // Ignore a late response to a compensation that an operator has since skipped.
       guard undoing.steps[number] != .closing else { return }
       note(.stuck, number)
       undoing.steps[number] = .stuck(why)
@@ -233,11 +234,11 @@ package struct SagaRecord: Hashable, Sendable {
     end(undoing.beginsAnew && runs < Limits.sagaRuns ? nil : .compensated)
   }
 
-  // MARK: The end
+  // MARK: Ending
 
   private mutating func end(_ outcome: Outcome?) {
-    // All that any run has reached, where the saga ends; else the keys of this run. Replicas of ap
-    // keyspaces know of no saga.
+    // Notify every key that any run has reached, once per key. Skip ap keyspaces, because ap
+    // replicas keep no saga state.
     let keys = operations.indices.prefix(reached).filter { at in
       !operations[at].isQuorum
         && !operations[..<at].contains { $0.isSameKey(as: operations[at]) }
@@ -245,27 +246,27 @@ package struct SagaRecord: Hashable, Sendable {
     state = .ending(Ending(outcome: outcome, keys: keys))
   }
 
-  /// The key of a step has heard that the run has ended. When all keys have, an outcome follows, or
-  /// another run. What was said before the saga was given up is no final end.
+  /// Records that a step's key has acknowledged the end of the run. Once all keys have, the saga
+  /// ends or restarts. A non-final acknowledgement from before an abort does not count as final.
   package mutating func endHeard(_ number: Int, isFinal: Bool) {
     guard case .ending(var ending) = state, isFinal == (ending.outcome != nil) else { return }
     ending.keys.removeAll { $0 == number }
     state = .ending(ending)
   }
 
-  /// The entry of log time `milliseconds` has changed the record. Where all keys have heard of the
-  /// end, an outcome follows, or the run `next`.
+  /// Completes the changes made by an entry with log time `milliseconds`. If all keys have
+  /// acknowledged the end of the run, either ends the saga or restarts it as the run `next`.
   mutating func finish(next: SagaRun, at milliseconds: UInt64) {
     if case .ending(let ending) = state, ending.keys.isEmpty {
       if let outcome = ending.outcome {
         state = .ended(outcome)
         endedMilliseconds = milliseconds
-        // It is only remembered from now on.
+        // An ended saga is kept only as history, so drop its values.
         operations = operations.map(\.withoutValues)
       } else {
         run = next
         runs += 1
-        // Of the runs before only the last is told of: there may be many.
+        // Keep only the last conflict from earlier runs, because there may be many runs.
         events = events.filter { $0.kind == .died }.suffix(1)
         note(.begunAnew, 0)
         results = Array(repeating: nil, count: operations.count)
@@ -278,20 +279,20 @@ package struct SagaRecord: Hashable, Sendable {
     }
   }
 
-  // MARK: Orders of a person
+  // MARK: Operator commands
 
   package enum Order: UInt8, Sendable {
-    /// Try once more what was refused.
+    /// Retry the rejected step or compensation.
     case retry = 1
-    /// Go on without the step, or let an effect stand that can't be undone.
+    /// Continue without the step, or keep an effect that cannot be compensated.
     case skip = 2
-    /// End it as it is.
+    /// End the saga in its current state.
     case resolve = 3
-    /// Undo what was done.
+    /// Compensate the steps executed so far.
     case abort = 4
   }
 
-  /// Why it can't be carried out; `nil`: it can.
+  /// Returns the reason that the command cannot be executed, or `nil` if it can.
   package func refusal(of order: Order) -> SagaRefusal? {
     guard order == .abort else { return isStuck ? nil : .notStuck }
     return isStuck ? .stuck : canBeAborted ? nil : .decided
@@ -306,7 +307,7 @@ package struct SagaRecord: Hashable, Sendable {
       end(.resolved)
     case (_, .stuck(let running, _)): decide(order, running)
     case (_, .compensating(var undoing)):
-      // The effects that are let stand are noted when their groups have answered.
+      // The events for skipped compensations are recorded when their participants respond.
       if order == .retry { note(.ordered, stuckStep) }
       for at in undoing.steps.indices {
         guard case .stuck = undoing.steps[at] else { continue }
@@ -332,11 +333,11 @@ package struct SagaRecord: Hashable, Sendable {
       note(.skipped, running.step)
       running.isFencing = true
       state = .running(running)
-      // Nobody could see to it that a write in an ap keyspace never comes.
+      // A write to an ap keyspace cannot be cancelled, so skip the step without waiting.
       if operations[running.step].isQuorum { leaveOut() }
       return
     }
-    // Else what earlier steps answered still makes no value.
+    // Stay stuck if the step's value still cannot be computed from earlier results.
     guard operations[running.step].resolved(results) != nil else { return }
     note(.ordered, running.step)
     running.attempt += 1
@@ -344,7 +345,7 @@ package struct SagaRecord: Hashable, Sendable {
     state = .running(running)
   }
 
-  /// False once it is decided how it ends.
+  /// False once the saga's outcome has been decided.
   private var canBeAborted: Bool {
     switch state {
     case .running(let running):

@@ -1,16 +1,18 @@
 package import KVBase
 
-/// Which runs of a home have ended: all up to `through`, but for those that are `unfinished`. It
-/// travels with what the home sends, so that groups forget what they remember of the others. One
-/// saga that waits for a person does not keep those after it.
+/// Identifies the runs of one coordinator that have ended: all runs up to `through`, except those
+/// listed in `unfinished`. It is piggybacked on the coordinator's messages, so that participants
+/// can delete the step rows of ended runs. Because of the exception list, a stuck saga does not
+/// delay the cleanup of later sagas.
 package struct SagaWatermark: Hashable, Sendable {
   private let through: LogIndex
-  /// By rising index.
+  /// In ascending order.
   private let unfinished: [LogIndex]
 
   /// - Parameters:
-  ///   - live: the runs that have not ended as of entry `applied`.
-  ///   - limit: how many of them can be named; the watermark ends with the last one.
+  ///   - live: The runs that have not ended as of entry `applied`.
+  ///   - limit: Maximum number of runs to list. If there are more, the watermark ends at the last
+  ///     one listed.
   package init(
     live: [LogIndex], applied: LogIndex, limit: Int = Limits.unfinishedSagasNamed
   ) {
@@ -22,13 +24,13 @@ package struct SagaWatermark: Hashable, Sendable {
 
   func hasEnded(_ index: LogIndex) -> Bool { index <= through && !unfinished.contains(index) }
 
-  /// What has ended in the other has ended in this one, and more.
+  /// Returns whether this watermark covers every ended run of `other`, and more.
   func isBeyond(_ other: SagaWatermark) -> Bool {
     through > other.through
       || through == other.through && unfinished.count < other.unfinished.count
   }
 
-  /// u64 through, u16 count, and so many u64.
+  /// Encoding: u64 `through`, u16 count, then a u64 for each unfinished run.
   package func encode(into writer: inout ByteWriter) {
     writer.append(through.rawValue)
     writer.append(UInt16(unfinished.count))
@@ -45,23 +47,24 @@ package struct SagaWatermark: Hashable, Sendable {
   }
 }
 
-/// What a group knows of the watermarks of all homes.
+/// The latest watermark that a participant has received from each coordinator.
 package struct SagaWatermarks: Hashable, Sendable {
   private struct One: Hashable, Sendable {
     var home: GroupID
     var watermark: SagaWatermark
   }
 
-  /// By home.
+  /// Sorted by coordinator.
   private var all: [One] = []
 
   package init() {}
 
-  /// True where that is news: rows of runs that have ended can go.
+  /// Records a watermark. Returns true if it is newer than the known one, in which case the rows of
+  /// ended runs can be deleted.
   package mutating func note(_ watermark: SagaWatermark, of home: GroupID) -> Bool {
     let at = all.firstIndex { $0.home >= home } ?? all.endIndex
     if at < all.endIndex, all[at].home == home {
-      // An earlier leader may have sent it, or its message was late.
+      // Ignore an old watermark, which may come from an earlier leader or a delayed message.
       guard watermark.isBeyond(all[at].watermark) else { return false }
       all[at].watermark = watermark
     } else {
@@ -70,7 +73,8 @@ package struct SagaWatermarks: Hashable, Sendable {
     return true
   }
 
-  /// What comes of such a run is refused without a trace: no row would be left to refuse it.
+  /// Returns whether `run` is known to have ended. Messages for such a run are rejected without
+  /// storing anything. The step rows that would otherwise reject them have been deleted.
   package func hasEnded(_ run: SagaRun) -> Bool {
     all.first { $0.home == run.home }?.watermark.hasEnded(run.index) ?? false
   }

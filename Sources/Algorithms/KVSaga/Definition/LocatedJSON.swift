@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// JSON with the line of each value, so that a person is told where something is wrong.
+/// A JSON value with its line number, so that errors can point to the right line.
 struct LocatedJSON {
   enum Value {
     case null
@@ -9,7 +9,7 @@ struct LocatedJSON {
     case text(String)
     case array([LocatedJSON])
     case object([Member])
-    /// A number that is no whole one of 64 bits.
+    /// A number that is not a 64-bit integer.
     case otherNumber
   }
 
@@ -19,11 +19,11 @@ struct LocatedJSON {
     var value: LocatedJSON
   }
 
-  /// Counted from 1.
+  /// 1-based.
   var line: Int
   var value: Value
 
-  /// How deep arrays and objects may stand in each other.
+  /// Maximum nesting depth of arrays and objects.
   private static let maximumDepth = 16
 
   init(parsing bytes: [UInt8]) throws(SagaProblem) {
@@ -82,7 +82,7 @@ struct LocatedJSON {
     }
   }
 
-  /// For sentences.
+  /// The type of the value, as named in error messages.
   var kind: String {
     switch value {
     case .null: "null"

@@ -2,7 +2,8 @@ internal import KVBase
 package import KVCommand
 
 extension SagaDefinition {
-  /// The saga that this is with these inputs. `keyspace`: by name.
+  /// Builds the plan for this definition with the given inputs. `keyspace` looks up a keyspace by
+  /// name.
   package func plan(
     inputs given: [String: String], createdMilliseconds: UInt64,
     keyspace: (String) -> KeyspaceDescriptor?
@@ -20,7 +21,7 @@ extension SagaDefinition {
     let planner = SagaPlanner(definition: self, values: given)
     var operations: [SagaOperation] = []
     for (at, step) in steps.enumerated() {
-      // One that was not read has not been held against the rules yet.
+      // A definition that was built in code instead of parsed has not been validated yet.
       let reading = SagaReading(inputs: inputs, before: Array(steps[..<at]))
       if let rule = reading.brokenRule(step) { throw planner.problem(at, rule) }
       guard let found = keyspace(step.mutation.keyspace) else {
@@ -41,7 +42,7 @@ extension SagaDefinition {
   }
 }
 
-/// Fills the inputs into the steps of a definition.
+/// Substitutes the inputs into the steps of a definition.
 private struct SagaPlanner {
   let definition: SagaDefinition
   let values: [String: String]
@@ -50,7 +51,7 @@ private struct SagaPlanner {
     SagaProblem(line: definition.steps[step].line, path: "steps[\(step)]", text: text)
   }
 
-  /// Of a step in an ap keyspace.
+  /// Validates a step in an ap keyspace.
   func check(_ at: Int, in keyspace: KeyspaceDescriptor) throws(SagaProblem) {
     let name = "'\(keyspace.name)' is an ap keyspace"
     guard let pivot = definition.pivot, pivot < at else {
@@ -83,7 +84,7 @@ private struct SagaPlanner {
       takesLock: step.takesLock)
     operation.name = step.name
     operation.value = value
-    // Their ranges are among the rules.
+    // These conversions cannot overflow, because `brokenRule` has checked the ranges.
     if let milliseconds = step.timeoutMilliseconds {
       operation.timeoutMilliseconds = UInt32(milliseconds)
     }
@@ -101,7 +102,8 @@ private struct SagaPlanner {
     return operation
   }
 
-  /// The mutation; with it the value, where that is not known yet.
+  /// Returns the mutation for an action. If its value depends on the results of earlier steps, also
+  /// returns the value to compute later.
   private func mutation(
     _ action: SagaDefinition.Action, of at: Int
   ) throws(SagaProblem) -> (KeyMutation, SagaValue?) {

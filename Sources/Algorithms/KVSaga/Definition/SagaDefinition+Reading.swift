@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 extension SagaDefinition {
-  /// Reads a definition; throws the first thing that is wrong with it.
+  /// Parses and validates a JSON definition. Throws the first problem found.
   package init(parsing bytes: [UInt8]) throws(SagaProblem) {
     guard bytes.count <= Limits.sagaDefinitionBytes else {
       throw SagaProblem(
@@ -64,7 +64,7 @@ extension SagaDefinition {
         throw fields.problem("compensate", "it has one of \(actions.joined(separator: ", "))")
       }
       var body = try inverse.object(action, "the \(action)")
-      // What has just been done may be referred to as well.
+      // A compensation may also refer to the step that it compensates.
       let reading = SagaReading(inputs: inputs, before: before + [step])
       step.compensation = try reading.action(action, &body)
       try body.finish()
@@ -76,7 +76,8 @@ extension SagaDefinition {
   }
 }
 
-/// What a step may refer to, and what comes before it.
+/// Parses and validates the parts of one step, given the inputs and earlier steps that it may refer
+/// to.
 struct SagaReading {
   let inputs: [String]
   let before: [SagaDefinition.Step]
@@ -150,7 +151,7 @@ struct SagaReading {
     return nil
   }
 
-  /// Why the step can't stand where it does, in a sentence.
+  /// Returns an error message if the step is invalid at its position, or `nil` if it is valid.
   func brokenRule(_ step: SagaDefinition.Step) -> String? {
     if let problem = brokenRange(step) { return problem }
     if step.mutation.key.hasResults { return "the key can't depend on what a step answers" }

@@ -1,4 +1,4 @@
-/// A workflow as its author writes it, in JSON:
+/// A saga as its author defines it in JSON:
 ///
 ///     {
 ///       "name": "transfer",
@@ -11,10 +11,10 @@
 ///       ]
 ///     }
 ///
-/// Steps are carried out one after the other. Where one is refused, those before it are undone.
-/// From a step with `"pivot": true` on there is no way back: what follows is tried until it has
-/// taken effect, and may touch only keys that an earlier step has marked, or `put` and `delete` in
-/// an ap keyspace that keeps the last write.
+/// Steps are executed in order. If a step is rejected, the earlier steps are compensated. A step
+/// with `"pivot": true` is the point of no return: later steps are retried until they take effect.
+/// They may only change keys on which an earlier step holds a write intent, or `put` and `delete`
+/// in a last-write-wins ap keyspace.
 package struct SagaDefinition: Hashable, Sendable {
   package enum Action: Hashable, Sendable {
     case put(value: SagaTemplate, ifAbsent: Bool)
@@ -23,7 +23,7 @@ package struct SagaDefinition: Hashable, Sendable {
     case add(delta: SagaTemplate, minimum: Int64, maximum: Int64)
     case append(SagaTemplate)
 
-    /// What later steps can refer to.
+    /// The result fields of this action that later steps can refer to.
     var results: [SagaValue.Field] {
       switch self {
       case .put, .cas: [.version]
@@ -51,14 +51,14 @@ package struct SagaDefinition: Hashable, Sendable {
     package var mutation: Mutation
     package var isPivot = false
     package var takesLock = false
-    /// Instead of the inverse: on the same key.
+    /// A custom compensation on the same key, used instead of the action's inverse.
     package var compensation: Action?
-    /// How long the step may be without an answer before it is given up; `nil`: the default.
+    /// How long to wait for a response before the step times out; `nil` selects the default.
     package var timeoutMilliseconds: Int64?
-    /// How often it is tried again where it is refused, and how long before the first time.
+    /// How many times the step is retried if it is rejected, and the delay before the first retry.
     package var retries: Int64 = 0
     package var retryMilliseconds: Int64?
-    /// Where it stands, counted from 1.
+    /// The step's line in the definition, 1-based.
     package var line = 1
 
     package init(name: String, mutation: Mutation, line: Int = 1) {
@@ -78,6 +78,6 @@ package struct SagaDefinition: Hashable, Sendable {
     self.steps = steps
   }
 
-  /// The step from which on there is no way back.
+  /// Index of the pivot step, which is the point of no return; `nil` if there is none.
   package var pivot: Int? { steps.firstIndex(where: \.isPivot) }
 }

@@ -1,6 +1,7 @@
-/// The fields of an object, each taken once; what is left is wrong.
+/// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an
+/// error.
 struct SagaFields {
-  /// Those that any object of a definition has: they are no misspelling of each other.
+  /// Valid field names in a definition. They are never reported as misspellings of each other.
   private static let known = [
     "name", "inputs", "steps", "keyspace", "key", "value", "expected", "delta", "minimum",
     "maximum", "times", "pause_ms",
@@ -10,7 +11,7 @@ struct SagaFields {
   private let path: String
   private let what: String
   private var members: [LocatedJSON.Member]
-  /// Lines of all, for problems that are found later.
+  /// The line of every field, including consumed ones, for problems that are found later.
   private var lines: [String: Int] = [:]
   private var asked: [String] = []
 
@@ -46,7 +47,7 @@ struct SagaFields {
 
   private mutating func need(_ name: String) throws(SagaProblem) -> LocatedJSON {
     if let value = take(name) { return value }
-    // Perhaps it is there, with another spelling.
+    // The field may be present but misspelled.
     let near = members.map(\.name).filter {
       !Self.known.contains($0)
         && SagaProblem.suggestion(for: $0, among: [name]).contains("did you mean")
@@ -63,7 +64,7 @@ struct SagaFields {
     return text
   }
 
-  /// Numbers may stand without quotes.
+  /// Reads a string field, and also accepts an unquoted integer.
   mutating func textOrNumber(_ name: String) throws(SagaProblem) -> String {
     let json = try need(name)
     switch json.value {
@@ -97,7 +98,7 @@ struct SagaFields {
     return list
   }
 
-  /// A list of names; none where the field is missing.
+  /// Reads an array of distinct names. Returns an empty array if the field is missing.
   mutating func texts(_ name: String) throws(SagaProblem) -> [String] {
     guard has(name) else { return [] }
     var texts: [String] = []
@@ -115,7 +116,7 @@ struct SagaFields {
       try need(name), [path, name].filter { !$0.isEmpty }.joined(separator: "."), what)
   }
 
-  /// Nothing is left that nobody asked for.
+  /// Throws if the object has a field that was not consumed.
   func finish() throws(SagaProblem) {
     guard let strange = members.first else { return }
     throw problem(

@@ -1,10 +1,16 @@
 package import KVBase
 internal import KVCommand
 
-/// Short name, u32 keyspace, short key, the mutation with its kind, u8 role, u8 flags (1: takes a
-/// lock, 2: is replaced later, 4: the mutation that undoes it follows, 8: then its value does, 16:
-/// then u8 retries and u32 milliseconds before the first, 32: in an ap keyspace), u32 time-out in
-/// milliseconds.
+/// Encoding: the name (short string), u32 keyspace, the key (short string), the mutation with its
+/// kind, u8 role, u8 flags, u32 timeout in milliseconds, and then the optional fields in flag
+/// order.
+///
+/// - 1: the step takes a lock
+/// - 2: `isReplacedLater`
+/// - 4: the compensating mutation follows
+/// - 8: the computed `value` follows
+/// - 16: u8 retries and the u32 first retry delay in milliseconds follow
+/// - 32: the key is in an ap keyspace
 extension SagaOperation {
   private static let flags: UInt8 = 63
 
@@ -60,7 +66,7 @@ extension SagaOperation {
 }
 
 extension SagaRun {
-  /// u32 home, u64 index.
+  /// Encoding: u32 coordinator group, u64 index.
   package func encode(into writer: inout ByteWriter) {
     writer.append(home.rawValue)
     writer.append(index.rawValue)
@@ -73,7 +79,7 @@ extension SagaRun {
 }
 
 extension SagaID {
-  /// u64 creation time, short name.
+  /// Encoding: u64 creation time, then the name as a short string.
   package func encode(into writer: inout ByteWriter) {
     writer.append(createdMilliseconds)
     writer.append(short: name)
@@ -87,7 +93,7 @@ extension SagaID {
 }
 
 extension SagaAge {
-  /// u64 milliseconds, the first run.
+  /// Encoding: u64 milliseconds, then the first run.
   package func encode(into writer: inout ByteWriter) {
     writer.append(milliseconds)
     first.encode(into: &writer)

@@ -1,48 +1,50 @@
 package import KVBase
 package import KVCommand
 
-/// A step of a saga: what it does to which key.
+/// One step of a saga's plan: a mutation of one key, with its role and options.
 package struct SagaOperation: Hashable, Sendable {
-  /// What becomes of a step when a later one fails.
+  /// How a step is treated when a later step fails.
   package enum Role: UInt8, Sendable {
-    /// It is undone.
+    /// The step is compensated.
     case compensatable = 1
-    /// The decision: once it has taken effect the saga goes on to its end.
+    /// The point of no return: once this step has taken effect, the saga runs to completion.
     case pivot = 2
-    /// Comes after the pivot, and is tried until it takes effect.
+    /// The step comes after the pivot and is retried until it takes effect.
     case retriable = 3
   }
 
   package enum Compensation: Hashable, Sendable {
-    /// What was there before comes back, unless somebody else has written the key since; an
-    /// addition is taken back.
+    /// Restores the previous value, unless the key has been written since. An addition is reversed
+    /// by subtraction.
     case inverse
-    /// The saga says what undoes it.
+    /// A mutation that the saga's definition specifies.
     case mutation(KeyMutation)
   }
 
-  /// For people.
+  /// The step's name, for display.
   package var name = ""
   package var keyspace: KeyspaceID
   package var key: Bytes
   package var mutation: KeyMutation
-  /// What it puts, appends or adds, where that depends on earlier steps; the mutation has another
-  /// value then.
+  /// The value to put, append or add, if it depends on earlier steps. The value in `mutation` is
+  /// then a placeholder.
   package var value: SagaValue?
   package var role: Role
-  /// Others can neither write the key nor see what is pending.
+  /// Whether the step locks the key, so that others can neither write it nor see the pending value.
   package var takesLock: Bool
   package var compensation: Compensation
-  /// A later step of the saga replaces the value: the mark is then not shared from the start, since
-  /// two that share one and both want it alone would wait for each other.
+  /// Whether a later step of the saga replaces the key's value. If so, this step takes an exclusive
+  /// write intent from the start. Two sagas that shared an intent and both needed to upgrade it
+  /// would wait for each other.
   package var isReplacedLater: Bool
-  /// How long a step may be without an answer before it is given up.
+  /// How long to wait for a response before the step times out.
   package var timeoutMilliseconds: UInt32 = 10_000
-  /// How often a step is tried again that was refused.
+  /// How many times the step is retried if it is rejected.
   package var retries: UInt8 = 0
-  /// Before the first of these tries; before each further one twice as long.
+  /// The delay before the first retry. It doubles with each further retry.
   package var retryMilliseconds: UInt32 = 100
-  /// In an ap keyspace: it is written to a quorum there, with a version that the home has recorded.
+  /// Whether the key is in an ap keyspace. The step is then written to a quorum, with a version
+  /// that the saga's coordinator has recorded.
   package var isQuorum = false
 
   package init(
@@ -58,7 +60,8 @@ package struct SagaOperation: Hashable, Sendable {
     self.isReplacedLater = isReplacedLater
   }
 
-  /// Additions commute: several sagas may have some on one key at a time.
+  /// Whether the step's write intent can be shared. Additions commute, so several sagas may add to
+  /// one key at the same time.
   var isShared: Bool { isAddition && !takesLock && !isReplacedLater }
 
   var isAddition: Bool { mutation.kind == .add }

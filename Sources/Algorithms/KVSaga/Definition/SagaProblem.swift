@@ -1,10 +1,10 @@
 internal import KVBase
 
-/// What is wrong with the definition of a saga, where, and what was probably meant.
+/// An error in a saga definition, with its location and possibly a suggested correction.
 package struct SagaProblem: Error, Hashable, Sendable, CustomStringConvertible {
-  /// Counted from 1.
+  /// 1-based.
   package var line: Int
-  /// `steps[1].put.key`; empty: the whole.
+  /// The JSON path, such as `steps[1].put.key`; empty for the definition as a whole.
   package var path: String
   package var text: String
 
@@ -18,7 +18,8 @@ package struct SagaProblem: Error, Hashable, Sendable, CustomStringConvertible {
     path.isEmpty ? "line \(line): \(text)" : "line \(line), \(path): \(text)"
   }
 
-  /// `: did you mean 'value'?`, or the names that there are.
+  /// Returns a message suffix: `: did you mean 'value'?` if a name is similar, and otherwise the
+  /// list of valid names.
   static func suggestion(for name: String, among names: [String]) -> String {
     if let near = Suggestion.nearest(to: name, among: names) { return ": did you mean '\(near)'?" }
     return names.isEmpty ? "" : ": choose among \(names.joined(separator: ", "))"

@@ -1,15 +1,16 @@
 internal import KVBase
 package import KVCommand
 
-/// A step on its way to the group that has its key.
+/// A request to execute one saga step, as delivered to the participant (the group that owns the
+/// key).
 package struct SagaStep: Hashable, Sendable {
   package var run: SagaRun
   package var saga: SagaID
   package var age: SagaAge
-  /// Its position among the steps.
+  /// The step's index in the saga.
   package var number: Int
   package var operation: SagaOperation
-  /// Rises when a person orders a step that was refused to be tried again.
+  /// Incremented each time that a rejected step is retried, automatically or by an operator.
   package var attempt: UInt32
 
   package init(
@@ -25,29 +26,31 @@ package struct SagaStep: Hashable, Sendable {
   }
 }
 
-/// What a group remembers of a step, until its saga has ended: so each is carried out once at most,
-/// however often it comes, and never after it was given up.
+/// A participant's record of one saga step, kept until the saga has ended. It ensures that the step
+/// is executed at most once, however often it is delivered, and never after it was cancelled.
 package struct SagaRow: Hashable, Sendable {
   package enum State: Hashable, Sendable {
     case applied(CommandResult)
     case undone(CommandResult)
-    /// It did not take effect, for a reason that another try would meet too.
+    /// The step was rejected, for a reason that would also apply to a duplicate of it.
     case refused(CommandResult)
-    /// Another saga has the key.
+    /// The step conflicted with another saga on the key.
     case died
-    /// It was given up before it came, and will be refused for ever.
+    /// The step was cancelled before it took effect, and will always be rejected.
     case fenced
   }
 
   package var state: State
   package var attempt: UInt32
-  /// The run has ended: nothing undoes the step any more.
+  /// Whether the step can no longer be compensated, because its run has ended or an operator chose
+  /// to keep its effect.
   package internal(set) var isClosed = false
-  /// What was there before, and whose write it was.
+  /// The record before the step, and the key's `origin` and `base` at that time.
   var before: Record?
   var originBefore = LogIndex.zero
   var baseBefore = LogIndex.zero
-  /// The step's own write, and the value that it added to.
+  /// The key's `origin` (the step's own write) and `base` (the value that it added to) after the
+  /// step.
   var origin = LogIndex.zero
   var base = LogIndex.zero
 
@@ -56,36 +59,39 @@ package struct SagaRow: Hashable, Sendable {
     self.attempt = attempt
   }
 
-  /// Nothing undoes the step any more.
+  /// Prevents any later compensation of the step and drops the saved record.
   package mutating func close() {
     isClosed = true
     before = nil
   }
 }
 
-/// What a group answers to a step.
+/// A participant's response to a step.
 package enum SagaStepAnswer: Hashable, Sendable {
   case applied(CommandResult)
   case refused(CommandResult)
-  /// Another saga has the key. `isNext`: of those that wait for it this one is the oldest.
+  /// The step conflicted with another saga on the key. `isNext` means that this saga is the oldest
+  /// of those waiting for the key.
   case died(isNext: Bool)
-  /// Another saga is still there: the same step is to come again.
+  /// The step cannot be executed yet, for example because other sagas hold write intents on the
+  /// key. The coordinator must resend it.
   case busy
-  /// The run has ended: nobody should ask any more.
+  /// The run has already ended, so the request is stale.
   case ended
 }
 
-/// What a group answers to a compensation, to a fence, or to a person who lets an effect stand.
+/// A participant's response to a compensation, a cancellation, or an operator's decision to keep a
+/// step's effect.
 package enum SagaUndoAnswer: Hashable, Sendable {
-  /// The step had taken effect, and does no longer.
+  /// The step had taken effect and is now compensated.
   case undone
-  /// It has not taken effect and never will.
+  /// The step has not taken effect and never will.
   case never
-  /// It has taken effect: too late for a fence.
+  /// The step has already taken effect, so it is too late to cancel it.
   case applied(CommandResult)
-  /// What was to undo it was refused: a person has to decide.
+  /// The compensation was rejected. An operator has to intervene.
   case stuck(CommandResult)
-  /// The effect stands, and nothing undoes it.
+  /// The step's effect remains and can no longer be compensated.
   case closed
   case ended
 }

@@ -1,5 +1,5 @@
-/// A text with references to inputs and to what earlier steps have answered: `order/${id}`,
-/// `-${amount}`, `${reserve.sum}`.
+/// A string with references to inputs and to the results of earlier steps, such as `order/${id}`,
+/// `-${amount}` or `${reserve.sum}`.
 package struct SagaTemplate: Hashable, Sendable {
   package enum Part: Hashable, Sendable {
     case text(String)
@@ -11,23 +11,23 @@ package struct SagaTemplate: Hashable, Sendable {
 
   package init(parts: [Part]) { self.parts = parts }
 
-  /// Those that it refers to.
+  /// The names of the inputs that the template refers to.
   var inputs: [String] {
     parts.compactMap { if case .input(let name) = $0 { name } else { nil } }
   }
 
-  /// Nothing of it depends on inputs or steps.
+  /// Whether the template is literal text without references.
   var isPlain: Bool { parts.allSatisfy { if case .text = $0 { true } else { false } } }
 
-  /// Something of it is known only when earlier steps have answered.
+  /// Whether the template refers to the result of an earlier step.
   var hasResults: Bool { parts.contains { if case .result = $0 { true } else { false } } }
 
-  /// What is written out in it.
+  /// The literal parts of the template, concatenated.
   var plainText: String {
     parts.map { if case .text(let text) = $0 { text } else { "" } }.joined()
   }
 
-  /// `nil`: a reference does not end.
+  /// Parses a template. Returns `nil` if a reference lacks its closing brace.
   init?(_ text: String) {
     var parts: [Part] = []
     var rest = text[...]
@@ -51,7 +51,7 @@ package struct SagaTemplate: Hashable, Sendable {
 }
 
 extension Substring {
-  /// Of the first place where `text` stands.
+  /// Returns the range of the first occurrence of `text`.
   fileprivate func range(of text: String) -> Range<Index>? {
     var at = startIndex
     while at < endIndex {

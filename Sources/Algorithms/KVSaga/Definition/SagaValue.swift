@@ -1,7 +1,8 @@
 package import KVBase
 internal import KVCommand
 
-/// A value that is known when earlier steps have answered: pieces that are put together.
+/// A value that is computed at run time by concatenating literal bytes and the results of earlier
+/// steps.
 package struct SagaValue: Hashable, Sendable {
   package enum Field: UInt8, Sendable, CaseIterable {
     case version = 1
@@ -9,7 +10,7 @@ package struct SagaValue: Hashable, Sendable {
     case length = 3
     case existed = 4
 
-    /// As in a definition.
+    /// The field's name as written in a definition.
     package var name: String { "\(self)" }
   }
 
@@ -22,7 +23,8 @@ package struct SagaValue: Hashable, Sendable {
 
   package init(_ pieces: [Piece]) { self.pieces = pieces }
 
-  /// `results`: by step. `nil`: a step has no such answer.
+  /// Computes the value from `results`, which is indexed by step. Returns `nil` if a referenced
+  /// result is not available.
   func resolved(_ results: [CommandResult?]) -> Bytes? {
     var writer = ByteWriter()
     for piece in pieces {
@@ -52,7 +54,8 @@ extension CommandResult {
 }
 
 extension SagaOperation {
-  /// With what earlier steps have answered filled in; `nil` where that makes no mutation.
+  /// Returns the operation with the results of earlier steps substituted, or `nil` if that does not
+  /// produce a valid mutation.
   func resolved(_ results: [CommandResult?]) -> SagaOperation? {
     guard let value else { return self }
     guard let bytes = value.resolved(results) else { return nil }
@@ -76,13 +79,14 @@ extension SagaOperation {
 }
 
 extension SagaOperation {
-  /// `-${step.sum}` of a sum that is 0 or negative has a sign too much.
+  /// Parses a delta. Accepts `-0` and a double minus sign, which `-${step.sum}` produces if the sum
+  /// is zero or negative.
   static func delta(_ text: Bytes) -> Int64? {
     if text == "-0" { return 0 }
     return DecimalText.parse(text.hasPrefix("--") ? text[2..<text.count] : text)
   }
 
-  /// What it keeps in memory beside its key.
+  /// Approximate memory used by the operation, including its key and values, in bytes.
   var bytes: Int {
     var bytes = 64 + key.count
     switch mutation {
@@ -95,14 +99,14 @@ extension SagaOperation {
     return bytes + (value?.pieces.reduce(0) { $0 + $1.bytes } ?? 0)
   }
 
-  /// What it did to which key, and no longer with what.
+  /// A copy that keeps the key and the kind of mutation but drops the values.
   var withoutValues: SagaOperation {
     var operation = self
     operation.value = nil
     operation.compensation = .inverse
     switch mutation {
     case .put(let put):
-      // What it was refused for can still be said.
+      // Keep the `ifAbsent` condition, so that the reason for a rejection can still be reported.
       let isNew = put.condition == .ifAbsent
       operation.mutation = .put(value: Bytes(), condition: isNew ? .ifAbsent : .always)
     case .append: operation.mutation = .append(suffix: Bytes())
@@ -117,10 +121,11 @@ extension SagaValue.Piece {
 }
 
 extension SagaValue {
-  /// Pieces of one value.
+  /// Maximum number of pieces in one value.
   static let mostPieces = 64
 
-  /// u8 count, and for each u8 kind and a sized value, or u8 step and u8 field.
+  /// Encoding: u8 piece count, then for each piece a u8 kind followed by either a length-prefixed
+  /// value or a u8 step and a u8 field.
   func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(pieces.count))
     for piece in pieces {

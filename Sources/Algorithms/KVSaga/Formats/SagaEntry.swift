@@ -1,17 +1,18 @@
 package import KVBase
 internal import KVCommand
 
-/// What the group of a key answers to a message of a saga's home.
+/// A participant's response to a message from a saga's coordinator.
 package struct SagaAnswer: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case step(attempt: UInt32, SagaStepAnswer)
     case undo(SagaUndoAnswer)
+    /// The response to a request to cancel the step.
     case fence(SagaUndoAnswer)
-    /// The key has heard that the run has ended, or that the saga has.
+    /// Acknowledges the end of the run or, if `isFinal`, of the whole saga.
     case end(isFinal: Bool)
-    /// A step in an ap keyspace is to be written with this one.
+    /// The version reserved for a step in an ap keyspace.
     case version(Version)
-    /// No replica takes that version any more, and the step had no effect with it.
+    /// No replica accepts this version any more, and the step had no effect with it.
     case outdated(Version)
   }
 
@@ -28,17 +29,18 @@ package struct SagaAnswer: Hashable, Sendable {
   }
 }
 
-/// An entry about sagas in the log of a group, which is the home of some and has keys of others.
+/// A saga entry in a group's log. A group is the coordinator of some sagas and a participant in
+/// others.
 package enum SagaEntry: Hashable, Sendable {
-  /// To the group of a key.
+  /// A message from a coordinator to a participant.
   case message(SagaMessage, SagaWatermark)
-  /// To the home.
+  /// A response from a participant to a coordinator.
   case answer(SagaAnswer)
-  /// The home's leader has waited for a step for too long.
+  /// The coordinator's leader timed out waiting for the response to a step.
   case timedOut(SagaRun, SagaID, number: Int, attempt: UInt32)
-  /// To a home: this group still remembers steps of its sagas.
+  /// Tells a coordinator that the given group still has step rows for its sagas.
   case reminder(GroupID)
-  /// The answer: which sagas of that home have ended.
+  /// The response to a reminder: the watermark of the coordinator's ended sagas.
   case ended(home: GroupID, SagaWatermark)
 }
 
@@ -55,11 +57,15 @@ extension SagaRecord {
   }
 }
 
-// MARK: Bytes
+// MARK: Encoding
 
-/// u8 kind, then for a message the home's watermark, its kind and fields; for an answer run, id, u8
-/// step, u8 kind and what that has; for a time-out run, id, u8 step and u32 attempt; for a reminder
-/// u32 group; for what has ended u32 home and the watermark.
+/// Encoding: u8 kind, followed by:
+///
+/// - `message`: the coordinator's watermark, then the message
+/// - `answer`: run, saga ID, u8 step, u8 response kind, and the fields of that kind
+/// - `timedOut`: run, saga ID, u8 step, u32 attempt
+/// - `reminder`: u32 group
+/// - `ended`: u32 coordinator group, then the watermark
 extension SagaEntry {
   package var encoded: Bytes {
     var writer = ByteWriter()
@@ -88,7 +94,7 @@ extension SagaEntry {
     return writer.take()
   }
 
-  /// The whole of `bytes`.
+  /// Decodes an entry that occupies all of `bytes`.
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     let kind = try reader.read(UInt8.self)
@@ -113,7 +119,7 @@ extension SagaEntry {
 }
 
 extension ByteReader {
-  /// u8.
+  /// Reads a step index, encoded as a u8.
   mutating func readStepNumber() throws(WireError) -> Int {
     let number = Int(try read(UInt8.self))
     guard number < Limits.sagaSteps else {
@@ -123,8 +129,9 @@ extension ByteReader {
   }
 }
 
-/// u8 kind, run, id, u8 step, the operation, and what the kind has: of a step its age and u32
-/// attempt, of a version and a write u32 attempt, and then the write's version.
+/// Encoding: u8 kind, run, saga ID, u8 step, the operation, and then the fields of the kind. `step`
+/// has the age and a u32 attempt. `version` has a u32 attempt. `write` has a u32 attempt and the
+/// version.
 extension SagaMessage {
   private var kind: UInt8 {
     switch body {

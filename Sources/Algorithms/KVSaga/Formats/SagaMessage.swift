@@ -1,29 +1,31 @@
 package import KVBase
 
-/// What a home asks of the group of a key. It may be lost, come twice, late, or in another order.
+/// A message from a saga's coordinator to a participant (the group that owns a step's key). It may
+/// be lost, duplicated, delayed or reordered.
 package struct SagaMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// `attempt`: rises when a step is tried again that was refused.
+    /// Execute the step. `attempt` is incremented each time that a rejected step is retried.
     case step(SagaAge, attempt: UInt32)
     case compensate
-    /// A person lets the effect stand.
+    /// Keep the step's effect instead of compensating it, as an operator requested.
     case close
+    /// Cancel the step, unless it has already taken effect.
     case fence
-    /// The run has ended: of the steps with this key, the first of which is `number`.
+    /// The run has ended. This applies to all steps on the key; `number` is the first of them.
     case end(isFinal: Bool)
-    /// To a replica of an ap keyspace, as the next: a version for the step.
+    /// Reserve a version for the step. This case and `write` are sent to an ap replica.
     case version(attempt: UInt32)
     case write(Version, attempt: UInt32)
   }
 
   package var run: SagaRun
   package var saga: SagaID
-  /// The step's position among the steps.
+  /// The step's index in the saga.
   package var number: Int
   package var operation: SagaOperation
   package var body: Body
 
-  /// Of what is for a replica of an ap keyspace; `nil`: it is for the log of a group.
+  /// The attempt number if the message is for an ap replica; `nil` if it is for a group's log.
   package var quorumAttempt: UInt32? {
     switch body {
     case .version(let attempt), .write(_, let attempt): attempt
@@ -33,7 +35,8 @@ package struct SagaMessage: Hashable, Sendable {
 }
 
 extension SagaRecord {
-  /// What is to be sent now. It follows from the record alone, so that a new leader sends the same.
+  /// The messages to send in the current state. They depend only on the record, so a new leader
+  /// sends the same messages.
   package var messages: [SagaMessage] {
     switch state {
     case .running(let running): [message(running.step, body(running))] + plantedMessages(running)
@@ -67,14 +70,15 @@ extension SagaRecord {
     return [message(running.step, .version(attempt: running.attempt))]
   }
 
-  /// With the answers of earlier steps.
+  /// Builds the message for a step, with the results of earlier steps substituted.
   private func message(_ number: Int, _ body: SagaMessage.Body) -> SagaMessage {
     let operation = operations[number].resolved(results) ?? operations[number]
     return SagaMessage(run: run, saga: id, number: number, operation: operation, body: body)
   }
 
-  /// Of each key the last step that is not undone, unless that is stuck: later ones come first, and
-  /// other keys need not wait.
+  /// Returns the steps to compensate now: for each key, the last step that is not yet compensated,
+  /// unless that step is stuck. Steps on one key are compensated in reverse order, and different
+  /// keys do not wait for each other.
   func compensations(_ undoing: Compensating) -> [Int] {
     var seen: [SagaOperation] = []
     var next: [Int] = []

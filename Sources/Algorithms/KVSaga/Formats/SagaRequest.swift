@@ -1,12 +1,14 @@
 package import KVBase
 internal import KVCommand
 
-/// What a client asks of a saga's home: it is put under the saga's id in the keyspace of sagas.
+/// A client's request to a saga's coordinator. It is sent as a put into the sagas keyspace, with
+/// the saga's ID as the key.
 package enum SagaRequest: Hashable, Sendable {
   case start(SagaPlan)
   case order(SagaRecord.Order)
 
-  /// u8 kind; of a start u64 creation time, short title, u8 count of steps and those.
+  /// Encoding: u8 kind. A start continues with the u64 creation time, the title (short string), a
+  /// u8 step count and the steps. An operator command continues with its u8 value.
   package var encoded: Bytes {
     var writer = ByteWriter()
     switch self {
@@ -21,7 +23,7 @@ package enum SagaRequest: Hashable, Sendable {
     return writer.take()
   }
 
-  /// The whole of `bytes`.
+  /// Decodes a request that occupies all of `bytes`.
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     let kind = try reader.read(UInt8.self)
@@ -34,7 +36,8 @@ package enum SagaRequest: Hashable, Sendable {
       let title = try reader.readText(limit: Limits.metadataBytes, what: "saga title")
       var plan = SagaPlan(
         createdMilliseconds: created, title: title, steps: try reader.readSagaOperations())
-      // Not left to who has sent it: another saga could wait for ever.
+      // Recompute `isReplacedLater` instead of trusting the client. A wrong value could make
+      // another saga wait forever.
       plan.noteReplacements()
       self = .start(plan)
     case 2:
@@ -49,7 +52,7 @@ package enum SagaRequest: Hashable, Sendable {
   }
 }
 
-/// A saga as its home is asked to carry it out: a definition with its inputs filled in.
+/// A saga as submitted to its coordinator: a definition with its inputs substituted.
 package struct SagaPlan: Hashable, Sendable {
   package var createdMilliseconds: UInt64
   package var title: String
@@ -75,15 +78,15 @@ package struct SagaPlan: Hashable, Sendable {
     for step in steps { step.encode(into: &writer) }
   }
 
-  /// Of what is to be done: whenever it was created.
+  /// Digest of the title and the steps. The creation time is excluded.
   package var digest: UInt64 {
     var writer = ByteWriter()
     encodeBody(into: &writer)
     return XXH3.hash(writer.take())
   }
 
-  /// Why no group would carry it out: which step, and what is wrong with it; `nil`: they would.
-  /// What a definition promises is held here against whoever writes the bytes himself.
+  /// The first invalid step and the reason, or `nil` if the plan is valid. This enforces the rules
+  /// of a definition on clients that encode a plan themselves.
   package var problem: (step: Int, text: String)? {
     let pivot = steps.firstIndex { $0.role == .pivot }
     for (at, step) in steps.enumerated() {

@@ -1,11 +1,11 @@
 internal import KVBase
 internal import KVCommand
 
-/// The bytes of where a saga stands, in its record.
+/// The encoding of a saga's state and compensation cause in its stored record.
 enum SagaStateFormat {
   private typealias Running = SagaRecord.Running
 
-  /// u8 kind (0: none), u8 step, and the result where there is one.
+  /// Encoding: u8 kind (0 if there is no cause), u8 step, and the result if the cause has one.
   static func encode(_ cause: SagaRecord.Cause?, into writer: inout ByteWriter) {
     switch cause {
     case nil: writer.append(UInt8(0))
@@ -38,10 +38,14 @@ enum SagaStateFormat {
     }
   }
 
-  /// u8 kind, then: running (1) and stuck (4) u8 step, u32 attempt, u8 flags (1: it is being given
-  /// up, 2: by a person, 4: the version follows), and stuck the refusal; compensating (2) u8 flags
-  /// (1: begins anew, 2: closing) and of each step u8 kind and the refusal; ending (3) u8 outcome,
-  /// u8 count of keys and those; ended (5) u8 outcome.
+  /// Encoding: u8 kind, followed by:
+  ///
+  /// - 1, running: u8 step, u32 attempt, u8 flags (1: being cancelled, 2: aborted by an operator,
+  ///   4: the version follows)
+  /// - 2, compensating: u8 `restarts`, then for each step a u8 status and, if stuck, the rejection
+  /// - 3, ending: u8 outcome (0 if another run follows), u8 key count, the keys
+  /// - 4, stuck: the same fields as for running, then the rejection
+  /// - 5, ended: u8 outcome
   static func encode(_ state: SagaRecord.State, into writer: inout ByteWriter) {
     switch state {
     case .running(let running):
@@ -150,7 +154,7 @@ enum SagaStateFormat {
 }
 
 extension ByteReader {
-  /// u8 count, 1 at least, and the operations.
+  /// Reads a u8 count, which must be at least 1, and that many operations.
   mutating func readSagaOperations() throws(WireError) -> [SagaOperation] {
     let count = Int(try read(UInt8.self))
     guard (1...Limits.sagaSteps).contains(count) else {

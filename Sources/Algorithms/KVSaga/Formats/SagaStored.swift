@@ -1,9 +1,12 @@
 package import KVBase
 internal import KVCommand
 
-/// How a group keeps what sagas have left at a key: u64 origin, u64 base, u32 count of marks, and
-/// for each its run, id and u8 flags (1: shared, 2: a lock); u8 whether there is a reservation, and
-/// its age and id; u8 whether a value is pending, and the record.
+/// The stored form of a key's saga state, in this order:
+///
+/// - u64 origin, u64 base
+/// - u32 count of write intents, then for each the run, saga ID and u8 flags (1: shared, 2: lock)
+/// - u8 whether there is a reservation, and if so its age and saga ID
+/// - u8 whether a value is pending, and if so the record
 extension SagaKey {
   package func encode(into writer: inout ByteWriter) {
     writer.append(origin.rawValue)
@@ -23,7 +26,7 @@ extension SagaKey {
     if let pending { pending.encode(into: &writer) }
   }
 
-  /// Of what a saga has written under its lock.
+  /// Size in bytes of the value that a saga has written under its lock.
   package var pendingBytes: Int { (pending ?? nil)?.value.count ?? 0 }
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -51,7 +54,7 @@ extension SagaKey {
 }
 
 extension Record? {
-  /// u8 whether there is one, u64 version, sized value.
+  /// Encoding: u8 whether the record exists, and if so its u64 version and length-prefixed value.
   fileprivate func encode(into writer: inout ByteWriter) {
     writer.append(self != nil)
     guard let self else { return }
@@ -70,8 +73,8 @@ extension Record? {
   }
 }
 
-/// The row of a step: u8 state, u32 attempt, u8 whether it is closed, u64 origin and base before
-/// and after, the record before, and the result where the state has one.
+/// The stored form of a step's row: u8 state, u32 attempt, u8 `isClosed`, the u64 origin and base
+/// before the step and after it, the previous record, and the result if the state has one.
 extension SagaRow {
   package func encode(into writer: inout ByteWriter) {
     let result: CommandResult?
@@ -118,6 +121,6 @@ extension SagaRow {
     }
   }
 
-  /// Bytes of what it keeps for an undo.
+  /// Size in bytes of the previous value that is saved for compensation.
   package var imageBytes: Int { before?.value.count ?? 0 }
 }

@@ -1,48 +1,51 @@
 package import KVBase
 package import KVCommand
 
-/// A saga's claim on a key, from its first step there until its end.
+/// A saga's claim on a key, held from its first step on the key until its run ends.
 package struct SagaMark: Hashable, Sendable {
   package var run: SagaRun
   package var saga: SagaID
-  /// Other sagas may add to the value as well.
+  /// Whether other sagas may also add to the value.
   package internal(set) var isShared: Bool
-  /// While the mark is there others find the record as it was when the lock was taken, and can't
-  /// write.
+  /// Whether the intent is a lock. While it is held, others read the record as it was when the lock
+  /// was taken, and cannot write it.
   package internal(set) var isLock: Bool
 }
 
-/// What sagas have left at a key. A key without any has none of this.
+/// The saga state of one key. It exists only for keys that have a write intent or a reservation.
 ///
-/// **Who dies.** A mark is shared only by sagas that add. Another saga's step *dies* on the mark:
-/// its run is undone and begins anew. So nobody waits while holding marks, and there is no
-/// deadlock. The oldest saga that has died here is remembered: younger ones die too, even where the
-/// key is free, until it has had its turn (a *reservation*). So each saga is the oldest in the end,
-/// and comes through.
+/// **Conflicts.** Only sagas that add to the value can share the key. Any other step conflicts with
+/// an existing write intent, and its run is compensated and restarts. No saga waits for a
+/// conflicting intent while it holds its own, so there is no deadlock.
+///
+/// **Fairness.** The oldest saga that conflicted on the key gets a *reservation*. Until it has used
+/// the key, younger sagas conflict too, even if the key is free. Every saga eventually becomes the
+/// oldest and therefore makes progress.
 package struct SagaKey: Hashable, Sendable {
   package struct Reservation: Hashable, Sendable {
     package var age: SagaAge
     package var saga: SagaID
   }
 
-  /// By run.
+  /// Sorted by run.
   package private(set) var marks: [SagaMark] = []
   package private(set) var reservation: Reservation?
-  /// The entry whose write the present value is; an undo brings back that of the value before.
+  /// Index of the entry that wrote the current value. A compensation that restores the previous
+  /// value also restores its origin.
   package fileprivate(set) var origin: LogIndex
-  /// The last entry that replaced the value, and did not add to it.
+  /// Index of the last entry that replaced the value instead of adding to it.
   package fileprivate(set) var base: LogIndex
-  /// Under a lock: what the saga has made of the record, which others do not find before the lock
-  /// is gone. `nil` within: it has deleted it.
+  /// The record as written under a lock, which others do not see until the lock is released. `nil`
+  /// if nothing is pending, and `.some(nil)` if the saga deleted the record.
   package internal(set) var pending: Record??
 
-  /// `record`: the key's, where no saga has a mark.
+  /// Creates the state for a key without write intents. `record` is the key's current record.
   package init(_ record: Record?) {
     origin = record?.version ?? .zero
     base = origin
   }
 
-  /// As it was kept.
+  /// Restores the stored state.
   init(
     _ marks: [SagaMark], _ reservation: Reservation?, origin: LogIndex, base: LogIndex,
     pending: Record??
@@ -54,17 +57,17 @@ package struct SagaKey: Hashable, Sendable {
     self.pending = pending
   }
 
-  /// Nothing needs to be kept.
+  /// Whether the key has no saga state that needs to be stored.
   package var isEmpty: Bool { marks.isEmpty && reservation == nil }
 
   package func mark(of run: SagaRun) -> SagaMark? { marks.first { $0.run == run } }
 
-  /// The saga that has the key locked.
+  /// The write intent of the saga that has locked the key, if any.
   package var lock: SagaMark? { marks.first(where: \.isLock) }
 
-  // MARK: Writes of others
+  // MARK: Writes outside sagas
 
-  /// A write that is no saga's has changed the record; only where there is no lock.
+  /// Records a write that is not part of a saga. The key must not be locked.
   package mutating func written(at index: LogIndex, isAddition: Bool) {
     precondition(lock == nil, "a write at \(index) of a key that a saga has locked")
     note(index, isAddition: isAddition)
@@ -77,7 +80,8 @@ package struct SagaKey: Hashable, Sendable {
 
   // MARK: Steps
 
-  /// Whether a step may go on: `false`, and the saga dies here.
+  /// Returns whether the step may proceed, or false if it conflicts. A conflicting step may take
+  /// over the key's reservation.
   mutating func admits(_ step: SagaStep) -> Bool {
     let others = marks.filter { $0.run != step.run }
     let isOpen =
@@ -95,17 +99,18 @@ package struct SagaKey: Hashable, Sendable {
     return step.age < reservation.age
   }
 
-  /// So many sagas add to the value that another one has to wait.
+  /// Returns whether the key has the maximum number of write intents, so that a further saga must
+  /// wait.
   func isFull(for step: SagaStep) -> Bool {
     marks.count >= Limits.sagaMarks && mark(of: step.run) == nil
   }
 
-  /// Others hold marks that a step after the pivot has to wait for.
+  /// Returns whether a step after the pivot must wait for the write intents of other sagas.
   func isBusy(for step: SagaStep) -> Bool {
     marks.count > 1 && !step.operation.isAddition
   }
 
-  /// The step has taken effect.
+  /// Records that the step took effect, as the entry at `index`.
   mutating func took(_ step: SagaStep, at index: LogIndex) {
     if reservation?.saga == step.saga { reservation = nil }
     if step.operation.role == .compensatable {
@@ -120,7 +125,8 @@ package struct SagaKey: Hashable, Sendable {
     note(index, isAddition: step.operation.isAddition)
   }
 
-  /// The run has ended here. `isFinal`: the saga has, and reserves nothing any more.
+  /// Removes the write intent of a run that has ended. If `isFinal`, the whole saga has ended, and
+  /// its reservation is removed too.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     marks.removeAll {
       ($0.run == run || $0.saga == saga && SagaFault.markOfSaga.isPlanted)
@@ -129,18 +135,20 @@ package struct SagaKey: Hashable, Sendable {
     if isFinal, reservation?.saga == saga { reservation = nil }
   }
 
-  // MARK: Undoing
+  // MARK: Compensation
 
-  /// Another write has taken the step back, as the entry at `index`. Where nobody else has written
-  /// since, the saga's earlier steps find their own writes again.
+  /// Records that the entry at `index` compensated the step with a new write. If there was no other
+  /// write since the step, restores `origin`, so that the saga's earlier steps recognize their own
+  /// writes when they are compensated.
   mutating func tookBack(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
-    // Where another saga has added as well, its undo must not bring back what was there before this
-    // write, which may have left something.
+    // If another saga has also added to the key, do not restore `origin`. That saga's compensation
+    // would restore its saved value and erase any net effect of this compensation.
     guard origin != row.origin || marks.count > 1 else { return restored(row) }
     note(index, isAddition: isAddition)
   }
 
-  /// What was there before the step is there again, and with it whose write that was.
+  /// Records that the value from before the step was restored, and restores its `origin` and
+  /// `base`.
   mutating func restored(_ row: SagaRow) {
     origin = row.originBefore
     base = row.baseBefore

@@ -1,24 +1,25 @@
 package import KVBase
 package import KVCommand
 
-/// The rules by which the group of a key carries out steps of sagas and takes them back: functions
-/// of the key's record, of what sagas have left at it, and of the step's row. The caller loads
-/// these and writes all of them in one batch, as the entry at `index`.
+/// The rules by which a participant (the group that owns a key) executes and compensates saga
+/// steps. They are pure functions of the key's record, the key's saga state (`SagaKey`) and the
+/// step's row (`SagaRow`). The caller loads these three and writes them back in one batch, as the
+/// entry at `index`.
 ///
-/// After Garcia-Molina and Salem, "Sagas" (1987); what is done about lost and late messages, and
-/// about sagas that meet, is this project's.
+/// Based on Garcia-Molina and Salem, "Sagas" (1987). The handling of lost and late messages and of
+/// conflicts between sagas is specific to this project.
 package struct SagaParticipant: Sendable {
-  /// What readers find. Under a lock it stays as it was.
+  /// The record that readers see. It does not change while the key is locked.
   package private(set) var shown: Record?
-  /// What sagas find.
+  /// The record that sagas see, including writes that are pending under a lock.
   private var record: Record?
   package private(set) var key: SagaKey
   package private(set) var row: SagaRow?
-  /// The keyspace is gone, and its records with it.
+  /// Whether the keyspace has been dropped, together with its records.
   private let isDropped: Bool
   private let index: LogIndex
 
-  /// `record`: what readers find. `key`: `nil` where no saga has left anything.
+  /// `record` is the record that readers see. `key` is `nil` if the key has no saga state.
   package init(
     record: Record?, key: SagaKey?, row: SagaRow?, isDropped: Bool = false, at index: LogIndex
   ) {
@@ -64,7 +65,8 @@ package struct SagaParticipant: Sendable {
     return .applied(effect.result)
   }
 
-  /// A person has ordered another try of what was refused.
+  /// Returns whether `step` is a new attempt at a step that was rejected, so that it must be
+  /// executed again.
   private func isReopened(_ row: SagaRow, by step: SagaStep) -> Bool {
     if case .fenced = row.state, SagaFault.fenceForgotten.isPlanted { return true }
     guard case .refused = row.state else { return false }
@@ -85,7 +87,7 @@ package struct SagaParticipant: Sendable {
     }
   }
 
-  /// What is there for sagas is there for readers too, unless there is a lock.
+  /// Makes the saga's record visible to readers, or keeps it pending if the key is locked.
   private mutating func settle() {
     if key.lock == nil || SagaFault.pendingShown.isPlanted {
       key.pending = nil
@@ -103,14 +105,14 @@ package struct SagaParticipant: Sendable {
     }
   }
 
-  // MARK: Taking back
+  // MARK: Compensation
 
-  /// Undoes the step, or sees to it that it never takes effect.
+  /// Compensates the step if it took effect, and otherwise ensures that it never will.
   package mutating func compensate(_ operation: SagaOperation) -> SagaUndoAnswer {
     guard var row else { return fence() }
     switch row.state {
     case .refused, .died, .fenced:
-      // A later attempt would reopen it.
+      // Use the maximum attempt number, so that a late retry cannot reopen the step.
       self.row?.attempt = .max
       return .never
     case .undone where !SagaFault.undoneTwice.isPlanted: return .undone
@@ -121,14 +123,14 @@ package struct SagaParticipant: Sendable {
         settle()
       }
       row.state = .undone(result)
-      // Nobody needs the image any more.
+      // The saved record is no longer needed.
       row.before = nil
       self.row = row
       return .undone
     }
   }
 
-  /// Why the compensation was refused; `nil`: it is done.
+  /// Executes the compensation. Returns the rejection if it fails, or `nil` on success.
   private mutating func undo(_ operation: SagaOperation, _ row: SagaRow) -> CommandResult? {
     if case .mutation(let mutation) = operation.compensation {
       let effect = mutation.effect(on: record, at: index)
@@ -138,12 +140,14 @@ package struct SagaParticipant: Sendable {
       return nil
     }
     if key.origin == row.origin || SagaFault.undoOverwrites.isPlanted {
-      // A reader who has seen another version in between must not find this one again.
+      // Restore the value under a new version, unless readers still see the old record. A reader
+      // that saw the step's version must not see the old version again.
       record =
         row.before == shown ? shown : row.before.map { Record(version: index, value: $0.value) }
       key.restored(row)
     } else if case .add(let add) = operation.mutation, key.base == row.base {
-      // Others have added to the same value. Where it was replaced nothing of the step is left.
+      // Others have added to the value since, so subtract the step's delta. If the value had been
+      // replaced instead, nothing of the step would be left to compensate.
       let effect = KeyMutation.add(delta: 0 &- add.delta).effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change)
@@ -152,7 +156,7 @@ package struct SagaParticipant: Sendable {
     return nil
   }
 
-  /// The step takes no effect any more, unless it has.
+  /// Ensures that the step never takes effect, unless it already has.
   package mutating func fence() -> SagaUndoAnswer {
     switch row?.state {
     case .applied(let result), .undone(let result): return .applied(result)
@@ -162,7 +166,7 @@ package struct SagaParticipant: Sendable {
     }
   }
 
-  /// A person lets the effect stand, whatever it is.
+  /// Keeps whatever effect the step had, as an operator requested.
   package mutating func close() -> SagaUndoAnswer {
     guard let row else { return fence() }
     if case .undone = row.state { return .undone }
@@ -170,7 +174,8 @@ package struct SagaParticipant: Sendable {
     return .closed
   }
 
-  /// The run has ended: its mark goes, and nothing undoes its steps, however late it comes.
+  /// Ends the run on this key. Removes its write intent and closes the step, so that a late
+  /// compensation has no effect.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     key.end(run, of: saga, isFinal: isFinal)
     row?.close()

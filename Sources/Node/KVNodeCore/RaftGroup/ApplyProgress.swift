@@ -2,23 +2,25 @@ internal import KVBase
 internal import KVRaft
 internal import KVState
 
-/// How far a replica's state has got: one batch is with the interpreter at a time. It may come back
-/// in parts, where some of its entries need records that are not in memory.
+/// Tracks how far a replica's state machine has applied the log. The driver has at most one batch
+/// at a time. It may report the result in parts if some entries need records that are not in
+/// memory.
 ///
-/// Nobody waits for what a follower applies, so it does so once in a tick: larger batches cost
-/// less, and followers' are two thirds of a node's applying. A session read that waits for an index
-/// does not wait for the tick.
+/// A follower applies only once per tick, because normally no client waits for it. Larger batches
+/// are cheaper, and followers do two thirds of a node's apply work. If a session read is waiting
+/// for an index, the follower applies without waiting for the tick.
 struct ApplyProgress: Sendable {
   private(set) var index: LogIndex
   private(set) var term: Term
-  /// Of everything applied.
+  /// Digest of all applied entries.
   private(set) var digest: UInt64
   private var isApplying = false
-  /// A follower applies when a tick has come since it last had applied all that there was.
+  /// Whether a follower may apply: a tick has occurred since it last applied all available entries.
   private var mayApply = true
-  /// The log read whose entries are to be applied.
+  /// The number of the pending log read whose entries will be applied.
   private var logRead: UInt64?
-  /// The core handed out entries up to here to be read from the log and applied.
+  /// The core dispatched the entries through this index, which must be read from the log store
+  /// before they can be applied.
   private var readThrough: LogIndex?
 
   init(_ status: GroupStatus) {
@@ -29,7 +31,8 @@ struct ApplyProgress: Sendable {
 
   mutating func ticked() { mayApply = true }
 
-  /// What is to be applied next, where that may begin now. `isUrgent`: somebody waits for it.
+  /// Returns the next entries to apply, if a batch may start now. `isUrgent` means that a read is
+  /// waiting for them.
   mutating func next(
     from raft: inout RaftCore, isUrgent: Bool, maxBytes: Int
   ) -> RaftCore.NextToApply {
@@ -41,18 +44,19 @@ struct ApplyProgress: Sendable {
       readThrough = nil
     }
     let next = raft.nextToApply(maxBytes: maxBytes)
-    // What a turn has no room for does not wait for the tick: large entries would outrun it.
+    // Entries that did not fit in this batch do not wait for the next tick. With large entries, one
+    // batch per tick could not keep up.
     mayApply = isLeader || raft.hasMoreToApply
     return next
   }
 
-  /// A batch was given to the interpreter.
+  /// Records that a batch was passed to the driver.
   mutating func began() { isApplying = true }
 
-  /// The log is asked for entries to apply.
+  /// Records that a log read was requested to fetch entries to apply.
   mutating func asked(_ read: UInt64) { logRead = read }
 
-  /// Whether the answer to a log read is still wanted.
+  /// Completes a log read. Returns false if its result is no longer wanted.
   mutating func receives(_ read: UInt64, through: LogIndex) -> Bool {
     guard logRead == read else { return false }
     logRead = nil
@@ -60,8 +64,8 @@ struct ApplyProgress: Sendable {
     return true
   }
 
-  /// The interpreter applied a batch, or a part of it: the first index; `nil` where none was asked
-  /// for.
+  /// Records that the driver applied a batch or a part of one. Returns the first index applied, or
+  /// `nil` if no batch was pending.
   mutating func applied(_ result: ApplyResult) -> LogIndex? {
     guard isApplying else { return nil }
     isApplying = !result.isWhole
@@ -72,7 +76,7 @@ struct ApplyProgress: Sendable {
     return first
   }
 
-  /// A snapshot took the place of what was applied.
+  /// Resets the progress to that of an installed snapshot.
   mutating func replace(by status: GroupStatus) {
     index = status.appliedIndex
     term = status.appliedTerm

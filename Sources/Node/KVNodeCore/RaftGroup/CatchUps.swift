@@ -1,12 +1,14 @@
 internal import KVBase
 internal import KVRaft
 
-/// Followers that have installed a snapshot and lack what followed it. Under load that may be more
-/// than a group's share of the log: until they have come within it, what they lack is kept, as it
-/// was while the snapshot was on its way. Kept by the leader, and for `standstillLimit` by one that
-/// has lost its leadership: where it leads again by then, its followers go on in the log.
+/// Tracks followers that have installed a snapshot and still need the entries after it.
+///
+/// Under load, those entries may exceed the part of the log that the group normally retains for
+/// followers. They are kept, as they were during the snapshot transfer, until the follower is
+/// within the normal retention window. A former leader keeps them for `stallLimit`, so that if it
+/// is re-elected by then, its followers can continue from the log.
 struct CatchUps: Sendable {
-  /// A follower that gets no further for this long is waited for no longer.
+  /// Entries are no longer retained for a follower that makes no progress for this long.
   private static let standstillLimit = TimeAmount.seconds(10)
 
   private struct CatchUp: Sendable {
@@ -22,8 +24,9 @@ struct CatchUps: Sendable {
     open.append(CatchUp(follower: follower, match: index, risenAt: now))
   }
 
-  /// The entries after it are needed; `nil`: nobody catches up. `share`: the first entry of the
-  /// group's share of the log.
+  /// Returns the lowest match index of the followers that are catching up, or `nil` if there are
+  /// none. The entries after that index must be kept. `share` is the first entry of the group's
+  /// normal retention window.
   mutating func lowestIndex(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {

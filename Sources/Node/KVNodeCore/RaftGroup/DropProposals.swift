@@ -1,16 +1,17 @@
 internal import KVBase
 
-/// Keyspaces that were dropped: the leader of each group proposes an entry that deletes the group's
-/// records of them. What is settled costs nothing: the sets are compared by their sizes.
+/// Tracks the cleanup of dropped keyspaces. Each group's leader proposes an entry that deletes the
+/// group's records in a dropped keyspace. Checking for work is cheap when there is none, because
+/// only the sizes of the sets are compared.
 ///
-/// The group may refuse one, since it can note no more ranges of dropped keyspaces. It is proposed
-/// again when the group has noted others, which may have joined ranges.
+/// The group may reject a drop if it cannot record any more ranges of dropped keyspace IDs. The
+/// drop is proposed again after the group has recorded other drops, which may have merged ranges.
 struct DropProposals: Sendable {
-  /// Dropped in this group's state.
+  /// Keyspaces that this group's state has already dropped.
   private var dropped: KeyspaceIDSet
-  /// Proposed by this leader and not applied, in order.
+  /// Drops that this leader has proposed and that are not yet applied, in log order.
   private var proposed: [(index: LogIndex, keyspace: KeyspaceID)] = []
-  /// Both, and what was refused since `dropped` last changed.
+  /// The union of `dropped`, `proposed`, and the drops rejected since `dropped` last changed.
   private var known: KeyspaceIDSet
 
   init(dropped: KeyspaceIDSet) {
@@ -18,8 +19,8 @@ struct DropProposals: Sendable {
     known = dropped
   }
 
-  /// Everything up to `index` is applied. `dropped`: what the group's state has now; `nil`: that
-  /// has not changed.
+  /// Records that the entries through `index` are applied. `dropped` is the group's new set of
+  /// dropped keyspaces, or `nil` if the set is unchanged.
   mutating func applied(through index: LogIndex, dropped: KeyspaceIDSet?) {
     if !proposed.isEmpty { proposed.removeAll { $0.index <= index } }
     guard let dropped else { return }
@@ -33,8 +34,8 @@ struct DropProposals: Sendable {
     known = dropped
   }
 
-  /// What is to be proposed now. `all` are those that the map has dropped; what is dropped here is
-  /// among them.
+  /// Returns the keyspaces whose drop should be proposed now. `all` is the set of dropped keyspaces
+  /// in the cluster map, which includes those that this group has dropped.
   func due(_ all: KeyspaceIDSet) -> [KeyspaceID] {
     guard all.count > known.count else { return [] }
     return all.subtracting(known, limit: Limits.dropsInFlight - proposed.count)

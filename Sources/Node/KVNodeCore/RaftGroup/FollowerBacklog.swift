@@ -1,12 +1,13 @@
 internal import KVBase
 internal import KVRaft
 
-/// What a replica has to apply, held against its bound and the node's: what it tells its leader of
-/// itself (`FollowerCondition`).
+/// Checks a replica's apply backlog against the per-group and per-node limits, and derives the
+/// `FollowerCondition` that the replica reports to its leader.
 struct FollowerBacklog: Sendable {
-  /// What the node's sum has of this replica.
+  /// This replica's contribution to the node's total backlog, in bytes.
   private var counted = 0
-  /// It takes no entries until half of its bound is applied.
+  /// Whether the replica refuses entries. It does so until its backlog has fallen to half the
+  /// limit.
   private var isFull = false
 
   mutating func condition(
@@ -17,7 +18,7 @@ struct FollowerBacklog: Sendable {
     counted = bytes
     let limit = context.backlogLimit
     let small = min(Limits.smallBacklogBytes, limit / 2)
-    // Counted run by run only where there is much.
+    // Computing the committed part scans the whole backlog, so skip it if the backlog is small.
     let mayBeFull = bytes >= small
     let committed = mayBeFull ? raft.committedBacklogBytes : 0
     let isNodeFull = context.backlogBytes > Limits.nodeBacklogBytes
@@ -31,21 +32,21 @@ struct FollowerBacklog: Sendable {
     return condition
   }
 
-  /// The replica leaves the node.
+  /// Subtracts this replica's backlog from the node's total when the replica is removed.
   mutating func close(_ context: inout ShardContext) {
     context.backlogBytes -= counted
     counted = 0
   }
 }
 
-/// Who lets others campaign first: a replica that can't store or apply what is committed would make
-/// a poor leader. Where nobody else comes, it campaigns all the same.
+/// Makes an unhealthy replica let others campaign first, because a replica that cannot store or
+/// apply committed entries would be a poor leader. It still campaigns if no other leader emerges.
 enum Candidacy {
-  /// In election time-outs.
+  /// How long an unhealthy replica delays its campaign, in election timeouts.
   private static let deference: UInt64 = 8
 
-  /// Whether the core may be told that time has passed. A node whose disk is stalled lets nothing
-  /// happen that would have to be written.
+  /// Returns whether the Raft core may be ticked. A node with a stalled disk does not tick, because
+  /// a tick could cause a log write.
   static func mayTick(
     _ raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> Bool {

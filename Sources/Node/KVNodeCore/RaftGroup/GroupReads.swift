@@ -3,17 +3,18 @@ internal import KVCommand
 internal import KVRaft
 internal import KVWire
 
-/// The reads of one group, from the request to the interpreter's read of the state.
+/// Manages the reads of one group, from the request until the driver reads the state store.
 ///
-/// A linearizable read gets a ticket of the core, or under a lease the index at once; when the
-/// round of its ticket is confirmed it has an index, and is served when the state has got that far.
-/// A session read brings its index. Where that lies beyond a leader's log it gets a ticket first:
-/// once a round confirms that no other leader was elected before it came, its index is that of no
-/// entry that anybody was told of, and it is refused. A stale read is served at once, or refused
-/// for its age.
+/// - A linearizable read gets a ticket from the Raft core, and a read index once the ticket's
+///   heartbeat round is confirmed. Under a lease it gets the index immediately. It is served when
+///   the state has applied that index.
+/// - A session read supplies its own index. If that index is beyond the leader's log, the read
+///   first waits for a heartbeat round. The round confirms that no other leader was elected before
+///   the read arrived. No client can then have been given that index, so the read is rejected.
+/// - A stale read is served immediately, or rejected if the state is too old.
 ///
-/// Every read counts in the node's budget from here on until it is answered: here, where it fails,
-/// and in the shard, when the interpreter has read.
+/// Every read counts against the node's read budget until it completes. This type releases the
+/// budget if the read fails; the shard releases it after the driver has read the state.
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
 
@@ -87,7 +88,8 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// What the core says of rounds: reads go on to wait for the state, or fail.
+  /// Handles the result of a heartbeat round. Confirmed reads now wait for their index to be
+  /// applied. If leadership was lost, the reads fail.
   mutating func advance(
     _ round: RaftOutputs.Read, _ own: LocalReplica, _ raft: borrowing RaftCore,
     applied: LogIndex, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -112,7 +114,7 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// The state has got further.
+  /// Serves the reads that were waiting for an index up to and including `index`.
   mutating func applied(
     _ own: LocalReplica, _ raft: borrowing RaftCore, through index: LogIndex,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -123,7 +125,7 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// Has the interpreter read the state, now or when it has got to `index`.
+  /// Passes the read to the driver, either now or once the state has applied `index`.
   private mutating func serve(
     _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
     applied: LogIndex, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -159,8 +161,8 @@ struct GroupReads: Sendable {
     outputs.fail(read.caller, failure)
   }
 
-  /// The group has removed this replica: it is sent nothing more, so what is not applied here never
-  /// will be.
+  /// Fails the reads that wait for an index, after the group has removed this replica. The replica
+  /// receives no more entries, so those indexes will never be applied.
   mutating func leftGroup(
     _ own: LocalReplica, _ raft: borrowing RaftCore, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -182,7 +184,7 @@ struct GroupReads: Sendable {
     context.overloaded("group \(own.group.rawValue)")
   }
 
-  /// Gives up reads whose time is over; nothing was done for any of them.
+  /// Fails the reads whose deadline has passed. None of them was executed.
   mutating func tick(
     _ own: LocalReplica, applied: LogIndex, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -200,14 +202,14 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// A connection is gone, and with it whoever waits.
+  /// Discards the reads of a closed connection.
   mutating func remove(of connection: ConnectionID, _ context: inout ShardContext) {
     for read in waiting.removeAll(of: connection) {
       context.readBudget.giveBack(read.bytes, of: connection)
     }
   }
 
-  /// The replica leaves the node.
+  /// Fails all waiting reads, because the replica is being removed from this node.
   mutating func close(
     _ failure: Failure, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -216,6 +218,6 @@ struct GroupReads: Sendable {
 }
 
 extension RaftCore {
-  /// How many voters make a majority, for receipts.
+  /// The size of a majority of the voters, as reported in receipts.
   var majority: UInt8 { UInt8(clamping: configuration.voters.count / 2 + 1) }
 }

@@ -1,21 +1,22 @@
 internal import KVBase
 internal import KVRaft
 
-/// Messages of one replica that promise what is not durable yet: each waits for its persist.
+/// Holds a replica's outgoing messages until the persist requests that they depend on are durable.
 ///
-/// A new replica promises with every message that it exists: all of them wait for the record that
-/// makes it, since formation relies on it (`Formation`).
+/// Every message from a new replica implies that the replica exists. All of its messages therefore
+/// wait until the log record that creates it is durable. Bootstrap relies on this; see
+/// `BootstrapProtocol`.
 struct HeldMessages: Sendable {
-  /// The latest persist of the replica that is durable.
+  /// The replica's latest persist request that is durable.
   private(set) var durable = PersistToken(0)
-  /// The record that makes the replica is not durable yet.
+  /// True until the log record that creates the replica is durable.
   private(set) var holdsAll: Bool
   private var queue = RingQueue<RaftOutputs.Send>(limit: Limits.heldMessages)
 
   init(holdsAll: Bool) { self.holdsAll = holdsAll }
 
-  /// True where the message may go now; else it is held. Where too many wait it is dropped, as a
-  /// network might.
+  /// Returns true if the message may be sent now, and queues it otherwise. If the queue is full,
+  /// the message is dropped, which is equivalent to a loss in the network.
   mutating func admits(_ send: RaftOutputs.Send) -> Bool {
     guard !isReleased(send) else { return true }
     queue.append(send)
@@ -25,7 +26,7 @@ struct HeldMessages: Sendable {
   mutating func persisted(_ token: PersistToken) { if token > durable { durable = token } }
   mutating func replicaIsDurable() { holdsAll = false }
 
-  /// The next message whose persist is durable.
+  /// Removes and returns the oldest held message, if it may now be sent.
   mutating func popReleased() -> RaftOutputs.Send? {
     guard let first = queue.first, isReleased(first) else { return nil }
     return queue.popFirst()

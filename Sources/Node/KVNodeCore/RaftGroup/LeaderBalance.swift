@@ -1,18 +1,19 @@
 internal import KVBase
 internal import KVRaft
 
-/// When a group's leader hands over to the node that the map prefers: after both have been there
-/// for a while, and ever less often where that does not last.
+/// Decides when a group's leader transfers leadership to the preferred node in the cluster map. The
+/// leader waits until both have been up for a while, and backs off if transfers do not last.
 ///
-/// The preferred node may be one that soon gives leadership up again, since its disk is slow or its
-/// store can't keep up. Every replica sees it lead and cease to, and waits twice as long after each
-/// time that was short; whoever leads next would else begin with the shortest pause. Only once it
-/// has led for `lastingTime` is the pause the shortest again.
+/// The preferred node may step down again soon, because its disk is slow or its state store cannot
+/// keep up. After each short leadership of the preferred node, the delay doubles. Every replica
+/// tracks this, because otherwise each new leader would start with the shortest delay. The delay
+/// resets only after the preferred node has led for `stableLeadershipTime`.
 struct LeaderBalance: Sendable {
-  /// A leader, and the node that should lead, must have been there for this long.
+  /// Minimum time for which the current leader must have led, and the preferred node must have been
+  /// reachable, before a transfer.
   static let settlingTime = TimeAmount.seconds(2)
-  /// Entries that the next leader may lack when it is asked: proposals are refused until it has
-  /// them.
+  /// Maximum number of entries by which the target may lag when a transfer starts. Proposals are
+  /// rejected until the target has caught up.
   private static let transferLag = 64
   private static let shortestPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(60)
@@ -22,10 +23,10 @@ struct LeaderBalance: Sendable {
   private var preferredSince: Instant?
   private var nextAttempt = Instant.zero
   private var pause = LeaderBalance.shortestPause
-  /// The preferred node was asked, and has not led since.
+  /// Whether a transfer was attempted and the preferred node has not been the leader since.
   private var isUnanswered = false
 
-  /// The role, the term or the leader changed.
+  /// Called when the role, the term or the known leader changes.
   mutating func roleChanged(isLeader: Bool, preferredLeads: Bool, now: Instant) {
     leaderSince = isLeader ? leaderSince ?? now : nil
     if preferredLeads {
@@ -39,14 +40,16 @@ struct LeaderBalance: Sendable {
     }
   }
 
-  /// Another node is preferred now: the back-off was earned by the one before.
+  /// Resets the back-off when another node becomes the preferred leader, because the back-off
+  /// applied to the previous one.
   mutating func preferenceChanged() {
     let since = leaderSince
     self = LeaderBalance()
     leaderSince = since
   }
 
-  /// Whether leadership should go to `target` now. Notes the attempt.
+  /// Returns whether leadership should be transferred to `target` now, and if so records the
+  /// attempt.
   mutating func attempts(
     _ target: RaftCore.PeerProgress, lastIndex: LogIndex, now: Instant
   ) -> Bool {

@@ -1,9 +1,10 @@
 internal import KVBase
 internal import KVRaft
 
-/// What a group's leader does beside replicating.
+/// The tasks of a group's leader other than replication: leadership transfers, progress monitoring,
+/// cleanup of dropped keyspaces, sagas and replica moves.
 struct LeaderDuties: Sendable {
-  /// Of a leader whose store can't keep up, from one attempt to hand over to the next.
+  /// Interval between leadership transfer attempts by a leader whose state store cannot keep up.
   private static let yieldPause = TimeAmount.seconds(1)
 
   /// See `ClusterMap.nextLeader`.
@@ -33,8 +34,8 @@ struct LeaderDuties: Sendable {
       isLeader: isLeader, preferredLeads: leader != nil && leader == preferredLeader, now: now)
   }
 
-  /// Whether it is to step down, since it makes no progress and another could. To be asked in any
-  /// role.
+  /// Returns whether the leader should step down because it has stalled and another replica could
+  /// make progress. Must be called in every role.
   mutating func makesNoProgress(
     _ raft: borrowing RaftCore, applied: LogIndex, now: Instant
   ) -> Bool {
@@ -43,7 +44,8 @@ struct LeaderDuties: Sendable {
       raft, applied: applied, hasFitSuccessor: successor?.isReady ?? false, now: now)
   }
 
-  /// Who could do better than a leader whose store can't keep up, where it is time to ask.
+  /// Returns a healthy, nearly caught-up successor for a leader whose state store cannot keep up.
+  /// Returns `nil` if there is none or the previous attempt was too recent.
   mutating func fitSuccessor(
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> ReplicaID? {
@@ -53,14 +55,14 @@ struct LeaderDuties: Sendable {
     return best.replica
   }
 
-  /// Who takes over best once it has caught up, of those that can be told to.
+  /// Returns the best successor among the connected peers, assuming that it may catch up first.
   static func successor(
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> Successor? {
     raft.bestSuccessor(.onceCaughtUp, now: now) { context.peers.connection(to: $0) != nil }
   }
 
-  /// The preferred node, where it should take over now.
+  /// Returns the replica on the preferred node, if it should take over leadership now.
   mutating func preferredSuccessor(
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> ReplicaID? {

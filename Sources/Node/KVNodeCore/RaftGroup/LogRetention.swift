@@ -1,10 +1,11 @@
 internal import KVBase
 internal import KVRaft
 
-/// How much of a group's log may be forgotten: what is in the durable state, and neither in the
-/// group's share for followers that lack it, nor needed after a snapshot on its way.
+/// Decides how much of a group's log may be compacted. An entry may be discarded once the flushed
+/// state includes it, unless it is retained for lagging followers or is needed after a snapshot in
+/// flight.
 enum LogRetention {
-  /// The entry up to which nobody needs the log.
+  /// Returns the highest index through which the log may be compacted.
   static func lastUnneeded(
     _ flushed: FlushedGroup, applied: LogIndex, forTransfers needed: LogIndex?,
     _ raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
@@ -19,12 +20,14 @@ enum LogRetention {
     if let needed, let first = flushed.firstForTransfers {
       through = min(through, max(needed, first.previous))
     }
-    // A restart reads the replica's id from the log, so the new base must name it.
+    // A restart reads the replica's ID from the log, so the configuration at the new base must
+    // include this replica.
     return raft.isMember(at: through) ? through : raft.baseIndex
   }
 
-  /// Whether the group keeps entries from before its share, and has no leader to commit or replace
-  /// them. Without a rewrite, all that other replicas write meanwhile would stay on the disk.
+  /// Returns whether the group holds entries older than its retention window and has no leader to
+  /// commit or replace them. Such entries must be rewritten at the end of the node's shared log.
+  /// Otherwise everything that other replicas write meanwhile would stay on disk.
   static func isStranded(
     _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
     now: Instant
@@ -33,9 +36,11 @@ enum LogRetention {
       && raft.timeWithoutQuorum(now: now) >= context.electionTimeout
   }
 
-  /// The entry up to which no follower needs the log, `first` being the first of the group's share.
-  /// The leader knows what those that live lack. Who may lead next does not, and keeps all of the
-  /// share: else a change of leadership costs a follower that is behind a snapshot.
+  /// Returns the highest index through which no follower needs the log. `first` is the first entry
+  /// of the group's retention window.
+  ///
+  /// The leader knows which entries its live followers lack. Any other voter does not, so it keeps
+  /// the whole window. Otherwise a lagging follower would need a snapshot after a change of leader.
   private static func lastForNoFollower(
     before first: LogIndex, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
     now: Instant

@@ -2,20 +2,22 @@ internal import KVBase
 internal import KVCommand
 internal import KVRaft
 
-/// Takes a group to where the map wants it: the leader adds new replicas as learners, lets them
-/// catch up, and changes who votes in one joint configuration (Raft dissertation §4.2 and §4.3).
+/// Executes a replica move on the group's leader. It adds the new replicas as learners, waits for
+/// them to catch up, and then changes the voters in one joint configuration (Raft dissertation §4.2
+/// and §4.3).
 ///
-/// It compares the group's configuration with the move each time, and so goes on where an earlier
-/// leader, or an earlier move, has left it.
+/// Each call compares the group's current configuration with the move. It therefore resumes
+/// correctly from any state left by an earlier leader or an earlier move.
 struct MoveDriver: Sendable {
   enum Step: Sendable {
     case wait
     case configure(voters: [ReplicaID], learners: [ReplicaID])
-    /// The group's committed configuration is that of the move.
+    /// The group's committed configuration matches the move.
     case done
   }
 
-  /// What the leader had when it was last asked: who holds that follows closely enough.
+  /// The leader's last index at the previous call. A learner that has reached it counts as caught
+  /// up.
   private var seen = LogIndex.zero
 
   mutating func next(
@@ -25,7 +27,7 @@ struct MoveDriver: Sendable {
     seen = raft.lastIndex
     let present = raft.configuration
     guard !present.isJoint, raft.isConfigurationCommitted else { return .wait }
-    // The map here is from before a later move, which the group has followed already.
+    // The local cluster map is stale: the group has already started a later move.
     guard present.move <= move.number else { return .wait }
     let wished = GroupConfiguration(
       voters: move.voters, learners: move.learners, move: move.number)

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVRaft
 
-/// An index that should rise, and since when it has stood still while something waits for that.
+/// Measures how long an index has not advanced while work is waiting for it.
 private struct Standstill: Sendable {
   private var patience: Patience
   private var index = LogIndex.zero
@@ -9,10 +9,10 @@ private struct Standstill: Sendable {
 
   init(_ patience: Patience) { self.patience = patience }
 
-  /// Time that passed before does not count: a term begins.
+  /// Restarts the timer at the start of a term, so that earlier time does not count.
   mutating func restart(now: Instant) { since = now }
 
-  /// Where the index is now. True where it has stood still for longer than is waited.
+  /// Records the current index. Returns true if it has been stalled for longer than the timeout.
   mutating func lasts(at index: LogIndex, isWaitedFor: Bool, now: Instant) -> Bool {
     if index != self.index {
       if index > self.index { patience.stepDone(after: now - since, now: now) }
@@ -30,21 +30,21 @@ private struct Standstill: Sendable {
   }
 }
 
-/// An index that follows another one, and for how long it has not come to where that was: what is
-/// missing then is at least as old, also where the index rises all the time.
+/// Measures how long one index takes to reach an earlier value of another index. The missing
+/// entries are at least that old. This detects lag even if the trailing index keeps advancing.
 private struct Lag: Sendable {
   private var patience: Patience
   private var index = LogIndex.zero
-  /// Where the other one was, and since when.
+  /// The leading index's value at time `since`, which the trailing index has to reach.
   private var goal = LogIndex.zero
   private var since = Instant.zero
 
   init(_ patience: Patience) { self.patience = patience }
 
-  /// Time that passed before does not count: a term begins.
+  /// Restarts the timer at the start of a term, so that earlier time does not count.
   mutating func restart(now: Instant) { since = now }
 
-  /// Where both are now. True where it is behind for longer than is waited.
+  /// Records both indexes. Returns true if `index` has been behind for longer than the timeout.
   mutating func lasts(at index: LogIndex, behind leading: LogIndex, now: Instant) -> Bool {
     if index >= goal {
       if index > self.index { patience.stepDone(after: now - since, now: now) }
@@ -61,16 +61,18 @@ private struct Lag: Sendable {
   }
 }
 
-/// Alive means "makes progress": a leader steps down that for a while
-/// - commits nothing of what it has to commit: its followers answer and do not store, and who waits
-///   for an answer gets one. Followers that take no entries are no reason, nor is one that a
-///   snapshot is on its way to: nobody else could do better, and a new term begins it again;
-/// - does not store what was committed then: its followers are faster, and its clients wait for its
-///   disk, whether that stands still or is slow;
-/// - applies nothing of what it could.
+/// Makes a leader step down if it is alive but makes no progress. Three conditions are monitored:
 ///
-/// For the last two only where a follower is there that is fit to lead. What is slow may be so
-/// everywhere, so each time makes it wait longer the next time (`Patience`).
+/// - The commit index is stalled although there are entries to commit: the followers respond but do
+///   not store them. Stepping down gives the waiting clients a response. Followers that refuse
+///   entries or are receiving a snapshot are not a reason to step down, because no other leader
+///   could do better, and a new term would restart the snapshot transfer.
+/// - The leader's stable index lags behind the commit index: its disk is stalled or slower than the
+///   followers' disks, and its clients wait for that disk.
+/// - The applied index is stalled although there are entries to apply.
+///
+/// The last two conditions apply only if a healthy successor exists. All nodes may be equally slow,
+/// so each timeout makes the next one longer (`AdaptiveTimeout`).
 struct ProgressWatch: Sendable {
   private static let commitLimit = TimeAmount.seconds(2)
 
@@ -84,7 +86,8 @@ struct ProgressWatch: Sendable {
     applied.restart(now: now)
   }
 
-  /// To be asked in any role: a follower's work says how long to wait as leader.
+  /// Returns whether the leader must step down. Must be called in every role, because progress as a
+  /// follower also adapts the timeouts.
   mutating func mustStepDown(
     _ raft: borrowing RaftCore, applied index: LogIndex, hasFitSuccessor: Bool, now: Instant
   ) -> Bool {
@@ -103,7 +106,8 @@ struct ProgressWatch: Sendable {
     return !commits || !stores || !applies
   }
 
-  /// To a voter that is there: it may be what the majority lacks.
+  /// Returns whether a snapshot is being sent to a responsive voter. That voter may be needed for a
+  /// majority.
   private static func sendsSnapshot(_ raft: borrowing RaftCore, now: Instant) -> Bool {
     for peer in raft.progress where !peer.isLearner && peer.state == .snapshot {
       if let contact = peer.lastContact, now - contact < commitLimit { return true }

@@ -2,12 +2,12 @@ internal import KVBase
 internal import KVState
 internal import KVWire
 
-/// Commands that this replica proposed as leader, in the order of their indexes. None survives a
-/// loss of leadership, so the first with an applied index is the one that was applied.
+/// The commands that this replica proposed as leader, in index order. The queue is emptied when
+/// leadership is lost, so an applied entry is always the command queued under its index.
 struct ProposalQueue: Sendable {
   private struct Pending: Sendable {
     var index: LogIndex
-    /// `nil`: the node itself proposed it.
+    /// `nil` if the node itself proposed the command.
     var caller: Caller?
   }
 
@@ -21,7 +21,8 @@ struct ProposalQueue: Sendable {
     pending.append(Pending(index: index, caller: caller))
   }
 
-  /// Answers those that were applied. `receipt` is that of all of them, but for the index.
+  /// Replies to the callers of the applied commands. All replies use `receipt`, each with its own
+  /// index.
   mutating func answer(
     _ result: ApplyResult, from firstIndex: LogIndex, receipt: Receipt,
     into outputs: inout NodeOutputs
@@ -36,7 +37,8 @@ struct ProposalQueue: Sendable {
     }
   }
 
-  /// Whether what was proposed takes effect is out of this node's hands.
+  /// Fails all pending proposals. They may still take effect, but this node no longer controls
+  /// that.
   mutating func failAll(_ failure: Failure, into outputs: inout NodeOutputs) {
     while let first = pending.popFirst() {
       if let caller = first.caller { outputs.fail(caller, failure) }

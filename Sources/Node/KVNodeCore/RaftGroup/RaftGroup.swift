@@ -5,21 +5,20 @@ internal import KVRaft
 internal import KVState
 internal import KVWire
 
-/// The engine of a cp partition: one replica of one Raft group, with everything that waits for it.
+/// The engine of a cp partition: one Raft replica (`RaftCore`) and the requests that wait for it.
 ///
-/// A mutation is proposed to the core, and waits in `proposals` until its entry is applied here or
-/// leadership is lost (then its outcome is unknown). A linearizable read gets a ticket of the core
-/// and waits in `reads` for the round that confirms it, then for the state. What the core asks for
-/// is carried out after every input (`carryOut`): messages go out at once, or are `held` until the
-/// persist that they promise is durable; persists go into the turn's log batch, from `flush` at the
-/// turn's end; what is committed and durable is handed to the interpreter by `applying`, one batch
-/// at a time. Snapshots to followers that need what the log no longer holds, and one for this
-/// replica, are `transfers`; while the last record of one is being written nothing but time reaches
-/// the core.
+/// A mutation waits in `proposals` until its entry is applied locally, or until leadership is lost
+/// and its outcome is unknown. A linearizable read waits in `reads` for a heartbeat round and then
+/// for its index to be applied. `transfers` sends and receives snapshots. While the log record that
+/// installs a snapshot is being written, no messages reach the core.
+///
+/// `execute` runs the core's outputs after every input. Messages are sent immediately, or `held`
+/// until the write that they depend on is durable. `finishTurn` adds the core's writes to the log
+/// batch, and passes committed, durable entries to the driver one batch at a time (`applying`).
 struct RaftGroup: Engine {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
-  /// Of the replica's state: an installed snapshot begins a new one.
+  /// The generation of the replica's state. Installing a snapshot starts a new generation.
   private(set) var generation: Generation
   private var raft: RaftCore
   private var held: HeldMessages
@@ -31,7 +30,7 @@ struct RaftGroup: Engine {
   private var uncommitted = UncommittedBytes.Share()
   private var backlog = FollowerBacklog()
 
-  /// `isDurable`: the record that makes the replica is; else its persist completes as `made`.
+  /// If `isDurable` is false, the replica's creation record completes later, as `created`.
   init(
     _ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool
   ) {
@@ -45,26 +44,25 @@ struct RaftGroup: Engine {
     duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)
   }
 
-  // MARK: What it says of itself
+  // MARK: Status
 
   var group: GroupID { identity.group }
   private var own: LocalReplica { LocalReplica(identity: identity, handle: handle) }
   var isLeader: Bool { raft.role == .leader }
   var leader: NodeID? { raft.leader?.node }
   var term: Term { raft.term }
-  /// What HELLO says of the meta group's replica. A term is entered in memory first, so what is
-  /// said is never less than what is durable.
+  /// Reported in HELLO for the meta group. Terms change in memory first, so it never lags the disk.
   var standing: Hello.Standing {
     held.holdsAll ? .blank : raft.term > .zero || raft.lastIndex > .zero ? .begun : .unbegun
   }
   var appliedIndex: LogIndex { applying.index }
   var digest: UInt64 { applying.digest }
-  /// Of the states ever begun here, finished or not.
+  /// The highest state generation ever started on this replica, even if it was not completed.
   var highestGeneration: Generation { transfers.highestGeneration }
   var hasOpenProposals: Bool { !proposals.isEmpty }
 
-  /// What is asked of the meta group's replica. Mutating, as everything that is asked with each
-  /// tick: a table lends its replicas for a change, and copies them out to be read.
+  /// Returns the status of the meta group's replica. It is `mutating`, like everything called on
+  /// each tick, because the replica table mutates replicas in place but copies them for reads.
   mutating func status(now: Instant) -> MetaStatus {
     let isApplied = applying.index > .zero && applying.index >= raft.commitIndex
     return MetaStatus(
@@ -72,7 +70,7 @@ struct RaftGroup: Engine {
       currentAsOf: isApplied ? raft.age(now: now).map { now.earlier(by: $0) } : nil)
   }
 
-  /// It leads, and everything that earlier leaders committed is committed here.
+  /// Whether this replica is the leader and has committed everything that earlier leaders did.
   private var leadsSafely: Bool { isLeader && raft.hasCommittedInOwnTerm }
 
   var nextDeadline: Instant {
@@ -147,7 +145,7 @@ struct RaftGroup: Engine {
     }
   }
 
-  /// Proposes a command of the node's own: its index, or `nil` where that can't be now.
+  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
   mutating func proposeOwn(
     _ body: CommandBody, now: Now, _ context: inout ShardContext
   ) -> LogIndex? {
@@ -155,7 +153,7 @@ struct RaftGroup: Engine {
     var writer = ByteWriter()
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
-    // Once committed, it would stop every node that applies it, at every start.
+    // An undecodable entry, once committed, would stop every node that applies it, at every start.
     precondition((try? Command(decoding: payload)) != nil, "\(body) does not decode")
     guard
       let index = try? raft.propose(
@@ -167,14 +165,14 @@ struct RaftGroup: Engine {
   }
 
   func readDone(_ read: OpenReads.Read, _ found: AppliedRead, _ outputs: inout NodeOutputs) {
-    // Entries may have been applied since it was handed over: a session that has seen them here
-    // must not find less elsewhere.
+    // Report the index that was actually read, which may have advanced since the read was issued. A
+    // session that has seen those entries must not later read older state on another replica.
     var receipt = read.receipt
     receipt.index = found.index
     outputs.reply(read.caller, .read(found.result, receipt))
   }
 
-  /// Nobody waits any more for the reads of a connection.
+  /// Discards the reads of a closed connection.
   mutating func clientLeft(_ connection: ConnectionID, _ context: inout ShardContext) {
     reads.remove(of: connection, &context)
   }
@@ -193,7 +191,7 @@ struct RaftGroup: Engine {
     }
     guard message.to == identity.id, !transfers.isResetting else { return }
     switch message.body {
-    // A node whose own disk is stalled can't lead, whoever asks.
+    // A node with a stalled disk cannot lead, so it ignores requests to campaign.
     case .raft(.timeoutNow) where context.isDiskStalled: return
     case .raft(let body):
       raft.describe(as: backlog.condition(raft, &context))
@@ -208,7 +206,7 @@ struct RaftGroup: Engine {
     carryOut(now: now, &context, &outputs)
   }
 
-  /// A step of one of this replica's transfers is done.
+  /// Handles the completion of a step of one of this replica's snapshot transfers.
   mutating func snapshotStep(
     _ id: TransferID, _ step: SnapshotStep, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -216,7 +214,7 @@ struct RaftGroup: Engine {
     let status = transfers.step(id, step, own, &raft, now: now.instant, &context, &outputs)
     carryOut(now: now, &context, &outputs)
     guard let status else { return }
-    // The core's own writes of this turn go before the reset.
+    // Flush first, so that the core's pending writes precede the reset record in the log.
     raft.flush(now: now.instant, into: &context.asked)
     carryOut(now: now, &context, &outputs)
     transfers.reset(to: status, own, &raft, now: now.instant, &context, &outputs)
@@ -238,7 +236,7 @@ struct RaftGroup: Engine {
     reads.applied(own, raft, through: applying.index, &context, &outputs)
   }
 
-  // MARK: Answers of the log
+  // MARK: Log completions
 
   mutating func persisted(
     _ completion: LogBatch.Completion.Kind, now: Now, _ context: inout ShardContext,
@@ -277,7 +275,7 @@ struct RaftGroup: Engine {
     }
   }
 
-  // MARK: Carrying out what the core asked for
+  // MARK: Executing the core's outputs
 
   private func send(
     _ send: RaftOutputs.Send, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -289,12 +287,12 @@ struct RaftGroup: Engine {
   private mutating func carryOut(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // Carrying out can make the core ask for more, such as for a snapshot that is not begun.
+    // Executing outputs can produce more, for example if a snapshot transfer cannot be started.
     while !context.asked.isEmpty {
       var asked = RaftOutputs()
       swap(&asked, &context.asked)
       carryOut(asked, now: now, &context, &outputs)
-      // The buffers are kept.
+      // Reuse the buffers to avoid allocations.
       asked.removeAll()
       if context.asked.isEmpty { swap(&asked, &context.asked) }
     }
@@ -355,12 +353,12 @@ struct RaftGroup: Engine {
       .role(group: group, role: raft.role, term: raft.term, leader: raft.leader))
   }
 
-  // MARK: Apply
+  // MARK: Applying
 
   private mutating func applyNext(
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // A store that must catch up first would hold the whole node in its write.
+    // A write to a state store that is under pressure would block the whole node.
     guard !context.isUnderPressure, !transfers.isResetting else { return }
     guard let maxBytes = context.applyTurn.room(for: handle) else { return }
     switch applying.next(from: &raft, isUrgent: reads.waitForIndex, maxBytes: maxBytes) {
@@ -386,7 +384,7 @@ struct RaftGroup: Engine {
   mutating func applied(
     _ result: ApplyResult, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // What an earlier generation applied is passed over.
+    // Ignore results for an earlier generation of the state.
     guard result.generation == generation, let first = applying.applied(result) else { return }
     raft.applied(through: result.index)
     raft.noteLogTime(result.logTimeMilliseconds)
@@ -403,10 +401,10 @@ struct RaftGroup: Engine {
     reads.applied(own, raft, through: applying.index, &context, &outputs)
   }
 
-  // MARK: Time and turns
+  // MARK: Ticks and flushing
 
   mutating func tick(now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs) {
-    // A node whose disk is stalled lets nothing happen that would have to be written.
+    // A node with a stalled disk does not tick the core, because a tick could cause a log write.
     if !transfers.isResetting, now.instant >= raft.nextDeadline,
       Candidacy.mayTick(raft, context, now: now.instant)
     {
@@ -420,8 +418,7 @@ struct RaftGroup: Engine {
     carryOut(now: now, &context, &outputs)
   }
 
-  /// A tick of the node has come: a follower may apply again. True where there is something to
-  /// apply.
+  /// Lets a follower apply again after a node tick. Returns true if there are entries to apply.
   mutating func mayApply() -> Bool {
     applying.ticked()
     return raft.commitIndex > applying.index
@@ -437,16 +434,16 @@ struct RaftGroup: Engine {
     return nextDeadline
   }
 
-  // MARK: What the host asks for
+  // MARK: Commands from the host
 
-  /// A new cluster: the preferred leader of a group that never had one campaigns at once.
+  /// Campaigns at once if the group never had a leader. Called on a new group's preferred leader.
   mutating func campaignIfNew(now: Instant) {
     if raft.term == .zero { raft.campaignSoon(now: now) }
   }
 
   mutating func setPreferredLeader(_ node: NodeID?) { duties.setPreferredLeader(node) }
 
-  /// Nobody listens where a node was.
+  /// Reports that `node` refuses connections.
   mutating func nodeUnreachable(
     _ node: NodeID, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -455,7 +452,7 @@ struct RaftGroup: Engine {
     carryOut(now: now, &context, &outputs)
   }
 
-  /// Neither leads nor is a candidate any more.
+  /// Steps down as leader, or withdraws as candidate.
   mutating func stepDown(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -463,7 +460,7 @@ struct RaftGroup: Engine {
     carryOut(now: now, &context, &outputs)
   }
 
-  /// Steps down where it makes no progress, and another could.
+  /// Steps down if this leader has stalled and another replica could make progress.
   mutating func watchProgress(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -472,7 +469,7 @@ struct RaftGroup: Engine {
     }
   }
 
-  /// The state store here can't keep up: a follower whose store can takes over.
+  /// Transfers leadership to a healthy follower, because the local state store cannot keep up.
   mutating func yield(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -482,7 +479,7 @@ struct RaftGroup: Engine {
     _ = transferLeadership(to: target, now: now, &context, &outputs)
   }
 
-  /// Hands leadership to the preferred node, where it is time for that. True where it was begun.
+  /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
   mutating func balance(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Bool {
@@ -492,7 +489,7 @@ struct RaftGroup: Engine {
     return transferLeadership(to: target, now: now, &context, &outputs)
   }
 
-  /// The node shuts down: whoever takes over best does.
+  /// Transfers leadership to the best successor. Called if the node is shutting down or fenced.
   mutating func handOver(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -511,7 +508,7 @@ struct RaftGroup: Engine {
     return isBegun
   }
 
-  /// As leader: takes the group on towards where the map wants it. True where it is there.
+  /// Advances a replica move; leader only. Returns true if the group has completed the move.
   mutating func follow(
     _ move: ReplicaMove, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Bool {
@@ -529,8 +526,7 @@ struct RaftGroup: Engine {
     }
   }
 
-  /// As leader: proposes to delete the records of keyspaces that the map has dropped. True where
-  /// anything was proposed.
+  /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.
   mutating func dropRecords(
     _ dropped: KeyspaceIDSet, now: Now, _ context: inout ShardContext
   ) -> Bool {
@@ -546,13 +542,13 @@ struct RaftGroup: Engine {
     return hasProposed
   }
 
-  /// The state is durable: the log forgets what nobody needs.
+  /// Compacts the entries that are no longer needed now that the state has been flushed.
   mutating func compact(
     _ flushed: FlushedGroup, _ context: borrowing ShardContext, now: Instant,
     _ outputs: inout NodeOutputs
   ) {
     guard !transfers.isResetting else { return }
-    // What follows a snapshot is needed when it has arrived, and until its follower has caught up.
+    // Keep the entries after a snapshot until the follower that receives it has caught up.
     let needed = transfers.lowestIndexNeeded(raft, share: flushed.firstForFollowers, now: now)
     let through = LogRetention.lastUnneeded(
       flushed, applied: applying.index, forTransfers: needed, raft, context, now: now)
@@ -563,8 +559,7 @@ struct RaftGroup: Engine {
     if LogRetention.isStranded(flushed, raft, context, now: now) { outputs.rewrites.append(group) }
   }
 
-  /// The replica leaves this node: everybody who waits for it is told. What was proposed may yet
-  /// take effect.
+  /// Fails all waiting requests when the replica is removed. Its proposals may still take effect.
   mutating func close(_ context: inout ShardContext, _ outputs: inout NodeOutputs) {
     backlog.close(&context)
     proposals.failAll(Refusals.leadershipLost(of: group, raft, context), into: &outputs)
@@ -576,7 +571,7 @@ struct RaftGroup: Engine {
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) { raft.plantedFault = fault }
 
-    /// Tells a client that its write was done as soon as it is proposed. True where it was told.
+    /// Planted fault: acknowledges a put as soon as it is proposed. Returns true if it did.
     private func acknowledgesEarly(
       _ encoded: Bytes, _ caller: Caller, index: LogIndex, _ outputs: inout NodeOutputs
     ) -> Bool {

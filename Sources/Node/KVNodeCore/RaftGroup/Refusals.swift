@@ -3,7 +3,8 @@ internal import KVCommand
 internal import KVRaft
 internal import KVWire
 
-/// What a group says where it can't serve: what failed, why, and what to do.
+/// The errors that a group returns when it cannot serve a request. Each message gives the
+/// condition, the cause and the remedy.
 enum Refusals {
   static func name(of group: GroupID) -> String {
     group.partition.map { "partition \($0.rawValue)" } ?? "the meta group"
@@ -15,10 +16,12 @@ enum Refusals {
       leader: leader, retryAfter: .milliseconds(5))
   }
 
-  /// Where this replica does not lead: who does, or why nobody does.
+  /// Returns the error for a request to a replica that is not the leader. It names the leader, or
+  /// explains why there is none.
   ///
-  /// Clients give up before their deadline where all replicas say "no quorum". So a long election
-  /// is not reason enough to say it: under load, votes wait behind all other writes of the log.
+  /// Clients give up before their deadline if all replicas report "no quorum". A long election
+  /// alone therefore does not count as "no quorum", because under load votes queue behind other log
+  /// writes.
   static func notLeader(
     of group: GroupID, _ raft: borrowing RaftCore, now: Instant, _ context: ShardContext
   ) -> Failure {
@@ -62,11 +65,13 @@ enum Refusals {
         + "it has: retry later", retryAfter: .milliseconds(50))
   }
 
-  /// Where the client of an encoded command says that it was created later than can be. Its session
-  /// would raise the floor above everybody else's creation time when it is evicted.
+  /// Returns an error if the client ID in an encoded command has a creation time too far in the
+  /// future. Evicting such a session would raise the session floor above the creation times of all
+  /// other clients.
   ///
-  /// A session that there is is not refused here: it was admitted by a leader's clock, and the log
-  /// time of its entry, which this leader has seen, is at least what that clock was.
+  /// This check never rejects an existing session. A leader admitted that session by its own clock,
+  /// and this leader has seen the log time of the session's entry, which is at least that clock
+  /// value.
   static func createdAhead(
     _ command: Bytes, in raft: borrowing RaftCore, now: Now, _ context: ShardContext
   ) -> Failure? {
@@ -105,7 +110,7 @@ enum Refusals {
       .unavailable, .tooOld, notStarted: true, "what node \(node.rawValue) has \(what)")
   }
 
-  /// `problem`: a sentence that says what works.
+  /// `problem` is a sentence that tells the user which alternatives are supported.
   static func wrongMode(_ problem: String) -> Failure {
     Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
   }

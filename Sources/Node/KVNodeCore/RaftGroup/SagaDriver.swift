@@ -2,11 +2,11 @@ internal import KVBase
 internal import KVSaga
 internal import KVState
 
-/// An entry about a saga for the log of another group, or of the group's own.
+/// A saga entry waiting to be delivered to the log of a group, which may be the sending group.
 struct SagaMail: Sendable {
   enum Destination: Sendable {
     case group(GroupID)
-    /// The group that has the key.
+    /// The group that owns the key.
     case key(Bytes)
   }
 
@@ -18,24 +18,26 @@ struct SagaMail: Sendable {
     self.entry = entry
   }
 
-  /// To the home of the answer's saga.
+  /// Creates an entry addressed to the coordinator partition of the response's saga.
   init(to answer: SagaAnswer) {
     self.init(destination: .group(answer.run.home), entry: .answer(answer))
   }
 }
 
-/// Carries on the sagas whose home a group is, while this replica leads it: sends what each one
-/// asks for to the groups of its keys, again and again, until the answer has been applied. All
-/// follows from the records, so that whoever leads next goes on: once it has applied an entry of
-/// its own term, since it knows all of them only then. Until that time it would say of runs that
-/// they have ended which it has not heard of.
+/// Drives the sagas that a group coordinates, while this replica is the group's leader. It sends
+/// each saga's pending messages to the participants and resends them until the response is applied.
+///
+/// All messages are derived from the saga records, so a new leader continues where the old one
+/// stopped. A new leader starts only after it has applied an entry of its own term, because only
+/// then does it know all sagas. If it started earlier, it would report runs that it has not yet
+/// seen as ended.
 struct SagaDriver: Sendable {
   private struct Live: Sendable {
     var record: SagaRecord
     var sendAt: Instant
-    /// Of what it asks for now.
+    /// How many times the saga's current messages have been sent.
     var sends = 0
-    /// When it came to where it stands.
+    /// The time at which the saga entered its current state.
     var since: Instant
   }
 
@@ -43,7 +45,7 @@ struct SagaDriver: Sendable {
   private static let doublings = 4
   private static let longestRetryMilliseconds: UInt64 = 60_000
 
-  /// By id; `nil`: not known yet.
+  /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
   private var known: [Live]?
   private var reminders = SagaReminders()
   private var nextSend = Instant.distantFuture
@@ -55,7 +57,7 @@ struct SagaDriver: Sendable {
     reminders = SagaReminders()
   }
 
-  /// Entries up to `index` are applied.
+  /// Handles the saga updates from applying the entries through `index`.
   mutating func applied(
     _ updates: SagaUpdates, of group: GroupID, through index: LogIndex, now: Instant,
     _ context: inout ShardContext
@@ -66,14 +68,14 @@ struct SagaDriver: Sendable {
       if context.plantedFault == .sagasJudgedEarly, known == nil { known = [] }
     #endif
     guard var live = updates.isWhole ? [] : known else { return }
-    // Changed in place.
+    // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
     for record in updates.records { Self.set(record, in: &live, now: now) }
     known = live
     send(of: group, applied: index, now: now, &context)
     guard !updates.reminders.isEmpty else { return }
     let unfinished = (known ?? []).map(\.record.run.index)
-    // All of them, where a message names only the first.
+    // Reply to reminders with all unfinished runs. Ordinary messages list only the first few.
     let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
     for other in updates.reminders {
       context.sagaMail.append(
@@ -93,9 +95,12 @@ struct SagaDriver: Sendable {
     if isKnown { live[at] = new } else { live.insert(new, at: at) }
   }
 
-  /// Who died on another saga's mark waits, each run for longer, and not all as long. The oldest of
-  /// them comes back soon: nobody else gets the key before it. A step that was refused waits as its
-  /// definition says, give or take a half.
+  /// Returns the delay before a saga's current step is first sent.
+  ///
+  /// A saga that restarts after a conflict with another saga's write intent backs off, with a
+  /// random delay that grows with each run. The oldest waiting saga retries sooner, because no
+  /// other saga can take the key before it. A rejected step waits as its retry policy specifies,
+  /// with ±50% jitter.
   private static func pause(before record: SagaRecord) -> TimeAmount {
     guard case .running(let running) = record.state, !running.isFencing else { return .zero }
     let step = record.operations[running.step]
@@ -111,14 +116,14 @@ struct SagaDriver: Sendable {
     return .milliseconds(1 + jitter(record, 0, below: longest))
   }
 
-  /// Another one for each saga and try.
+  /// Returns a pseudo-random number below `limit`, seeded by the saga's run and `number`.
   private static func jitter(_ record: SagaRecord, _ number: UInt64, below limit: UInt64) -> UInt64
   {
     var random = SeededRandom(seed: record.run.index.rawValue &* 64 &+ number)
     return random.below(limit)
   }
 
-  /// Sends what is due.
+  /// Sends the reminders and saga messages that are due.
   mutating func send(
     of group: GroupID, applied: LogIndex, now: Instant, _ context: inout ShardContext
   ) {
@@ -127,7 +132,7 @@ struct SagaDriver: Sendable {
     }
     nextSend = .distantFuture
     guard var live = known, !live.isEmpty else { return }
-    // The copy is to be changed in place.
+    // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
     if live.contains(where: { $0.sendAt <= now }) {
       let watermark = SagaWatermark(live: live.map(\.record.run.index), applied: applied)

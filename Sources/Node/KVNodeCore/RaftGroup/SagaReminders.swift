@@ -2,23 +2,25 @@ internal import KVBase
 internal import KVSaga
 internal import KVState
 
-/// A group remembers steps of sagas until their homes say that those have ended. That comes with
-/// what a home sends next; one that has nothing to send is reminded.
+/// Schedules a participant's reminders to saga coordinators. A participant keeps the records of
+/// saga steps until the coordinator partition reports that those sagas have ended. That report is
+/// normally piggybacked on the coordinator's next message, so an idle coordinator needs a reminder.
 struct SagaReminders: Sendable {
   private struct Home: Sendable {
     var group: GroupID
     var pause: TimeAmount
     var at: Instant
-    /// Since then it was not reminded.
+    /// The coordinator has not been reminded since this time.
     var since: Instant
   }
 
   private static let firstPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(300)
-  /// Who is at work is reminded all the same: its messages name only some of many sagas.
+  /// An active coordinator is still reminded after this long, because its messages list only some
+  /// of its sagas if there are many.
   private static let longestWork = TimeAmount.seconds(30)
 
-  /// By group.
+  /// The coordinator partitions whose steps this group has records of, sorted by group.
   private var homes: [Home] = []
   private(set) var nextDeadline = Instant.distantFuture
 
@@ -29,13 +31,13 @@ struct SagaReminders: Sendable {
           ?? Home(group: group, pause: Self.firstPause, at: now + Self.firstPause, since: now)
       }
     }
-    // Who is at work says by itself what has ended.
+    // Postpone reminders to an active coordinator, whose messages already report the ended sagas.
     for answer in updates.answers {
       guard let at = homes.firstIndex(where: { $0.group == answer.run.home }) else { continue }
       homes[at].pause = Self.firstPause
       homes[at].at = min(now + Self.firstPause, homes[at].since + Self.longestWork)
     }
-    // Some of its sagas go on.
+    // These coordinators responded to a reminder but still have unfinished sagas, so back off.
     for group in updates.reminded {
       guard let at = homes.firstIndex(where: { $0.group == group }) else { continue }
       homes[at].pause = min(homes[at].pause * 2, Self.longestPause)
@@ -44,7 +46,7 @@ struct SagaReminders: Sendable {
     nextDeadline = homes.map(\.at).min() ?? .distantFuture
   }
 
-  /// Homes to remind now.
+  /// Returns the coordinator partitions that are due a reminder, and schedules their next one.
   mutating func take(now: Instant) -> [GroupID] {
     guard now >= nextDeadline else { return [] }
     var due: [GroupID] = []

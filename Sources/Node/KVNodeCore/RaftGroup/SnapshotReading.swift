@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVState
 
-/// A place in an image: the number of the chunk that begins there, and the chained digest of those
-/// before it.
+/// A position in a snapshot: the sequence number of the chunk that starts there, and the chained
+/// digest of all earlier chunks.
 package struct SnapshotPlace: Hashable, Sendable {
   package var sequence: UInt64
   package var digest: UInt64
@@ -14,19 +14,20 @@ package struct SnapshotPlace: Hashable, Sendable {
 
   package static let start = SnapshotPlace(sequence: 0, digest: 0)
 
-  /// Where the chunk that begins here ends.
+  /// Returns the position after `chunk`, which starts at this position.
   func after(_ chunk: Bytes) -> SnapshotPlace {
     SnapshotPlace(sequence: sequence + 1, digest: SnapshotFormat.digest(ofChunk: chunk))
   }
 }
 
-/// How far the image of one transfer was read, and which chunk the follower wants.
+/// Tracks how far the sender has read the snapshot of one transfer, and which chunk the follower
+/// wants.
 ///
-/// A follower may hold a part of an image from an earlier transfer: of this node in an earlier
-/// term, or of another node whose image ended at the same entry. It names the place where that part
-/// ends. The image is then read up to there without being sent, and sent from there on where its
-/// own digest at that place is the same: both began with the same bytes. Otherwise it is sent from
-/// its begin.
+/// The follower may hold a prefix of the snapshot from an earlier transfer, either from this node
+/// in an earlier term or from another node whose snapshot ended at the same entry. It then reports
+/// the position at which the prefix ends. The sender reads up to that position without sending
+/// anything. If its own digest there is the same, the prefixes are identical and the transfer
+/// resumes from that position. Otherwise the transfer starts from the beginning.
 struct SnapshotReading: Sendable {
   struct Chunk: Sendable {
     let place: SnapshotPlace
@@ -35,7 +36,7 @@ struct SnapshotReading: Sendable {
   }
 
   enum Step: Sendable {
-    /// A chunk is being read already, or what was asked for is out of date.
+    /// Nothing to do: a chunk is already being read, or the request is stale.
     case none
     case read(cursor: Bytes)
     case send(Chunk)
@@ -49,7 +50,7 @@ struct SnapshotReading: Sendable {
   }
 
   private var chunk: Chunk?
-  /// What comes after `chunk`; `nil`: that is the last.
+  /// The position and cursor after `chunk`; `nil` if `chunk` is the last one.
   private var next: Next? = .start
   private var wanted = SnapshotPlace.start
   private var isReading = false
@@ -57,23 +58,23 @@ struct SnapshotReading: Sendable {
     var ignoresDigest = false
   #endif
 
-  /// The chunk that was asked for, where it has been read.
+  /// The chunk that the follower requested, if it has been read.
   var wantedChunk: Chunk? { chunk.flatMap { $0.place == wanted ? $0 : nil } }
 
-  /// The follower says for the first time in a transfer where to go on.
+  /// Handles the follower's first request in a transfer, which gives the position to start from.
   mutating func begin(at place: SnapshotPlace) -> Step {
     wanted = place
     return isReading ? .none : advance()
   }
 
-  /// It asks for the next chunk, or again for the last one. Whatever else it names it has asked for
-  /// earlier.
+  /// Handles a request for the next chunk or a repeated request for the current one. A request for
+  /// any other position is stale.
   mutating func request(_ place: SnapshotPlace) -> Step {
     guard place == chunk?.place || place == next?.place else { return .none }
     return begin(at: place)
   }
 
-  /// The chunk at the cursor was read.
+  /// Handles a chunk that the driver has read. `cursor` is `nil` after the last chunk.
   mutating func read(_ bytes: Bytes, next cursor: Bytes?) -> Step {
     guard isReading, let read = next else { return .none }
     isReading = false
@@ -92,7 +93,7 @@ struct SnapshotReading: Sendable {
     if let next, next.place == wanted || next.place.sequence < wanted.sequence {
       return read(next)
     }
-    // What was read ends there, and with another digest, or the image has no such place.
+    // Start over if the digest at the requested position differs or the snapshot ends before it.
     let end = next?.place.sequence ?? (chunk?.place.sequence ?? 0) + 1
     if wanted.sequence >= end {
       wanted = .start

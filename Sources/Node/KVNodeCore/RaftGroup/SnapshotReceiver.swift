@@ -2,24 +2,26 @@ internal import KVBase
 internal import KVRaft
 internal import KVState
 
-/// The snapshot that a replica receives, if any.
+/// The state of the snapshot that a replica is receiving, if any.
 ///
-/// It is: beginning (a new generation is being made), receiving (waiting for chunk `next`),
-/// installing (a chunk is being written), finishing (the installation is being made durable),
-/// resetting (the log record that makes it the replica's state is being written). Until it is
-/// resetting, another offer or a silent sender ends it and nothing has changed; from then on
-/// messages for the old log must not reach the core, and it always completes.
+/// The phases are `beginning` (a new state generation is being created), `receiving` (waiting for
+/// chunk `next`), `installing` (a chunk is being written), `finishing` (the new state is being made
+/// durable) and `resetting` (the log record that switches to the new state is being written).
+/// Before `resetting`, another offer or a silent sender ends the transfer and leaves the replica
+/// unchanged. From `resetting` on, the install always completes, and messages about the old log
+/// must not reach the Raft core.
 ///
-/// **Across transfers.** What was received is kept for `keepLimit` after the sender was last heard.
-/// An offer of an image that ends at the same entry, by whomever and in whatever term, takes it up:
-/// the sender is told the place where it ends, and sends from there on or, where its image has
-/// another digest at that place, from the begin.
+/// **Resuming.** Received data is kept for `keepLimit` after the last message from the sender. An
+/// offer of a snapshot that ends at the same entry resumes the transfer, regardless of its sender
+/// and term. The receiver reports the position at which its data ends. The sender continues from
+/// there, or from the beginning if its digest at that position differs.
 ///
-/// **Two images never mix.** A group's state is a function of its entries, so images that end at
-/// the same entry hold the same records; that much is compared here. It is not relied on: a chunk
-/// is written only where it says that the digest before it is the one up to which this installation
-/// has come (`Installation.accept`). The digest is chained over all bytes from the first chunk on,
-/// so the sender's image began with the bytes that are here, whoever sent those.
+/// **Two snapshots never mix.** A group's state is a function of its entries, so snapshots that end
+/// at the same entry hold the same records. This type checks only that, but safety does not depend
+/// on it. A chunk is written only if the digest that it names for the preceding data matches the
+/// digest of the data installed so far (`Installation.accept`). The digest is chained over all
+/// bytes from the first chunk on, so the sender's snapshot must start with the installed bytes,
+/// regardless of which node sent them.
 struct SnapshotReceiver: Sendable {
   private enum Phase: Sendable, Hashable {
     case beginning
@@ -31,13 +33,13 @@ struct SnapshotReceiver: Sendable {
 
   private struct Incoming: Sendable {
     let id: TransferID
-    /// Of the transfer that brings it at present.
+    /// The offer of the transfer that currently supplies the snapshot.
     var offer: Offer
     var generation: Generation
     var phase = Phase.beginning
-    /// Where what is here ends, and the next chunk begins.
+    /// The position at which the installed data ends and the next chunk starts.
     var next = SnapshotPlace.start
-    /// The present transfer has not yet gone on from what an earlier one brought.
+    /// Whether the current transfer resumes an earlier one and has not yet installed a chunk.
     var isTakenUp = false
     /// The chunk that is being installed.
     var installing = Bytes()
@@ -45,9 +47,9 @@ struct SnapshotReceiver: Sendable {
     var lastHeard: Instant
   }
 
-  /// What a leader of a term offers.
+  /// A leader's offer of a snapshot.
   struct Offer: Sendable, Hashable {
-    /// The sender's id of the transfer.
+    /// The sender's ID for the transfer.
     var remote: UInt64
     var from: ReplicaID
     var term: Term
@@ -56,18 +58,18 @@ struct SnapshotReceiver: Sendable {
   }
 
   enum OfferAnswer: Sendable {
-    /// It is being received already, or another one is: nothing is to be done.
+    /// Ignore the offer, because this snapshot or another one is being written.
     case none
-    /// Ask for the chunk that comes next: the answer to the first offer was lost.
+    /// Request the next chunk again, because the response to the first offer was lost.
     case requestNext
-    /// The core is to say whether it is wanted.
+    /// Ask the Raft core whether the snapshot is needed.
     case askCore
   }
 
   private static let keepLimit = TimeAmount.seconds(60)
 
   private var incoming: Incoming?
-  /// The highest generation ever begun here, finished or not.
+  /// The highest state generation ever started on this replica, even if it was not completed.
   private(set) var highestGeneration: Generation
 
   init(generation: Generation) { highestGeneration = generation }
@@ -76,7 +78,7 @@ struct SnapshotReceiver: Sendable {
   var isReceiving: Bool { incoming != nil }
   func isReceiving(_ id: TransferID) -> Bool { incoming?.id == id }
 
-  // MARK: Messages of the sender
+  // MARK: Messages from the sender
 
   mutating func offered(_ offer: Offer, now: Instant) -> OfferAnswer {
     guard let present = incoming else { return .askCore }
@@ -86,7 +88,8 @@ struct SnapshotReceiver: Sendable {
     return .requestNext
   }
 
-  /// The core wants it: goes on with what is here of that image. False where there is none of it.
+  /// Resumes from the data already received, after the Raft core has accepted the offer. Returns
+  /// false if there is no data from the same snapshot.
   mutating func takeUp(_ offer: Offer, mixing: Bool, now: Instant) -> Bool {
     guard let present = incoming, present.phase == .receiving else { return false }
     var taken = offer
@@ -102,7 +105,7 @@ struct SnapshotReceiver: Sendable {
     return true
   }
 
-  /// The core wants it: begins a new generation.
+  /// Starts a new state generation, after the Raft core has accepted the offer.
   mutating func begin(
     _ offer: Offer, _ id: TransferID, group: GroupID, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -111,8 +114,9 @@ struct SnapshotReceiver: Sendable {
     outputs.snapshots.append(.beginInstall(id, group, highestGeneration))
   }
 
-  /// What the core is to be told again with every chunk: word from the leader, even while nothing
-  /// else comes from it. `nil`: this transfer is not known here, or nothing is to be done now.
+  /// How to handle a received chunk. `confirm` means that the offer must be passed to the Raft core
+  /// again, so that each chunk counts as contact with the leader even if no other messages arrive.
+  /// `unknownTransfer` means that the transfer is not known, and `none` that the chunk is ignored.
   enum ChunkAnswer: Sendable {
     case unknownTransfer
     case none
@@ -125,21 +129,21 @@ struct SnapshotReceiver: Sendable {
     guard let present = incoming, present.offer.remote == remote, present.offer.from == from else {
       return .unknownTransfer
     }
-    // A store that must catch up first takes no more: the chunk is sent again later.
+    // Ignore the chunk while the state store is under pressure. It will be sent again later.
     guard present.phase == .receiving, !isUnderPressure else { return .none }
     incoming?.lastHeard = now
     return .confirm(present.offer)
   }
 
-  /// The core still wants the snapshot: installs the chunk. False where it is not the next one, so
-  /// that the next one is to be asked for.
+  /// Installs a chunk, after the Raft core has confirmed that the snapshot is still needed. Returns
+  /// false if this is not the expected chunk; the caller then requests the expected one.
   mutating func install(
     _ sequence: UInt64, isLast: Bool, _ bytes: Bytes, group: GroupID, now: Instant,
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let present = incoming else { return false }
     if present.isTakenUp, sequence == 0, present.next != .start {
-      // The sender's image does not begin with what is here.
+      // The sender's snapshot does not start with the data received so far, so start over.
       begin(present.offer, present.id, group: group, now: now, &outputs)
       return true
     }
@@ -151,15 +155,15 @@ struct SnapshotReceiver: Sendable {
     return true
   }
 
-  /// To whom the next chunk's number is to be sent.
+  /// The request for the next chunk and its recipient; `nil` unless a chunk is awaited.
   var nextRequest: (to: ReplicaID, message: SnapshotMessage)? {
     guard let incoming, incoming.phase == .receiving else { return nil }
     return (incoming.offer.from, .request(transfer: incoming.offer.remote, incoming.next))
   }
 
-  // MARK: Steps of the installation
+  // MARK: Install steps
 
-  /// A step is done without a problem. True where the next chunk is to be asked for.
+  /// Handles an install step that succeeded. Returns true if the next chunk should be requested.
   mutating func stepDone(group: GroupID, _ outputs: inout NodeOutputs) -> Bool {
     guard let present = incoming else { return false }
     switch present.phase {
@@ -177,24 +181,27 @@ struct SnapshotReceiver: Sendable {
     }
   }
 
-  /// Whether what was installed is what was offered.
+  /// Returns whether the installed state ends at the index that was offered.
   func matches(_ status: GroupStatus) -> Bool { incoming?.offer.index == status.appliedIndex }
 
-  /// The log record that switches to the new generation is about to be written.
+  /// Enters the `resetting` phase, just before the log record that switches to the new generation
+  /// is written. Returns that generation.
   mutating func reset(to status: GroupStatus) -> Generation? {
     incoming?.phase = .resetting
     incoming?.status = status
     return incoming?.generation
   }
 
-  /// That record is durable: the replica is what the snapshot says.
+  /// Completes the install once the reset record is durable. The snapshot is now the replica's
+  /// state.
   mutating func finishReset() -> (status: GroupStatus, from: ReplicaID, done: SnapshotMessage)? {
     guard let present = incoming, let status = present.status else { return nil }
     incoming = nil
     return (status, present.offer.from, .done(transfer: present.offer.remote, succeeded: true))
   }
 
-  /// Ends it with nothing changed, and nothing left of it: what to tell the sender.
+  /// Abandons the install and discards the received data, leaving the replica unchanged. Returns
+  /// the message for the sender.
   mutating func abandon(
     group: GroupID, _ outputs: inout NodeOutputs
   ) -> (to: ReplicaID, message: SnapshotMessage)? {
@@ -208,7 +215,7 @@ struct SnapshotReceiver: Sendable {
     guard let incoming, incoming.phase == .receiving,
       now - incoming.lastHeard > Self.keepLimit
     else { return }
-    // Its sender has gone.
+    // The sender is gone, so the message for it is dropped.
     _ = abandon(group: group, &outputs)
   }
 }

@@ -2,20 +2,21 @@ internal import KVBase
 internal import KVRaft
 internal import KVState
 
-/// The snapshots that a leader sends to followers of its group, one for each follower.
+/// The snapshots that a leader is sending to its followers, at most one per follower.
 ///
-/// The follower asks for chunk after chunk by its place, and one chunk is on its way at a time. A
-/// stale or repeated one is recognised by its number and transfer; where no answer comes, the image
-/// is offered again, and the follower says where it is. A transfer is: opening (the image is being
-/// opened), offered (the follower has not said where to go on), sending (chunk after chunk is read
-/// and sent). It ends when the follower says so.
+/// The follower requests each chunk by position, and one chunk is in flight at a time. Stale and
+/// duplicate chunks are recognized by their sequence number and transfer ID. If no response
+/// arrives, the sender repeats the offer, and the follower replies with its position. The phases of
+/// a transfer are `opening` (the snapshot is being opened), `offered` (waiting for the follower's
+/// position) and `sending` (chunks are read and sent). The follower reports when the transfer is
+/// complete.
 ///
-/// **Across terms.** When this replica no longer leads in the term of a transfer, or nothing has
-/// been heard from the follower for `silenceLimit`, it is paused: nothing is sent, and for
-/// `pauseLimit` the image stays open, and with it the log that follows it. Where the core asks for
-/// a snapshot for the same follower by then, in whatever term, the same image is offered again, and
-/// the follower says how much of it it holds. An image is committed state, so it does not depend on
-/// who leads.
+/// **Pausing.** A transfer is paused if this replica is no longer the leader of the transfer's
+/// term, or if the follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
+/// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the Raft core
+/// requests a snapshot for the same follower within that time, in any term, the same snapshot is
+/// offered again, and the follower reports how much of it it has. This is safe because a snapshot
+/// is committed state and does not depend on the leader.
 struct SnapshotSenders: Sendable {
   private enum Phase: Sendable, Hashable {
     case opening
@@ -26,7 +27,7 @@ struct SnapshotSenders: Sendable {
   private struct Transfer: Sendable {
     let id: TransferID
     let to: ReplicaID
-    /// The one in which it was last offered.
+    /// The term in which the snapshot was last offered.
     var term: Term
     var phase = Phase.opening
     var index = LogIndex.zero
@@ -34,20 +35,22 @@ struct SnapshotSenders: Sendable {
     var reading = SnapshotReading()
     var lastHeard: Instant
     var lastSent: Instant
-    /// The chunk waits for the next tick's budget.
+    /// Whether a chunk is waiting for the next tick's byte budget.
     var isDelayed = false
-    /// So does the next read, after a chunk of so many bytes that was read and not sent.
+    /// A read that is waiting for the next tick's byte budget. `after` is the size of the previous
+    /// chunk, which was read but not sent.
     var delayedRead: (cursor: Bytes, after: Int)?
     var pausedAt: Instant?
   }
 
-  /// What a follower was sent is to be counted by the core: up to this index, or not at all.
+  /// The result of a transfer, for the Raft core. `index` is the snapshot's last index, or `nil` if
+  /// the transfer failed.
   struct Ended: Sendable {
     var to: ReplicaID
     var index: LogIndex?
   }
 
-  /// An offer or a chunk has no answer for this long: the image is offered again.
+  /// The offer is repeated if an offer or a chunk gets no response for this long.
   private static let resendInterval = TimeAmount.milliseconds(500)
   private static let silenceLimit = TimeAmount.seconds(10)
   static let pauseLimit = TimeAmount.seconds(30)
@@ -56,8 +59,8 @@ struct SnapshotSenders: Sendable {
 
   var isEmpty: Bool { transfers.isEmpty }
   var ids: [TransferID] { transfers.map(\.id) }
-  /// What is on its way to a follower, or paused; the entries after it are needed when it has
-  /// arrived.
+  /// The lowest last index of the snapshots that are in flight or paused. A follower needs the
+  /// entries after it once its snapshot has arrived.
   var lowestIndexOnItsWay: LogIndex? {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
   }
@@ -66,14 +69,14 @@ struct SnapshotSenders: Sendable {
     transfers.contains { $0.to == follower && $0.pausedAt == nil }
   }
 
-  /// Only while no transfer to the follower is there.
+  /// Starts a transfer. There must be no other transfer to `follower`.
   mutating func begin(_ id: TransferID, to follower: ReplicaID, term: Term, now: Instant) {
     transfers.append(
       Transfer(id: id, to: follower, term: term, lastHeard: now, lastSent: now))
   }
 
-  /// Goes on with a paused transfer to the follower. False where there is none, or its image ends
-  /// before `base`, where the log begins: then it is released.
+  /// Resumes a paused transfer to the follower, and returns false if there is none. If the snapshot
+  /// ends before the log's `base`, closes the snapshot and also returns false.
   mutating func resume(
     to follower: ReplicaID, term: Term, base: LogIndex, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -92,7 +95,8 @@ struct SnapshotSenders: Sendable {
     return true
   }
 
-  /// The image is open. False where the transfer has ended meanwhile.
+  /// Handles a snapshot that the driver has opened. Returns false if the transfer has already
+  /// ended.
   mutating func opened(
     _ id: TransferID, _ status: GroupStatus, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -119,7 +123,7 @@ struct SnapshotSenders: Sendable {
       term: transfer.term, from: own, to: transfer.to, &outputs)
   }
 
-  /// The follower asks for the chunk at `place`.
+  /// Handles the follower's request for the chunk at `place`.
   mutating func requested(
     _ id: UInt64, _ place: SnapshotPlace, by follower: ReplicaID, from own: ReplicaIdentity,
     now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -137,14 +141,15 @@ struct SnapshotSenders: Sendable {
     carryOut(step, at, from: own, now: now, &context, &outputs)
   }
 
-  /// A chunk was read.
+  /// Handles a chunk that the driver has read.
   mutating func read(
     _ id: TransferID, _ bytes: Bytes, next: Bytes?, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
     let step = transfers[at].reading.read(bytes, next: next)
-    // The chunk was read only to come to the next; an image may have thousands of them.
+    // This chunk was read only to skip it. Charge it to the budget anyway, because a snapshot may
+    // have thousands of chunks.
     if case .read(let cursor) = step, !context.snapshots.spends(bytes.count) {
       transfers[at].delayedRead = (cursor, bytes.count)
       return
@@ -165,7 +170,7 @@ struct SnapshotSenders: Sendable {
     }
   }
 
-  /// Sends a chunk, where this tick's budget allows; else `tick` does so later.
+  /// Sends a chunk if this tick's byte budget allows it. Otherwise `tick` sends it later.
   private mutating func send(
     _ chunk: SnapshotReading.Chunk, _ at: Int, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -182,7 +187,7 @@ struct SnapshotSenders: Sendable {
           bytes: chunk.bytes)), term: transfer.term, from: own, to: transfer.to, &outputs)
   }
 
-  /// The follower has installed it, or gave up.
+  /// Ends a transfer after the follower has reported that it installed or abandoned the snapshot.
   mutating func concluded(
     _ id: UInt64, succeeded: Bool, by follower: ReplicaID, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -191,8 +196,8 @@ struct SnapshotSenders: Sendable {
     return end(at, succeeded: succeeded, &context, &outputs)
   }
 
-  /// Pauses what was begun in another term than the one in which this replica leads; `nil`: it does
-  /// not lead.
+  /// Pauses the transfers from terms other than `term`, in which this replica is the leader. If
+  /// `term` is `nil`, the replica is not the leader and all transfers are paused.
   mutating func leads(
     in term: Term?, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -202,8 +207,8 @@ struct SnapshotSenders: Sendable {
     }
   }
 
-  /// Sends again what has no answer, pauses what can't go on, and releases what was paused for too
-  /// long. Answers to whom nothing is sent any more.
+  /// Repeats offers that got no response, pauses transfers to silent followers, and closes
+  /// snapshots that have been paused for too long. Returns the followers whose transfers it paused.
   mutating func tick(
     from own: ReplicaIdentity, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -230,8 +235,9 @@ struct SnapshotSenders: Sendable {
       } else if transfers[at].phase != .opening,
         now - transfers[at].lastSent > Self.resendInterval
       {
-        // Something was lost, or the image is still being read up to the place that was asked for.
-        // The follower knows where it is, also where it has begun anew.
+        // Either a message was lost, or the snapshot is still being read up to the requested
+        // position. The follower responds to the offer with its position, even if it has started
+        // over.
         offer(at, from: own, now: now, &context, &outputs)
       }
     }

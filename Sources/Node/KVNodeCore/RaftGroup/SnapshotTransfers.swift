@@ -3,32 +3,39 @@ internal import KVLog
 internal import KVRaft
 internal import KVState
 
-/// This node's replica of a group: as messages name it, and as its shard does.
+/// This node's replica of a group, with its identity in messages and its handle in the shard.
 struct LocalReplica: Sendable {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
   var group: GroupID { identity.group }
 }
 
-/// The snapshots of one group that this node sends and the one that it receives, between the other
-/// replicas, the interpreter, and the core. Leader: the core needs a follower served → an image is
-/// opened → offer → chunks as the follower asks for them → the core is told how it ended. Follower:
-/// offer → the core wants it → a new generation is made → chunks → it is made durable → one log
-/// record switches to it → the core begins anew from it.
+/// Coordinates one group's outgoing and incoming snapshots between the other replicas, the driver
+/// and the Raft core.
+///
+/// On the leader, the core requests a snapshot for a follower. The driver opens it, the leader
+/// offers it and sends each chunk on request, and the result is reported to the core.
+///
+/// On the follower, the core decides whether an offer is needed. The driver creates a new state
+/// generation, writes the chunks and makes them durable. One log record then switches to the new
+/// generation, and the core continues from the snapshot.
 struct SnapshotTransfers: Sendable {
   private var senders = SnapshotSenders()
   private var receiver: SnapshotReceiver
   private var catchUps = CatchUps()
-  /// Of the last chunk that came, and whether the request for the next one waits for it.
+  /// The receive budget's ticket for the last chunk received, and whether the request for the next
+  /// chunk is waiting for that ticket to become due.
   private var ticket = ReceiveBudget.Ticket()
   private var isRequestDelayed = false
 
   init(generation: Generation) { receiver = SnapshotReceiver(generation: generation) }
 
-  /// The log is being replaced by a snapshot: messages for the old one must not reach the core.
+  /// Whether a snapshot is replacing the log. Messages about the old log must not reach the Raft
+  /// core.
   var isResetting: Bool { receiver.isResetting }
-  /// The entries after it are needed when a snapshot has arrived, or by a follower that has
-  /// installed one. `share`: the first entry of what is kept for followers otherwise.
+  /// Returns the index after which entries must be kept for snapshots in flight and for followers
+  /// that are catching up after one, or `nil` if there are none. `share` is the first entry of the
+  /// group's normal retention window.
   mutating func lowestIndexNeeded(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {
@@ -38,22 +45,23 @@ struct SnapshotTransfers: Sendable {
     return min(onItsWay, after)
   }
   var highestGeneration: Generation { receiver.highestGeneration }
-  /// Images that the interpreter keeps open.
+  /// The snapshots that the driver keeps open.
   var openImages: [TransferID] { senders.ids }
-  /// Transfers are looked at with every tick.
+  /// While any transfer exists the deadline is in the past, so that transfers are checked on every
+  /// tick.
   var nextDeadline: Instant {
     senders.isEmpty && !receiver.isReceiving ? .distantFuture : .zero
   }
 
   // MARK: Sending
 
-  /// A follower needs what the log no longer holds.
+  /// Starts or resumes a snapshot transfer to a follower that needs compacted entries.
   mutating func begin(
     to follower: ReplicaID, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // The leadership that asked for it may have been lost in the same turn; an offer under the new
-    // term would pass this node off as that term's leader.
+    // Leadership may have been lost since the request, in the same event loop iteration. An offer
+    // in the new term would falsely present this node as that term's leader.
     guard raft.role == .leader else { return }
     senders.leads(in: raft.term, now: now, &context, &outputs)
     guard !senders.isSending(to: follower) else { return }
@@ -127,8 +135,8 @@ struct SnapshotTransfers: Sendable {
     case .askCore: break
     }
     guard Self.isWanted(offer, &raft, now: now, &context) else {
-      // What is committed here and not yet durable is acknowledged when it is; until then the offer
-      // comes again.
+      // If the snapshot's entries are committed locally but not yet durable, do not acknowledge
+      // them yet. The sender repeats the offer.
       let isCommitted = raft.commitIndex >= offer.index
       guard !isCommitted || raft.stableIndex >= offer.index else { return }
       let done = SnapshotMessage.done(transfer: offer.remote, succeeded: isCommitted)
@@ -166,15 +174,15 @@ struct SnapshotTransfers: Sendable {
       remote, from: from, isUnderPressure: context.isUnderPressure, now: now)
     {
     case .unknownTransfer:
-      // Installed, given up, or forgotten in a restart, and the sender missed it: without an answer
-      // it would send this chunk again until it gives up.
+      // The transfer was completed, abandoned, or lost in a restart, and the sender does not know.
+      // Without a response, it would resend this chunk until it times out.
       context.send(
         .snapshot(.done(transfer: remote, succeeded: false)), term: raft.term,
         from: own.identity, to: from, &outputs)
     case .none: return
     case .confirm(let offer):
       guard Self.isWanted(offer, &raft, now: now, &context) else {
-        // One of an earlier term: the next leader's offer may take up what is here.
+        // If the offer is from an earlier term, keep the data so that the next leader can resume.
         guard offer.term >= raft.term else { return }
         return abandon(own, raft, &context, &outputs)
       }
@@ -202,9 +210,10 @@ struct SnapshotTransfers: Sendable {
     context.send(.snapshot(message), term: raft.term, from: own.identity, to: to, &outputs)
   }
 
-  // MARK: Steps of the interpreter
+  // MARK: Driver completions
 
-  /// A step is done. What was installed, where the log is now to be reset to it.
+  /// Handles a step that the driver completed. Returns the status of the installed state if the log
+  /// must now be reset to it.
   mutating func step(
     _ id: TransferID, _ step: SnapshotStep, _ own: LocalReplica, _ raft: inout RaftCore,
     now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -233,8 +242,8 @@ struct SnapshotTransfers: Sendable {
     return nil
   }
 
-  /// Has the log begin anew after the snapshot, unless what was acknowledged here since the offer
-  /// would be undone by that.
+  /// Writes the record that resets the log to start after the snapshot. Abandons the install
+  /// instead if that would discard entries that this replica has acknowledged since the offer.
   mutating func reset(
     to status: GroupStatus, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -244,8 +253,8 @@ struct SnapshotTransfers: Sendable {
         index: status.appliedIndex, term: status.appliedTerm, now: now, into: &context.asked),
       let generation = receiver.reset(to: status)
     else { return abandon(own, raft, &context, &outputs) }
-    // The snapshot may be from before the group knew of this replica: after a start the log must
-    // say which one it is, and not one that was on this node before.
+    // The snapshot may predate this replica's membership, so add the replica as a learner. After a
+    // restart the log must identify this replica, and not an earlier replica on the same node.
     var configuration = status.configuration.adding(learner: own.identity.id)
     #if PlantedFaults
       if context.plantedFault == .replicaTakenForAnother { configuration = status.configuration }
@@ -257,7 +266,8 @@ struct SnapshotTransfers: Sendable {
     context.log.append(LogBatch.Completion(replica: own.handle, kind: .reset))
   }
 
-  /// The reset is durable: the replica is what the snapshot says.
+  /// Completes the install once the reset record is durable. The snapshot is now the replica's
+  /// state.
   mutating func finishReset(
     _ own: LocalReplica, _ raft: inout RaftCore, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs

@@ -3,45 +3,45 @@ internal import KVCommand
 internal import KVRaft
 internal import KVWire
 
-/// A read that waits: for its ticket, or for an index to be applied.
+/// A read that is waiting for its ticket to be confirmed or for an index to be applied.
 struct PendingRead: Sendable {
   var caller: Caller
   var command: ReadCommand
   var served: Receipt.Served
-  /// When waiting is given up.
+  /// The read fails if it is still waiting at this time.
   var deadline: Instant
-  /// What must be applied, whatever a round says.
+  /// The minimum index that must be applied, regardless of the read index from the heartbeat round.
   var required = LogIndex.zero
-  /// Of the budget, until it is answered.
+  /// Bytes charged to the read budget until the read completes.
   var bytes = 0
 }
 
-/// Reads of one group that can't be served yet. A linearizable read waits first for a round of the
-/// leader that a majority confirmed, and then for the state to catch up with the index that the
-/// round gave (Raft dissertation §6.4); a session read waits for the second alone.
+/// The reads of one group that cannot be served yet. A linearizable read first waits for a majority
+/// to confirm a heartbeat round, and then for the state to apply the round's read index (Raft
+/// dissertation §6.4). A session read waits only for its index.
 ///
-/// A read's keys are slices of what its connection sent at one time. Most wait for a round, for
-/// less than a millisecond, and copying them would cost more than that; those that have waited for
-/// `longestAttachment`, and all that wait for an index, get a buffer of their own.
+/// A read's keys are slices of its connection's receive buffer. Most reads wait less than a
+/// millisecond for their round, so copying the keys is not worth the cost. The keys are copied
+/// (detached) only if a read has waited for `longestAttachment`, or if it waits for an index.
 struct WaitingReads: Sendable {
   static let longestAttachment = TimeAmount.milliseconds(50)
 
   private var ticketed = RingQueue<(ticket: ReadTicket, read: PendingRead)>(
     limit: Limits.waitingReads)
   private var indexed: [(index: LogIndex, read: PendingRead)] = []
-  /// The last so many of `ticketed`, or fewer, have no buffer of their own.
+  /// At most this many reads at the end of `ticketed` still reference a receive buffer.
   private var attached = 0
-  /// When the first of those has waited long enough.
+  /// The time at which the oldest attached read must be detached.
   private var detachAt = Instant.distantFuture
-  /// No read's deadline is earlier.
+  /// A lower bound on the deadlines of all waiting reads.
   private var earliestDeadline = Instant.distantFuture
 
   var waitsForIndex: Bool { !indexed.isEmpty }
   var ticketCount: Int { ticketed.count }
-  /// When `tick` next has something to do.
+  /// The time at which `tick` next has work to do.
   var nextDeadline: Instant { min(earliestDeadline, detachAt) }
 
-  /// False where too many wait.
+  /// Queues a read until its ticket is confirmed. Returns false if the queue is full.
   mutating func wait(for ticket: ReadTicket, _ read: PendingRead, now: Instant) -> Bool {
     guard ticketed.append((ticket, read)) else { return false }
     if attached == 0 { detachAt = now + Self.longestAttachment }
@@ -50,7 +50,7 @@ struct WaitingReads: Sendable {
     return true
   }
 
-  /// False where too many wait.
+  /// Queues a read until `index` is applied. Returns false if the queue is full.
   mutating func wait(for index: LogIndex, _ read: PendingRead) -> Bool {
     guard indexed.count < Limits.waitingReads else { return false }
     var read = read
@@ -60,7 +60,7 @@ struct WaitingReads: Sendable {
     return true
   }
 
-  /// Gives reads that have waited for long a buffer of their own.
+  /// Copies the keys of the attached reads once the oldest has waited for `longestAttachment`.
   mutating func detach(now: Instant) {
     guard now >= detachAt else { return }
     for position in max(0, ticketed.count - attached)..<ticketed.count {
@@ -70,13 +70,13 @@ struct WaitingReads: Sendable {
     detachAt = .distantFuture
   }
 
-  /// The next read whose ticket is confirmed.
+  /// Removes and returns the next read, if its ticket is at most `ticket`.
   mutating func popConfirmed(through ticket: ReadTicket) -> PendingRead? {
     guard let first = ticketed.first, first.ticket <= ticket else { return nil }
     return popTicketed()
   }
 
-  /// The next read that waits for a ticket, whatever ticket that is.
+  /// Removes and returns the next read that waits for a ticket, whether or not it is confirmed.
   mutating func popTicketed() -> PendingRead? {
     guard let first = ticketed.popFirst() else { return nil }
     if ticketed.isEmpty {
@@ -86,7 +86,7 @@ struct WaitingReads: Sendable {
     return first.read
   }
 
-  /// A read that waits for an index, whatever index that is.
+  /// Removes and returns any read that waits for an index, whether or not the index is applied.
   mutating func popIndexed() -> PendingRead? { indexed.popLast()?.read }
 
   mutating func removeAll() -> [PendingRead] {
@@ -96,7 +96,7 @@ struct WaitingReads: Sendable {
     return all
   }
 
-  /// Takes out the reads of a connection.
+  /// Removes and returns the reads of a connection.
   mutating func removeAll(of connection: ConnectionID) -> [PendingRead] {
     var removed = takeTicketed { $0.caller.connection == connection }
     for (_, read) in indexed where read.caller.connection == connection { removed.append(read) }
@@ -104,7 +104,7 @@ struct WaitingReads: Sendable {
     return removed
   }
 
-  /// Takes out the reads that wait for a ticket and are to go; the others keep their order.
+  /// Removes and returns the ticketed reads that match the predicate. The others keep their order.
   private mutating func takeTicketed(_ goes: (PendingRead) -> Bool) -> [PendingRead] {
     var removed: [PendingRead] = []
     for _ in 0..<ticketed.count {
@@ -115,7 +115,7 @@ struct WaitingReads: Sendable {
     return removed
   }
 
-  /// Takes out the reads whose index is applied, in the order in which they came.
+  /// Removes and returns the reads whose index is applied, in arrival order.
   mutating func removeServable(applied: LogIndex) -> [PendingRead] {
     guard indexed.contains(where: { $0.index <= applied }) else { return [] }
     let servable = indexed.filter { $0.index <= applied }.map(\.read)
@@ -123,8 +123,8 @@ struct WaitingReads: Sendable {
     return servable
   }
 
-  /// Takes out the reads whose time is over: those that no majority confirmed, and those for which
-  /// the state did not get far enough. Nothing was done for any of them.
+  /// Removes and returns the reads whose deadline has passed: those that no majority confirmed, and
+  /// those whose index was not applied. None of them was executed.
   mutating func removeExpired(
     now: Instant
   ) -> (unconfirmed: [PendingRead], behind: [(index: LogIndex, read: PendingRead)]) {

@@ -1,14 +1,15 @@
 internal import KVBase
 
-/// How much the groups of a node hand over to be applied in one turn. After a stall all of them may
-/// have much: what is beyond waits for the next turn, first come first served, so that a turn stays
-/// short, and heartbeats go out between them.
+/// Limits the bytes that a node's groups dispatch for applying in one event loop iteration. After a
+/// stall, every group may have a large backlog. The excess waits for the next iteration, first
+/// come, first served, so that iterations stay short and heartbeats are sent between them.
 struct ApplyBudget: Sendable {
   private var bytesLeft = Limits.applyTurnBytes
-  /// Replicas that found no room in this turn.
+  /// Replicas that found the budget exhausted in this iteration.
   private var waiting: [ReplicaHandle] = []
 
-  /// What a replica may hand over; `nil`: nothing in this turn, and it is asked again in the next.
+  /// Returns how many bytes the replica may dispatch. Returns `nil` if the budget is exhausted; the
+  /// replica is then scheduled again in the next iteration.
   mutating func room(for replica: ReplicaHandle) -> Int? {
     guard bytesLeft > 0 else {
       waiting.append(replica)
@@ -21,7 +22,8 @@ struct ApplyBudget: Sendable {
     for position in entries.indices { bytesLeft -= entries[position].encodedSize }
   }
 
-  /// The turn has ended: who goes on in the next.
+  /// Resets the budget at the end of an iteration. Returns the replicas to schedule in the next
+  /// one.
   mutating func turnEnded() -> [ReplicaHandle] {
     bytesLeft = Limits.applyTurnBytes
     defer { waiting.removeAll(keepingCapacity: true) }

@@ -1,14 +1,15 @@
 internal import KVBase
 internal import KVWire
 
-/// Whom to answer: a request of a client's connection.
+/// The destination of a reply: a client connection and the request's stream on it.
 struct Caller: Sendable {
   var connection: ConnectionID
   var stream: UInt32
 }
 
 extension ConnectionID {
-  /// Of no client: the node asks itself, and hears the answer from `NodeOutputs.ownReplies`.
+  /// The pseudo-connection for requests that the node issues internally. Their replies are appended
+  /// to `NodeOutputs.ownReplies`.
   static let own = ConnectionID(.max)
 }
 

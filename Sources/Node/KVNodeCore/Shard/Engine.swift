@@ -3,50 +3,52 @@ internal import KVCommand
 internal import KVState
 internal import KVWire
 
-/// What a router asks of the engine that serves a partition.
+/// A request that the router passes to the engine of a partition.
 enum EngineRequest: Sendable {
-  /// A command's bytes, as the client sent them.
+  /// An encoded command, exactly as the client sent it.
   case mutate(Bytes)
   case read(ReadCommand, ReadTerms)
 }
 
-/// On what terms a read is served.
+/// The consistency level and limits of a read.
 struct ReadTerms: Sendable {
   var level: Consistency
-  /// When waiting is given up.
+  /// The read fails if it is still waiting at this time.
   var deadline: Instant
-  /// For session reads: what must be applied first.
+  /// For session reads: the index that must be applied first.
   var after: LogIndex?
-  /// For stale reads.
+  /// For stale reads: the maximum acceptable age of the state.
   var maximumAge: TimeAmount?
 }
 
-/// The contract of what serves one replica of one partition in one mode. A shard gives it inputs;
-/// what it asks for goes into the context's tables and the outputs of the turn, and everything that
-/// was given an input gets `finishTurn` before the turn ends.
+/// The interface of the component that serves one replica of one partition in one mode.
+///
+/// The shard passes inputs to the engine, which records the actions that it needs in the
+/// `ShardContext` and the `NodeOutputs`. An engine that received any input in an event loop
+/// iteration gets a `finishTurn` call before the iteration ends.
 protocol Engine: Sendable {
-  /// A client's request; answered now or later, and exactly once.
+  /// Handles a client's request. The engine replies exactly once, either now or later.
   mutating func request(
     _ request: EngineRequest, caller: Caller, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs)
-  /// A message of another replica of the partition. An error is a protocol violation: it closes the
-  /// connection on which the message came.
+  /// Handles a message from another replica of the partition. An error is a protocol violation and
+  /// closes the connection on which the message arrived.
   mutating func message(
     _ message: PeerMessage, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) throws(WireError)
-  /// What it asked the log to write is durable.
+  /// Called when a log write that the engine requested is durable.
   mutating func persisted(
     _ completion: LogBatch.Completion.Kind, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs)
-  /// What it asked to be applied is applied.
+  /// Called when entries that the engine dispatched have been applied.
   mutating func applied(
     _ result: ApplyResult, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs)
-  /// A read that it asked for is done.
+  /// Called when a read that the engine requested has completed.
   func readDone(_ read: OpenReads.Read, _ found: AppliedRead, _ outputs: inout NodeOutputs)
-  /// Its `nextDeadline` has come.
+  /// Called when the engine's `nextDeadline` has passed.
   mutating func tick(now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs)
-  /// Ends a turn in which it was given anything. When `tick` next has something to do; it may be
-  /// called earlier.
+  /// Ends an event loop iteration in which the engine received input. Returns the time at which
+  /// `tick` next has work to do; `tick` may also be called earlier.
   mutating func finishTurn(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Instant

@@ -2,24 +2,25 @@ internal import KVBase
 internal import KVLog
 internal import KVRaft
 
-/// Log records that no write has taken yet, and whose persist each batch completes.
+/// Log records that have not been submitted for writing yet, and the completions to report once
+/// they are durable.
 ///
-/// A turn's records are one write of the log, unless they are many: where the log could not be
-/// written for long, what has gathered is taken in several batches. Each is a prefix of what is
-/// left, so a crash between two of them leaves a log that the turns of a slower node would have
-/// written.
+/// The records of one event loop iteration normally form one log write. If many have accumulated,
+/// because the log could not be written for a long time, they are split into several batches. Each
+/// batch is a prefix of the remaining records. A crash between two batches therefore leaves a log
+/// that a slower node could also have written.
 struct LogBatch: Sendable {
-  /// A replica's persist that a log write makes durable.
+  /// A notification for a replica, delivered when the records before it are durable.
   struct Completion: Sendable {
     enum Kind: Sendable {
       case raft(PersistToken)
-      /// The record that begins a new replica.
+      /// Completes the record that creates a new replica.
       case made
-      /// The record that switches the replica to the generation of an installed snapshot.
+      /// Completes the record that switches the replica to the generation of an installed snapshot.
       case reset
-      /// The record that says that the replica is gone: its state may go too.
+      /// Completes the record that marks the replica as removed. Its state may then be deleted.
       case removed(GroupID)
-      /// Entries of the ap replica of a partition.
+      /// Completes entries of a partition's ap replica.
       case partition(PartitionID, sequence: UInt64)
     }
 
@@ -29,9 +30,9 @@ struct LogBatch: Sendable {
 
   private(set) var records: [LogRecord] = []
   private(set) var completions: [Completion] = []
-  /// By completion: how many of the records came before it.
+  /// For each completion, the number of records that precede it.
   private var recordsBefore: [Int] = []
-  /// Encoded size of the records.
+  /// Encoded size of the records, in bytes.
   private(set) var bytes = 0
 
   var isEmpty: Bool { records.isEmpty }
@@ -46,8 +47,8 @@ struct LogBatch: Sendable {
     recordsBefore.append(records.count)
   }
 
-  /// Takes the first records, of at most `maxBytes`, and at least one; with them what they
-  /// complete. `nil` where there is none.
+  /// Removes and returns the first records together with their completions, or returns `nil` if
+  /// there are no records. The batch is limited to `maxBytes` but always has at least one record.
   mutating func take(maxBytes: Int) -> LogBatch? {
     guard !isEmpty else { return nil }
     var taken = LogBatch()

@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVCommand
 
-/// What ap replicas have said of the moves under way, at the leader of the meta group: it decides
-/// when the next stage may begin.
+/// Collects the progress reports of ap replicas during replica moves, and decides when a move may
+/// advance to its next stage. Runs on the leader of the meta group.
 struct MoveLedger: Sendable {
   private struct Entry: Sendable {
     var group: GroupID
@@ -16,7 +16,7 @@ struct MoveLedger: Sendable {
     var plantedFault: PlantedFault?
   #endif
 
-  /// What follows from a report by itself.
+  /// Records a report. Returns the command to propose if the report alone concludes a move.
   mutating func take(_ report: MoveReport) -> MetaCommand? {
     switch report.fact {
     case .concluded: return .concludeMove(report.group, number: report.number)
@@ -39,7 +39,8 @@ struct MoveLedger: Sendable {
     }
   }
 
-  /// Moves that can go on, and forgets what has been said of others.
+  /// Returns commands for the moves that can advance. Discards reports about moves that are no
+  /// longer in the cluster map.
   mutating func next(_ map: ClusterMap) -> [MetaCommand] {
     guard !entries.isEmpty else { return [] }
     entries.removeAll { entry in
@@ -63,7 +64,8 @@ struct MoveLedger: Sendable {
     return commands
   }
 
-  /// `nil`: not yet. All replicas have to say so, but for those that are given up for lost.
+  /// Returns the move's next stage, or `nil` if the move must wait. Every replica involved must
+  /// report that it is ready, except replicas that were declared lost.
   private static func stage(
     after move: ReplicaMove, of set: ReplicaSet, _ members: [MemberRecord], _ said: [Entry]
   ) -> MoveStage? {
@@ -75,7 +77,7 @@ struct MoveLedger: Sendable {
     }
     let (present, next) = (members.live(of: set.voters), members.live(of: move.voters))
     let joining = next.filter { !present.contains($0) }
-    // Where one that is to come is lost meanwhile, another move takes the place of this one.
+    // If one of the new replicas has been declared lost, another move will replace this one.
     guard next.count == move.voters.count else { return nil }
     switch move.stage {
     case .announced:
@@ -85,7 +87,8 @@ struct MoveLedger: Sendable {
     case .joint:
       let all = present + joining
       guard haveJoined(all) else { return nil }
-      // Whatever one that knew less has written is then on all that stay.
+      // Wait until the stable time of every replica in the new set has reached `since`. They then
+      // have every write from coordinators that did not know about the move.
       let since = all.compactMap { standing($0)?.since }.max() ?? .zero
       return next.allSatisfy { (standing($0)?.stable ?? .zero) >= since } ? .ready : nil
     case .ready: return nil

@@ -1,14 +1,14 @@
 internal import KVBase
 internal import KVWire
 
-/// Reads that the interpreter carries out, by number: the slot of the read, and how often the slot
-/// was used before, so that an answer is given once.
+/// The state reads that the driver is executing. A read's number combines its slot with the slot's
+/// use count, so that each read is completed only once.
 struct OpenReads: Sendable {
   struct Read: Sendable {
     var replica: ReplicaHandle
     var caller: Caller
     var receipt: Receipt
-    /// Of the budget, until it is answered.
+    /// Bytes charged to the read budget until the read completes.
     var bytes: Int
   }
 

@@ -1,15 +1,15 @@
 package import KVBase
 
-/// The payloads of PEER frames that a turn sends: what all groups of the node have to say to
-/// another node goes into one frame, or a few where one would be too long, with what the messages
-/// have in common said once in each. The buffers are kept from turn to turn.
+/// The payloads of the PEER frames to send in one event loop iteration. The messages of all groups
+/// to the same node share one frame, or several if one would be too long. Fields that consecutive
+/// messages have in common are encoded once per frame. The buffers are reused across iterations.
 package struct PeerFrames: Sendable {
   private struct Lane: Sendable {
     var connection: ConnectionID
     var writer = ByteWriter()
-    /// Where frames end, but for the last one.
+    /// The end offset of every frame except the last.
     var boundaries: [Int] = []
-    /// Of the last message, where the next one can share it.
+    /// The envelope of the last message, if the next message may share it.
     var envelope: PeerEnvelope?
 
     mutating func append(_ message: PeerPayload) {
@@ -17,7 +17,7 @@ package struct PeerFrames: Sendable {
       message.encode(after: &envelope, into: &writer)
       let start = boundaries.last ?? 0
       guard writer.count - start > Limits.peerFrameBytes, mark > start else { return }
-      // It begins a frame of its own, where it shares nothing with what came before.
+      // The frame is too long, so encode the message again, with a full envelope, in a new frame.
       boundaries.append(mark)
       writer.truncate(to: mark)
       envelope = nil
@@ -41,7 +41,8 @@ package struct PeerFrames: Sendable {
     lanes[lane(of: connection)].append(message)
   }
 
-  /// Few nodes: found by looking at each. Lanes of earlier connections are used again.
+  /// Returns the lane for a connection, reusing an empty lane if possible. A linear search suffices
+  /// because there are few nodes.
   private mutating func lane(of connection: ConnectionID) -> Int {
     var unused: Int?
     for at in lanes.indices {
@@ -56,7 +57,8 @@ package struct PeerFrames: Sendable {
     return unused
   }
 
-  /// Visits every frame, in the order in which they must be sent on its connection.
+  /// Calls `body` for every frame, in the order in which the frames must be sent on each
+  /// connection.
   package func forEach(
     _ body: (_ on: ConnectionID, _ writer: ByteWriter, _ range: Range<Int>) -> Void
   ) {

@@ -1,25 +1,28 @@
 internal import KVBase
 internal import KVCommand
 
-/// What a shard knows of the other nodes: who can be sent to, and since when. Told by the host.
+/// The shard's view of the other nodes: which are reachable, and since when. The host keeps it up
+/// to date.
 struct PeerTable: Sendable {
   struct Peer: Sendable {
     let node: NodeID
-    /// The connection to send on; `nil`: it can't be reached.
+    /// The connection to send on; `nil` if the peer is unreachable.
     var connection: ConnectionID?
-    /// Nobody listens at its address.
+    /// Whether connections to the peer's address are refused.
     var isRefusing = false
-    /// Since when it is up or down.
+    /// The time at which the peer last became reachable or unreachable.
     var since: Instant
-    /// When a frame of it last came. An idle node answers a PING every `Limits.peerPingInterval`.
+    /// The time of the last frame from the peer. Even an idle node responds to a PING every
+    /// `Limits.peerPingInterval`.
     var heardAt = Instant.zero
   }
 
   private(set) var peers: [Peer] = []
-  /// Those that the failure detector finds suspect, down or stopped. They are asked last and are
-  /// handed no leadership; no quorum is counted differently for it.
+  /// Nodes that the failure detector considers suspect, down or stopped. They are queried last and
+  /// are not chosen as preferred leaders. Suspicion never changes how a quorum is counted.
   var suspected: [NodeID] = []
-  /// As the map has them: a node that is heard may have lost a replica with its disk.
+  /// The members in the cluster map. They are needed because a reachable node may have lost a
+  /// replica together with its disk.
   var members: [MemberRecord] = []
 
   func connection(to node: NodeID) -> ConnectionID? {
@@ -27,12 +30,12 @@ struct PeerTable: Sendable {
     return nil
   }
 
-  /// Whether a node can be sent to, and could for at least so long.
+  /// Returns whether `node` has been reachable for at least `time`.
   func isUp(_ node: NodeID, for time: TimeAmount, now: Instant) -> Bool {
     peers.contains { $0.node == node && $0.connection != nil && now - $0.since >= time }
   }
 
-  /// When the last one came up of those that are.
+  /// The most recent time at which any currently reachable peer became reachable.
   var lastUp: Instant {
     var last = Instant.zero
     for peer in peers where peer.connection != nil { last = max(last, peer.since) }
@@ -58,8 +61,8 @@ struct PeerTable: Sendable {
     for at in peers.indices where peers[at].node == node { peers[at].heardAt = now }
   }
 
-  /// Whether a majority of these voters is on this node, or on nodes that can be sent to and were
-  /// heard from after `time`.
+  /// Returns whether a majority of `voters` is on this node, or on reachable nodes that have sent a
+  /// frame after `time`.
   func hearsMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
     let heard = members.live(of: voters).count { voter in
       voter.node == own
@@ -70,7 +73,7 @@ struct PeerTable: Sendable {
 
   mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
 
-  /// Such as `1 of 3 replicas reachable; n2 down for 12 s`.
+  /// Describes the voters' reachability, for example `1 of 3 replicas reachable; n2 down for 12 s`.
   func describe(_ voters: [ReplicaID], own: NodeID, now: Instant) -> String {
     var reachable = 0
     var absent = ""

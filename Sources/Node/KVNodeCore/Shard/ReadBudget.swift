@@ -1,21 +1,20 @@
 internal import KVBase
 internal import KVCommand
 
-/// What reads that are not answered yet hold in memory, in the node and of each connection: from
-/// the request until its answer, whether it waits for a round, for an index, or for a thread that
-/// reads.
+/// Limits the memory that pending reads hold, per node and per connection. A read is charged from
+/// its request until its reply, whether it waits for a heartbeat round, an index or a read thread.
 ///
-/// A waiting read has a buffer of its own at the latest when it has waited for
-/// `WaitingReads.longestAttachment`, so what is counted here is what is held.
+/// A waiting read stops retaining its connection's receive buffer after at most
+/// `WaitingReads.longestAttachment`, so the charged bytes match the memory actually held.
 struct ReadBudget: Sendable {
-  /// What a read takes beside its keys: its place in the queues, and the caller.
+  /// Bytes charged per read in addition to its keys, for its queue slots and its caller.
   private static let overhead = 256
 
   private var bytes = 0
-  /// For look-up only.
+  /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
   private var connections: [ConnectionID: Int] = [:]
 
-  /// What a read counts for.
+  /// Returns the bytes to charge for a read.
   static func cost(of command: ReadCommand) -> Int {
     switch command {
     case .get(_, let key): overhead + key.count
@@ -25,7 +24,7 @@ struct ReadBudget: Sendable {
     }
   }
 
-  /// False where the node, or the connection, holds too much for one more.
+  /// Charges a read. Returns false if that would exceed the node's or the connection's limit.
   mutating func take(_ cost: Int, for connection: ConnectionID) -> Bool {
     guard bytes + cost <= Limits.heldReadBytes else { return false }
     let held = connections[connection, default: 0]

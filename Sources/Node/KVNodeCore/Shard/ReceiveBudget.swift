@@ -1,19 +1,19 @@
-/// Paces the snapshots and the copies of ap replicas that a node receives.
+/// Rate-limits the snapshots and ap replica copies that a node receives.
 ///
-/// Both are pulled, one piece at a time. Whoever receives a piece gets a ticket, and asks for the
-/// next one when the rate has covered all that came before. So transfers take turns, and the node
-/// is ahead of its rate by a piece or two for each of them.
+/// Both are pulled one chunk at a time. The receiver of a chunk gets a ticket, and requests the
+/// next chunk once the allowance covers all bytes received before that chunk. Concurrent transfers
+/// therefore take turns, and the node exceeds its rate by only one or two chunks per transfer.
 struct ReceiveBudget: Sendable {
   struct Ticket: Sendable {
     fileprivate var bytes: UInt64 = 0
     init() {}
   }
 
-  /// Since the node started.
+  /// Total bytes received since the node started.
   private(set) var receivedBytes: UInt64 = 0
   private var allowedBytes: UInt64 = 0
 
-  /// What is not used is not saved up.
+  /// Allows `bytes` more. Unused allowance does not accumulate.
   mutating func refill(_ bytes: Int) {
     allowedBytes = min(allowedBytes, receivedBytes) + UInt64(bytes)
   }

@@ -1,9 +1,9 @@
-/// Names a replica of a shard: its slot, and how often the slot had been used before. A late answer
-/// for a replica that has left the slot names an earlier generation of it, and is dropped.
+/// Identifies a replica in a shard by its slot and the slot's generation, which counts earlier uses
+/// of the slot. A late completion for a removed replica has an older generation and is dropped.
 struct ReplicaHandle: Hashable, Sendable {
   var slot: Int32
   var generation: UInt32
 
-  /// Of no slot.
+  /// A handle that refers to no slot.
   static let none = ReplicaHandle(slot: -1, generation: 0)
 }

@@ -1,26 +1,26 @@
 internal import KVBase
 
-/// The replicas of a shard, by slot. A slot is used again when its replica has gone, under the next
-/// generation, so that what comes late for the earlier one is told apart.
+/// The cp replicas of a shard, indexed by slot. The slot of a removed replica is reused with the
+/// next generation, so that late completions for the old replica can be recognized.
 struct ReplicaTable: Sendable {
   private var groups: [RaftGroup] = []
-  /// By slot.
+  /// The current generation of each slot.
   private var generations: [UInt32] = []
   private var isLive: [Bool] = []
   private var free: [Int] = []
-  /// By group; -1: no replica here.
+  /// The slot of each group, indexed by group ID; -1 if this node has no replica of the group.
   private var slots: [Int32] = []
-  /// By group: the generation that the next replica's state begins with, so that what was applied
-  /// for an earlier one is told apart.
+  /// For each group, the state generation with which its next replica starts. This distinguishes
+  /// the new replica's apply results from those of an earlier replica.
   private var nextStates: [Generation] = []
 
-  /// Changed in place.
+  /// Accesses the replica in place, without copying it.
   subscript(slot: Int) -> RaftGroup {
     _read { yield groups[slot] }
     _modify { yield &groups[slot] }
   }
 
-  /// Slots in use, in order.
+  /// The slots in use, in ascending order.
   var live: LiveSlots { LiveSlots(isLive: isLive) }
   var isEmpty: Bool { free.count == groups.count }
 
@@ -37,7 +37,7 @@ struct ReplicaTable: Sendable {
     return Int(slots[at])
   }
 
-  /// The slot that a handle names; `nil`: its replica has gone.
+  /// Returns the slot that a handle refers to, or `nil` if its replica has been removed.
   func slot(of handle: ReplicaHandle) -> Int? {
     let slot = Int(handle.slot)
     guard slot >= 0, slot < groups.count, isLive[slot], generations[slot] == handle.generation
@@ -47,7 +47,7 @@ struct ReplicaTable: Sendable {
     return slot
   }
 
-  /// The handle of the replica that is added next.
+  /// The handle that the next added replica will have.
   var nextHandle: ReplicaHandle {
     guard let slot = free.last else {
       return ReplicaHandle(slot: Int32(groups.count), generation: 0)
@@ -71,14 +71,15 @@ struct ReplicaTable: Sendable {
     slots[Int(group.group.rawValue)] = group.handle.slot
   }
 
-  /// A new replica of the group begins with a later one.
+  /// Records a used state generation, so that a new replica of the group starts with a later one.
   mutating func note(_ generation: Generation, of group: GroupID) {
     let group = Int(group.rawValue)
     while nextStates.count <= group { nextStates.append(Generation(1)) }
     nextStates[group] = max(nextStates[group], generation.next)
   }
 
-  /// What the slot held stays in it until it is used again, and nothing reaches it.
+  /// Frees a slot. The old replica stays in memory until the slot is reused, but receives no
+  /// inputs.
   mutating func remove(_ slot: Int) {
     let group = groups[slot].group
     note(groups[slot].highestGeneration, of: group)
@@ -88,7 +89,8 @@ struct ReplicaTable: Sendable {
     free.append(slot)
   }
 
-  /// By group; 0: this node holds no replica, or knows of no leader.
+  /// Returns the leader of each group, indexed by group ID. The value is 0 if this node has no
+  /// replica of the group or knows of no leader.
   func leaders(of count: Int) -> [NodeID] {
     var leaders = Array(repeating: NodeID(0), count: count)
     for slot in live {

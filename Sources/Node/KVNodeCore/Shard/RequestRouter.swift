@@ -4,9 +4,9 @@ internal import KVPlacement
 internal import KVSaga
 internal import KVWire
 
-/// Where a client's request goes: decoded, checked against the map, and sent to the engine of its
-/// partition. Checks against the map come before a command is proposed, since maps reach replicas
-/// at different times.
+/// Validates a decoded client request against the cluster map and routes it to the engine of its
+/// partition. Validation happens before a command is proposed, because replicas receive new cluster
+/// maps at different times.
 struct RequestRouter: Sendable {
   enum Route: Sendable {
     case map
@@ -15,21 +15,22 @@ struct RequestRouter: Sendable {
     case engine(GroupID, EngineRequest)
     case partition(PartitionID, QuorumRequest)
     case refused(Failure)
-    /// There is no map yet: see `unformed`.
+    /// There is no cluster map yet; the reply is `notServing`.
     case unformed
   }
 
   private let node: NodeID
-  /// How long a read waits that names no deadline.
+  /// The timeout for reads that specify no deadline.
   private let readTimeout: TimeAmount
   private(set) var map: ClusterMap
-  /// Of the map, for every request: by group, and how many.
+  /// The epoch of each group and the number of partitions, cached from the cluster map because
+  /// every request needs them.
   private var epochs: [Epoch] = []
   private var partitions = 0
-  /// The node may take part.
+  /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
   private var isFenced = false
-  /// What it waits for as long as it does not serve.
+  /// The reason that the node is not serving yet, for error messages.
   private var waitsFor = "it has just been started"
 
   init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap) {
@@ -86,7 +87,8 @@ struct RequestRouter: Sendable {
     {
       return .refused(failure)
     }
-    // Before the level: a node that has not heard of a new ap keyspace does not know its levels.
+    // Check the keyspace before the consistency level. A node that does not know a new ap keyspace
+    // yet would otherwise reject that keyspace's valid levels.
     if let target = command.target, let failure = problem(withKeyspace: target.keyspace) {
       return .refused(failure)
     }
@@ -117,7 +119,8 @@ struct RequestRouter: Sendable {
     return .engine(.meta, .mutate(encoded))
   }
 
-  /// What a client asks of a saga is a put under its id, into the keyspace of sagas.
+  /// Validates a saga request, which is a put into the sagas keyspace with the saga's ID as the
+  /// key.
   private func problem(withSaga id: Bytes, _ mutation: KeyMutation) -> Failure? {
     guard id.count <= Limits.sagaIDBytes else {
       return Self.malformed("the id of a saga has at most \(Limits.sagaIDBytes) bytes")
@@ -152,7 +155,7 @@ struct RequestRouter: Sendable {
         return Failure(
           .notFound, .unknownKeyspace, notStarted: true, "keyspace \(id.rawValue) was dropped")
       }
-      // Ids rise: one that is not given yet is of a newer map.
+      // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
       if id >= map.nextKeyspace { return mapBehind }
       return Failure(
         .notFound, .unknownKeyspace, notStarted: true,
@@ -183,7 +186,7 @@ struct RequestRouter: Sendable {
       group = named
     case .pending(let plain):
       let route = route(plain, request, now: now)
-      // In an ap keyspace nothing is pending.
+      // An ap keyspace has no pending values, so the plain read's route applies.
       guard case .engine(let group, .read(_, let terms)) = route else { return route }
       return .engine(group, .read(command, terms))
     }
@@ -215,10 +218,10 @@ struct RequestRouter: Sendable {
     Failure(.invalidArgument, .malformed, notStarted: true, text)
   }
 
-  // MARK: Refusals
+  // MARK: Errors
 
-  /// What stands against any work, on whatever group. `successor`: who leads it now, where this
-  /// node shuts down.
+  /// Returns an error if the node cannot start the request, for reasons that apply to any group.
+  /// `successor` is the group's current leader, which is reported if this node is shutting down.
   func refusal(
     of group: GroupID, _ request: Request, successor: NodeID?, _ context: borrowing ShardContext
   ) -> Failure? {
@@ -238,7 +241,7 @@ struct RequestRouter: Sendable {
     return nil
   }
 
-  /// The node does not serve yet.
+  /// The error for a node that is not serving yet.
   var unformed: Failure {
     Failure(
       .unavailable, .starting, notStarted: true,
@@ -253,7 +256,8 @@ struct RequestRouter: Sendable {
       retryAfter: .milliseconds(20))
   }
 
-  /// The client was routed by another map, or by none: what it needs to turn right.
+  /// Returns the error for a client that routed with a different cluster map or with none. The
+  /// error includes the group's replicas, so that the client can reroute the request.
   func notReplica(of group: GroupID) -> Failure {
     guard let set = map.replicaSet(of: group) else {
       return Failure(

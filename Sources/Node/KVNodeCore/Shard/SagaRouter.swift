@@ -2,23 +2,24 @@ internal import KVBase
 internal import KVCommand
 internal import KVSaga
 
-/// Takes an entry of a saga to where it is carried out: the log of a group that is led here, an ap
-/// replica here, or another node.
+/// Routes a saga entry to the place that executes it: the log of a group that this node leads, a
+/// local ap replica, or another node.
 struct SagaRouter: Sendable {
-  /// How long what is said of sagas goes to the same node, where several could take it.
+  /// If several nodes could handle a saga message, the choice of node changes at this interval.
   private static let turn = TimeAmount.seconds(3)
 
   private var writes = SagaWrites()
 
-  /// `entry`: that of the post, decoded. Answers the slot of the group that it was proposed to.
+  /// Delivers or forwards an envelope. `entry` is the envelope's decoded entry. Returns the slot of
+  /// the group to which the entry was proposed, or `nil` if it was not proposed on this node.
   mutating func deliver(
     _ post: SagaPost, _ entry: SagaEntry, _ map: ClusterMap, now: Now,
     _ table: inout ReplicaTable, _ quorums: inout QuorumPlane, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) -> Int? {
     let slot = table.slot(of: post.group)
-    // Where several nodes could take it, another one every few seconds: one that is reached need
-    // not be able to help.
+    // Rotate among the candidate nodes every few seconds, because a reachable node may still be
+    // unable to handle the message.
     let turn = Int(now.instant.nanoseconds / Self.turn.nanoseconds % 1024)
     if case .message(let message, _) = entry, let attempt = message.quorumAttempt {
       if slot == nil || post.hops == 0 && turn % 2 == 1 {
@@ -38,7 +39,7 @@ struct SagaRouter: Sendable {
     return slot
   }
 
-  /// `leader`: of the group, where that is known.
+  /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.
   private static func forward(
     _ post: SagaPost, to leader: NodeID?, turn: Int, _ map: ClusterMap,
     _ context: borrowing ShardContext, _ outputs: inout NodeOutputs
@@ -54,7 +55,7 @@ struct SagaRouter: Sendable {
     outputs.peerFrames.append(.saga(next), on: connection)
   }
 
-  /// A step in an ap keyspace.
+  /// Executes a saga step in an ap keyspace through the local ap replica.
   private mutating func write(
     _ message: SagaMessage, attempt: UInt32, in group: GroupID, _ map: ClusterMap, now: Now,
     _ quorums: inout QuorumPlane, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -77,7 +78,8 @@ struct SagaRouter: Sendable {
       request, of: partition, caller: caller, now: now, &context, &outputs)
   }
 
-  /// What the node has asked itself for sagas goes to their homes.
+  /// Converts the replies to this node's internal ap requests into responses to the saga
+  /// coordinators.
   mutating func takeOwnReplies(_ context: inout ShardContext, _ outputs: inout NodeOutputs) {
     for (stream, reply) in outputs.ownReplies {
       guard let answer = writes.ended(stream, reply) else { continue }

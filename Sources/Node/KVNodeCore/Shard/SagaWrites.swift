@@ -4,30 +4,33 @@ internal import KVQuorum
 internal import KVSaga
 internal import KVWire
 
-/// Steps of sagas in ap keyspaces: this node asks its own replica for them, as a client would.
+/// Executes saga steps in ap keyspaces. This node sends each step to its own ap replica, as a
+/// client would.
 ///
-/// A step has one version, however often its home sends it: a coordinator reserves one, the home
-/// writes it down, and only then the step is written, with this one. Else a retry would replace
-/// what others have written since. When replicas are stable past that version none takes it any
-/// more, and what the record is says whether the step took effect.
+/// A step is always written with the same version, however often it is resent. Otherwise a retry
+/// would overwrite later writes by others. An ap replica first reserves a version, the saga's
+/// coordinator partition records it, and only then is the step written with that version. Once the
+/// stable time has passed the version, no replica accepts it any more, and the stored record shows
+/// whether the step took effect.
 struct SagaWrites: Sendable {
-  /// How long a replica has to answer; then the home sends the step again.
+  /// The deadline for a request to the ap replica. After a timeout the saga's coordinator resends
+  /// the step.
   private static let patience = TimeAmount.seconds(2)
 
   private struct Open: Sendable {
     var stream: UInt32
     var message: SagaMessage
-    /// The record is looked at, and nothing is written.
+    /// Whether the request only reads the record, to find out if the step took effect.
     var isLook: Bool
-    /// From then on no answer is expected.
+    /// No reply is expected after this time.
     var until: Instant
   }
 
   private var open: [Open] = []
   private var lastStream: UInt32 = 0
 
-  /// What to ask the replica; `nil`: it is being asked, or there is too much to do. `stable`: of
-  /// the replica.
+  /// Returns the request to send to the ap replica, or `nil` if the same request is already pending
+  /// or too many are. `stable` is the replica's stable time.
   mutating func begin(
     _ message: SagaMessage, in keyspace: KeyspaceDescriptor, stable: HybridTime, now: Instant
   ) -> (QuorumRequest, Caller)? {
@@ -60,7 +63,8 @@ struct SagaWrites: Sendable {
     return (request, Caller(connection: .own, stream: lastStream))
   }
 
-  /// What to tell the home; `nil`: nothing, and it sends the step again.
+  /// Converts the ap replica's reply into a response to the saga's coordinator. Returns `nil` if
+  /// there is nothing to report; the coordinator then resends the step.
   mutating func ended(_ stream: UInt32, _ reply: Reply) -> SagaAnswer? {
     guard let at = open.firstIndex(where: { $0.stream == stream }) else { return nil }
     let ended = open.remove(at: at)
@@ -81,12 +85,13 @@ struct SagaWrites: Sendable {
     .applied(.written(version: LogIndex(version.time.rawValue)))
   }
 
-  /// The replica is stable past `version`. `found`: of the record that is there.
+  /// Determines the outcome of a step after the stable time has passed its `version`. `found` is
+  /// the version of the stored record, or `nil` if there is no record.
   private static func judge(
     _ found: Version?, of operation: SagaOperation, _ version: Version, attempt: UInt32
   ) -> SagaAnswer.Body {
     if let found {
-      // What is newer has replaced it, or would have.
+      // A newer version counts as success: it overwrote the step's write, or would have.
       return found >= version ? .step(attempt: 0, applied(version)) : .outdated(version)
     }
     if case .delete = operation.mutation { return .step(attempt: 0, applied(version)) }

@@ -8,12 +8,13 @@ internal import KVSaga
 internal import KVState
 internal import KVWire
 
-/// What a worker of a node runs: the router, the engines of its partitions, and their timers.
+/// The part of a node that one worker runs: the request router, the engines of its partitions, and
+/// their timers.
 ///
-/// Every input goes to the engine that it names, which appends what it asks for; the engine is then
-/// `dirty`, and `finishTurn` lets each dirty engine end the turn (write its entries, begin its read
-/// round, hand entries to apply). So a turn makes one log write and one frame for each peer of what
-/// all groups gathered.
+/// Each input goes to the engine that it addresses, which appends its outputs and is marked
+/// `dirty`. At the end of the event loop iteration, `finishTurn` lets each dirty engine write its
+/// entries, start its heartbeat round for reads and dispatch entries for applying. One iteration
+/// therefore produces one log write and one frame per peer for all groups together.
 struct Shard: Sendable {
   private var table = ReplicaTable()
   private var context: ShardContext
@@ -23,7 +24,7 @@ struct Shard: Sendable {
   private var ledger = MoveLedger()
   private var random: SeededRandom
   private let raftSettings: RaftSettings
-  /// Slots that were given an input in this turn.
+  /// Slots that received an input in this event loop iteration.
   private var dirty: [Int] = []
   private var isDirty: [Bool] = []
   private var timers = ShardTimers()
@@ -82,10 +83,12 @@ struct Shard: Sendable {
 
   // MARK: Requests
 
-  /// What a request asks of the node as a whole; `nil`: it was answered, or goes its way.
+  /// A request about the node as a whole, to which the caller of `request` must reply.
   enum NodeQuestion: Sendable { case map, status, health }
 
-  /// The payload of a REQUEST frame. What can't be decoded is answered, and harms nobody else.
+  /// Handles the payload of a REQUEST frame. Returns a query if the request is about the node as a
+  /// whole, and `nil` if it has been replied to or passed to an engine. A request that cannot be
+  /// decoded gets an error reply and does not affect other requests.
   mutating func request(
     _ payload: Bytes, caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) -> NodeQuestion? {
@@ -126,9 +129,10 @@ struct Shard: Sendable {
     return nil
   }
 
-  // MARK: Inputs of the interpreter
+  // MARK: Inputs from the driver
 
-  /// The payload of a PEER frame. An error closes that connection.
+  /// Handles the payload of a PEER frame. An error closes the connection on which the frame
+  /// arrived.
   mutating func peerFrame(
     from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
   ) throws(WireError) {
@@ -152,7 +156,7 @@ struct Shard: Sendable {
     }
   }
 
-  /// `end`: of the log, with all of this.
+  /// Reports that a log batch is durable. `end` is the log position after the batch.
   mutating func persisted(
     _ completions: [LogBatch.Completion], bytes: Int, end: LogPosition, now: Now,
     _ outputs: inout NodeOutputs
@@ -164,7 +168,7 @@ struct Shard: Sendable {
         continue
       }
       if case .removed(let group) = completion.kind {
-        // Unless a new replica of the group has been added meanwhile.
+        // Delete the group's state, unless a new replica of the group has been added meanwhile.
         if table.slot(of: group) == nil { outputs.removals.append(group) }
         continue
       }
@@ -197,14 +201,15 @@ struct Shard: Sendable {
   mutating func readDone(_ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs) {
     guard let read = context.reads.finish(number) else { return }
     context.readBudget.giveBack(read.bytes, of: read.caller.connection)
-    // What was read after the replica had gone may be nothing, or another one's state.
+    // If the replica was removed meanwhile, the result may be empty or from another replica's
+    // state.
     guard let found, let slot = table.slot(of: read.replica) else {
       return outputs.fail(read.caller, Refusals.removed(read.receipt.group, context.node))
     }
     table[slot].readDone(read, found, &outputs)
   }
 
-  /// A client's connection is gone: nobody waits for its reads.
+  /// Discards the reads of a closed client connection.
   mutating func clientLeft(_ connection: ConnectionID) {
     guard context.readBudget.isHeld(by: connection) else { return }
     for slot in table.live { table[slot].clientLeft(connection, &context) }
@@ -230,7 +235,7 @@ struct Shard: Sendable {
     table[slot].snapshotStep(id, step, now: now, &context, &outputs)
   }
 
-  // MARK: Inputs of the host
+  // MARK: Inputs from the host
 
   mutating func step(_ input: ShardInput, now: Now, _ outputs: inout NodeOutputs) {
     switch input {
@@ -297,7 +302,7 @@ struct Shard: Sendable {
     let new = NodeRecovery.Group(
       new: group, generation: table.nextGeneration(of: group), configuration: configuration,
       map: map)
-    // In the log before anything else of this replica.
+    // The reset record must precede all other log records of this replica.
     context.log.append(
       .reset(
         group, generation: new.log.generation, index: .zero, term: .zero,
@@ -318,7 +323,7 @@ struct Shard: Sendable {
     context.snapshots.closed(of: handle)
     timers.remove(slot)
     table.remove(slot)
-    // What is there under this name from now on has another log.
+    // Drop pending compactions, because a future replica of this group will have a different log.
     outputs.compactions.removeAll { $0.group == group }
     context.log.append(.removed(group))
     context.log.append(LogBatch.Completion(replica: handle, kind: .removed(group)))
@@ -328,8 +333,9 @@ struct Shard: Sendable {
     router.update(map)
     context.peers.members = map.members
     for slot in table.live { setPreferredLeader(slot) }
-    // A new disk replays maps from before the move that added it. The ap replicas that these name
-    // here were on an earlier disk, and an empty one must not answer for them.
+    // A new data directory replays cluster maps from before the move that added it. The ap replicas
+    // that those maps place on this node were on an earlier disk, and an empty replica must not
+    // serve requests in their place.
     let addedBy = table.slot(of: .meta).map { table[$0].identity.id.ordinal } ?? 0
     if map.isFormed, map.lastMove >= addedBy { quorums.update(map, own: context.node) }
   }
@@ -356,7 +362,7 @@ struct Shard: Sendable {
     }
   }
 
-  // MARK: Moves
+  // MARK: Replica moves
 
   private mutating func followMap(isCurrent: Bool, now: Now, _ outputs: inout NodeOutputs) {
     guard router.map.isFormed, !context.isShuttingDown else { return }
@@ -386,16 +392,17 @@ struct Shard: Sendable {
     if leadsMeta { for command in ledger.next(router.map) { propose(command, now: now) } }
   }
 
-  /// Makes a replica that a move names here, with nothing in it: the group's leader brings the
-  /// rest. Removes one that has no place in the group any more. That of the meta group stays:
-  /// without it the node knows nothing.
+  /// Creates or removes this node's replica of a group to match the cluster map. A replica that a
+  /// move adds starts empty and is filled by the group's leader. A replica that is no longer in the
+  /// replica set is removed, except for the meta group's, without which the node cannot learn the
+  /// cluster map.
   private mutating func arrange(
     _ group: GroupID, as set: ReplicaSet, now: Instant, _ outputs: inout NodeOutputs
   ) {
     if let slot = table.slot(of: group) {
       if group != .meta, !set.names(table[slot].identity.id) { removeReplica(group, &outputs) }
     } else if let id = set.move?.replica(on: context.node), id.ordinal > 0,
-      // The disk before this one had it: another move follows.
+      // Skip a replica that was lost with this node's previous disk; another move will follow.
       router.map.member(context.node)?.hasLost(id) == false
     {
       let empty = ReplicaSet(epoch: set.epoch, voters: [], learners: [id])
@@ -403,7 +410,8 @@ struct Shard: Sendable {
     }
   }
 
-  /// Tells the leader of the meta group, again and again until the map has it.
+  /// Sends a move report to the meta group's leader. The caller repeats the report until the
+  /// cluster map reflects it.
   private mutating func tell(
     _ fact: MoveReport.Fact, of group: GroupID, _ number: UInt32, _ replica: ReplicaID, now: Now,
     _ outputs: inout NodeOutputs
@@ -439,7 +447,7 @@ struct Shard: Sendable {
     }
   }
 
-  // MARK: Time and turns
+  // MARK: Ticks and flushing
 
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
     for slot in table.live where table[slot].mayApply() { touch(slot) }
@@ -450,7 +458,7 @@ struct Shard: Sendable {
     quorums.tick(now: now, &context, &outputs)
   }
 
-  /// Gives what leaders have to say of sagas to whoever leads the group that it is for.
+  /// Routes each entry in the saga outbox to the leader of its destination group.
   private mutating func deliverSagaMail(now: Now, _ outputs: inout NodeOutputs) {
     let mail = context.sagaMail
     context.sagaMail = []
@@ -474,11 +482,11 @@ struct Shard: Sendable {
     if let slot { touch(slot) }
   }
 
-  /// Ends a turn: what is to be written.
+  /// Ends an event loop iteration, in which all engines emit their pending writes and messages.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
     finishGroups(now: now, &outputs)
     quorums.finishTurn(now: now, &context, &outputs)
-    // What sagas are told of it may be for groups here.
+    // The ap plane may have replied to saga steps, and the responses may be for local groups.
     if !outputs.ownReplies.isEmpty { finishGroups(now: now, &outputs) }
     for replica in context.applyTurn.turnEnded() {
       if let slot = table.slot(of: replica) { touch(slot) }
@@ -488,40 +496,41 @@ struct Shard: Sendable {
   private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
     if !outputs.ownReplies.isEmpty { sagas.takeOwnReplies(&context, &outputs) }
     if !context.sagaMail.isEmpty { deliverSagaMail(now: now, &outputs) }
-    // Ending a turn touches no further replica, so one pass does.
+    // Finishing one replica marks no other replica dirty, so one pass is enough.
     for slot in dirty {
       isDirty[slot] = false
-      // It may have been removed in this turn.
+      // The replica may have been removed during this iteration.
       guard table.isLive(slot) else { continue }
       timers.rearm(slot, table[slot].finishTurn(now: now, &context, &outputs))
     }
     dirty.removeAll(keepingCapacity: true)
   }
 
-  /// The latest map, where one was applied since this was last asked for.
+  /// Returns the latest cluster map if one was applied since the previous call.
   mutating func takeAppliedMap() -> ClusterMap? {
     defer { context.appliedMap = nil }
     return context.appliedMap
   }
 
-  /// The records and completions of the turn, or the first of many; `nil`: there are none left.
+  /// Returns the next batch of log records and completions to write, or `nil` if there is none. One
+  /// event loop iteration may produce several batches.
   mutating func takeLogBatch() -> LogBatch? {
     guard let batch = context.log.take(maxBytes: Limits.logWriteBytes) else { return nil }
     context.logBytesOnTheirWay += batch.bytes
     return batch
   }
 
-  // MARK: What it says of itself
+  // MARK: Status
 
   mutating func metaStatus(now: Instant) -> MetaStatus {
     guard let slot = table.slot(of: .meta) else { return MetaStatus() }
     return table[slot].status(now: now)
   }
 
-  /// What HELLO says of the meta group's replica here.
+  /// The state of this node's meta group replica, as reported in HELLO.
   var standing: Hello.Standing { table.slot(of: .meta).map { table[$0].standing } ?? .blank }
 
-  /// Nothing is left to do for a node that shuts down.
+  /// Whether a node that is shutting down has no work left.
   var isDrained: Bool {
     let hasOthers = context.peers.hasAnyUp
     return context.reads.isEmpty && quorums.isDrained

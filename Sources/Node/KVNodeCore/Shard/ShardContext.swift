@@ -4,31 +4,32 @@ internal import KVLog
 internal import KVRaft
 internal import KVWire
 
-/// One replica of one group, as messages name it.
+/// Identifies one replica of one group in messages.
 struct ReplicaIdentity: Hashable, Sendable {
   let group: GroupID
   let id: ReplicaID
 }
 
-/// What the engines of a shard share: what the host has told the shard, the tables of what is on
-/// its way, and the buffers of the turn. Given to an engine with every input.
+/// The state that the engines of a shard share: node status from the host, tables of in-flight
+/// operations, and the buffers of the current event loop iteration. It is passed to an engine with
+/// every input.
 struct ShardContext: Sendable {
   let node: NodeID
   let linearizableReads: NodeConfiguration.LinearizableReads
   let electionTimeout: TimeAmount
-  /// Of one group: see `Limits.backlogBytes`.
+  /// The apply backlog limit of one group, in bytes; see `Limits.backlogBytes`.
   let backlogLimit: Int
 
-  /// Told by the host.
+  /// Node status, kept up to date by the host.
   var peers = PeerTable()
   var isUnderPressure = false
   var isDiskStalled = false
   var isShuttingDown = false
-  /// Bytes of entries that leaders sent and that are not applied, of all replicas here.
+  /// Total bytes of entries received from leaders but not yet applied, over all local replicas.
   var backlogBytes = 0
 
   var log = LogBatch()
-  /// Bytes of the log that are not durable, `log` itself not counted.
+  /// Bytes submitted to the log but not yet durable. This excludes the records still in `log`.
   var logBytesOnTheirWay = 0
   var uncommitted = UncommittedBytes()
   var applyTurn = ApplyBudget()
@@ -37,18 +38,20 @@ struct ShardContext: Sendable {
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
   var receiveBudget = ReceiveBudget()
-  /// What leaders have to say of sagas in this turn.
+  /// Saga entries that group leaders want delivered in this event loop iteration.
   var sagaMail: [SagaMail] = []
-  /// The map as the meta group here has last applied it; `nil`: not in this turn.
+  /// The cluster map that the local meta group replica last applied; `nil` if it applied none in
+  /// this event loop iteration.
   var appliedMap: ClusterMap?
   #if PlantedFaults
     var plantedFault: PlantedFault?
   #endif
-  /// What a Raft core asked for in the step that runs: reused, and empty between steps.
+  /// The outputs of the Raft core that is currently being stepped. The buffer is reused and is
+  /// empty between steps.
   var asked = RaftOutputs()
 
-  /// Sends to another replica of the group, where its node can be reached; a message that can't be
-  /// sent is lost, as on any network.
+  /// Sends a message to another replica of the group. If its node is unreachable, the message is
+  /// dropped, as it could be on any network.
   func send(
     _ body: PeerMessage.Body, term: Term, from own: ReplicaIdentity, to: ReplicaID,
     _ outputs: inout NodeOutputs
@@ -59,7 +62,7 @@ struct ShardContext: Sendable {
       on: connection)
   }
 
-  /// Whether what is there of any snapshot is gone on with for any other: a planted fault.
+  /// Planted fault: whether data received from one snapshot is resumed with any other snapshot.
   var mixesSnapshots: Bool {
     #if PlantedFaults
       return plantedFault == .snapshotsMixed
@@ -68,9 +71,11 @@ struct ShardContext: Sendable {
     #endif
   }
 
-  /// The node's log has as much to write as may wait in memory.
+  /// Whether the log data that is waiting in memory to become durable has reached its limit.
   var isLogFull: Bool { log.bytes + logBytesOnTheirWay >= Limits.undurableBytes }
 
+  /// Returns the error for an overloaded component. `what` names the component, such as "state
+  /// store".
   func overloaded(_ what: String) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
@@ -79,10 +84,10 @@ struct ShardContext: Sendable {
   }
 }
 
-/// Reads of the log that the interpreter carries out, by number.
+/// The log reads that the driver is executing, by number.
 struct OpenLogReads: Sendable {
   enum Purpose: Sendable {
-    /// For a follower that lacks entries which are no longer in memory.
+    /// The read is for a follower that needs entries that are no longer in memory.
     case replicate
     case apply(through: LogIndex)
   }
@@ -94,7 +99,7 @@ struct OpenLogReads: Sendable {
   }
 
   private var nextNumber: UInt64 = 0
-  /// For look-up only.
+  /// Never iterated, because dictionary order is not deterministic.
   private var open: [UInt64: Read] = [:]
 
   mutating func begin(_ read: Read) -> UInt64 {
@@ -106,18 +111,17 @@ struct OpenLogReads: Sendable {
   mutating func finish(_ number: UInt64) -> Read? { open.removeValue(forKey: number) }
 }
 
-/// Names the shard's transfers of snapshots, bounds how many it sends and how many it has paused at
-/// one time, and how many bytes it sends in one tick.
+/// Assigns IDs to the shard's snapshot transfers. It also limits the number of outgoing and of
+/// paused transfers, and the bytes sent per tick.
 struct SnapshotBudget: Sendable {
   private enum Use: Sendable { case incoming, outgoing, paused }
 
   private var nextTransfer: UInt64
   private var bytesLeft = 0
-  /// By transfer: which replica it is of.
+  /// The replica that owns each transfer.
   private var owners: [(id: TransferID, replica: ReplicaHandle, use: Use)] = []
 
-  /// `firstTransfer` is random: a number that an earlier life of this node may have used must not
-  /// come again.
+  /// `firstTransfer` must be random, so that IDs from before a restart of this node are not reused.
   init(firstTransfer: UInt64) { nextTransfer = firstTransfer }
 
   var maySend: Bool { owners.count { $0.use == .outgoing } < Limits.outgoingSnapshots }
@@ -130,7 +134,7 @@ struct SnapshotBudget: Sendable {
     return id
   }
 
-  /// Nothing is sent of it for now. False where as many are paused as may be.
+  /// Marks a transfer as paused. Returns false if the limit on paused transfers has been reached.
   mutating func pauses(_ id: TransferID) -> Bool {
     guard owners.count(where: { $0.use == .paused }) < Limits.pausedSnapshots else { return false }
     setUse(of: id, to: .paused)
@@ -144,17 +148,17 @@ struct SnapshotBudget: Sendable {
   }
 
   mutating func closed(_ id: TransferID) { owners.removeAll { $0.id == id } }
-  /// The replica is gone, and what it sent and received with it.
+  /// Forgets all incoming and outgoing transfers of a removed replica.
   mutating func closed(of replica: ReplicaHandle) { owners.removeAll { $0.replica == replica } }
 
   func owner(of id: TransferID) -> ReplicaHandle? { owners.first { $0.id == id }?.replica }
 
-  /// The host allows so many bytes until the next refill, less what was spent beyond the last one:
-  /// a chunk may be more than what a tick allows.
+  /// Allows `bytes` until the next refill, minus any overspend since the previous one. Overspend
+  /// occurs because one chunk may be larger than a tick's budget.
   mutating func refill(_ bytes: Int) { bytesLeft = min(bytes, bytesLeft + bytes) }
 
-  /// False where nothing more may be read or sent before the next refill. The last chunk may exceed
-  /// it.
+  /// Charges `bytes` to the budget. Returns false if the budget is exhausted, so that nothing may
+  /// be read or sent before the next refill. The last chunk may exceed the budget.
   mutating func spends(_ bytes: Int) -> Bool {
     guard bytesLeft > 0 else { return false }
     bytesLeft -= bytes

@@ -1,64 +1,67 @@
 internal import KVBase
 internal import KVCommand
 
-/// What the host tells a shard. A shard reads nothing of the host's state: all it knows of the node
-/// beside its own replicas came by these.
+/// An input from the host to a shard. A shard never reads the host's state, so everything that it
+/// knows about the node beyond its own replicas arrives through these inputs.
 enum ShardInput: Sendable {
-  /// The node may take part.
+  /// The node has been admitted to participate in the cluster.
   case admitted
-  /// The node is no member any more, with this data directory: it refuses every request.
+  /// The node is no longer a member with this data directory, and must reject every request.
   case fenced
-  /// Why the node does not serve yet, in a sentence.
+  /// The reason that the node is not serving yet, as a sentence.
   case waits(for: String)
-  /// A new replica of a new group, with an empty log and state: its group begins with this set,
-  /// whose preferred leader campaigns at once, so that a new cluster serves in milliseconds and its
-  /// leaders are spread from the start. It sends nothing before the record that makes it is
-  /// durable.
+  /// Creates a replica of a new group, with an empty log and state and the given initial replica
+  /// set. The set's preferred leader campaigns immediately, so that a new cluster serves within
+  /// milliseconds and its leaders are spread from the start. The replica sends nothing until its
+  /// creation record is durable.
   case addReplica(GroupID, ReplicaID, ReplicaSet)
-  /// The replica is no longer on this node.
+  /// Removes this node's replica of the group.
   case removeReplica(GroupID)
-  /// A version of the map.
+  /// A new version of the cluster map.
   case map(ClusterMap)
-  /// Where another node can be sent to; `nil`: nowhere. `isRefusing`: nobody listens where it was.
+  /// The connection for sending to a node, or `nil` if the node is unreachable. `isRefusing` means
+  /// that connections to its address are refused.
   case peer(NodeID, ConnectionID?, isRefusing: Bool)
-  /// A frame of another node came to the host.
+  /// The host received a frame from the node.
   case heard(NodeID)
   case peerRemoved(NodeID)
   /// See `PeerTable.suspected`.
   case suspected([NodeID])
-  /// The node's log makes no progress, or makes progress again.
+  /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
-  /// The state store is about to slow its writers down, or no longer is.
+  /// Whether the state store is about to throttle writes.
   case pressure(Bool)
-  /// Bytes of replicas that may be sent, and received, until the next of these.
+  /// The bytes of replica data that may be sent, and that may be received, until the next `budget`
+  /// input.
   case budget(Int)
-  /// Hand at most so many leaderships to their preferred nodes.
+  /// Transfer the leadership of at most `transfers` groups to their preferred nodes.
   case balance(transfers: Int)
-  /// Hand every leadership over.
+  /// Transfer the leadership of every group that this node leads.
   case handOver
-  /// A leader that makes no progress steps down.
+  /// Make each leader that has stalled step down.
   case watchProgress
-  /// Hand leaderships to followers whose state stores can keep up: this one can't.
+  /// Transfer leadership to healthy followers, because the local state store cannot keep up.
   case yield
-  /// Take groups on towards where the map wants them. `isCurrent`: the map lacks nothing that was
-  /// agreed on when this node was started, so that replicas can be made and removed by it.
+  /// Advance the replica moves in the cluster map. `isCurrent` means that the map includes
+  /// everything committed before this node started, so it is safe to create and remove replicas
+  /// based on it.
   case followMap(isCurrent: Bool)
-  /// Propose the deletion of records of dropped keyspaces.
+  /// Propose to delete the records of dropped keyspaces.
   case dropRecords
-  /// Propose this to the meta group, where its leader is here.
+  /// Propose the command to the meta group, if this node is its leader.
   case propose(MetaCommand)
-  /// The state is durable: let go of the log what is not needed, or beyond a group's share.
+  /// The state has been flushed. Compact the log entries that are no longer needed or are beyond a
+  /// group's retention window.
   case flushed([FlushedGroup])
   case shutdown
 }
 
-/// What the host asks of the shard that holds the meta group.
+/// The status of the local meta group replica, which the host requests from the shard.
 struct MetaStatus: Sendable {
-  /// The replica of the meta group here leads, and everything of earlier leaders is committed.
+  /// Whether the replica is the leader and has committed everything that earlier leaders did.
   var leads = false
-  /// It waits for no proposal.
+  /// Whether the replica has no pending proposals.
   var isIdle = false
-  /// Nothing that was committed at this time is missing from what is applied here; `nil`: not
-  /// known.
+  /// The applied state includes every entry that was committed at this time. `nil` if unknown.
   var currentAsOf: Instant?
 }

@@ -1,10 +1,10 @@
 internal import KVBase
 
-/// When the engine in each slot is next to be given the time. A timer that fires too early costs
-/// little, so it is moved forward only.
+/// The next tick time of the engine in each slot. Rearming only ever moves a timer earlier, because
+/// a timer that fires too early costs little.
 struct ShardTimers: Sendable {
   private var due = DeadlineHeap()
-  /// By slot: when its timer fires.
+  /// The time at which each slot's timer fires.
   private var armed: [Instant] = []
 
   mutating func add(_ slot: Int) {
@@ -22,7 +22,7 @@ struct ShardTimers: Sendable {
     armed[slot] = .distantFuture
   }
 
-  /// The next slot whose time has come; `nil`: none has.
+  /// Disarms and returns the next slot whose timer has expired, or returns `nil` if there is none.
   mutating func popDue(_ now: Instant) -> Int? {
     guard let slot = due.popDue(now) else { return nil }
     armed[Int(slot)] = .distantFuture

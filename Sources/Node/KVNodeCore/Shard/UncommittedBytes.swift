@@ -1,13 +1,14 @@
 internal import KVBase
 
-/// Bytes that the groups of a node have proposed as leaders and not applied. Each group has a limit
-/// of its own (`RaftSettings.uncommittedBytes`); with many groups, that of the node comes first.
+/// Total bytes that the node's group leaders have proposed but not yet applied. Each group also has
+/// its own limit (`RaftSettings.uncommittedBytes`). With many groups, the node's limit is reached
+/// first.
 struct UncommittedBytes: Sendable {
   private var bytes = 0
 
   var isFull: Bool { bytes >= Limits.nodeUncommittedBytes }
 
-  /// What one group counts for.
+  /// One group's contribution to the total.
   struct Share: Sendable {
     private var bytes = 0
 
