@@ -1,22 +1,24 @@
 package import KVBase
 
-/// Who of the cluster is up: SWIM (Das, Gupta and Motivala, 2002) with Lifeguard (Dadgar, Phillips
-/// and Currey, 2018).
+/// The failure detector: SWIM (Das, Gupta and Motivala, 2002) with the Lifeguard extensions
+/// (Dadgar, Phillips and Currey, 2018).
 ///
-/// Every member is probed at random by every other; one that does not answer is asked for by way of
-/// others and over its connection, then suspected, and, if it does not refute that, taken for down.
-/// What is found spreads with the probes and with datagrams of its own. Who is a member comes from
-/// the cluster map alone (`set`); what is found here decides nothing about ownership.
+/// Each member probes the others in random order. If a member does not respond, it is probed
+/// indirectly through other members and over its TCP connection. If that fails too, the member is
+/// suspected, and it is declared down unless it refutes the suspicion. Updates spread by
+/// piggybacking on probes and in dedicated datagrams. Membership comes only from the cluster map
+/// (`set`), and liveness never affects which node owns which data.
 ///
-/// Its parts: `MemberTable` (what is known), `Prober` (who is asked), `UpdateQueue` (what is passed
-/// on), `OwnAnnouncement` (what this node says of itself).
+/// The host calls `receive` for each gossip message and `tick` at `nextDeadline`, and then executes
+/// the `GossipOutputs`. The components are `MemberTable` (member states), `Prober` (probes),
+/// `UpdateQueue` (dissemination) and `OwnIncarnation` (this node's incarnation number).
 package struct GossipCore: Sendable {
   private let node: NodeID
   private let incarnation: UInt64
   private let address: String
   private let software: String
   private let settings: GossipSettings
-  /// 0: the cluster is not formed, and nothing is sent or heard.
+  /// Zero until the cluster is bootstrapped. While it is zero, no messages are sent or processed.
   private var clusterID: UInt64 = 0
   private var table: MemberTable
   private var prober: Prober
@@ -29,7 +31,8 @@ package struct GossipCore: Sendable {
   private var load: UInt16 = 0
   private var random: SeededRandom
 
-  /// `announcement`: the highest number that was made durable (`GossipOutputs.announcement`).
+  /// - Parameter incarnation: The highest incarnation number that was persisted (see
+  ///   `GossipOutputs.incarnation`).
   package init(
     node: NodeID, incarnation: UInt64, address: String, software: String, announcement: UInt64,
     settings: GossipSettings = GossipSettings(), random: SeededRandom
@@ -47,7 +50,7 @@ package struct GossipCore: Sendable {
 
   // MARK: Inputs
 
-  /// The cluster and its other members are these from now on.
+  /// Sets the cluster ID and the list of other members.
   package mutating func set(clusterID: UInt64, _ members: [GossipMember], now: Instant) {
     let begins = self.clusterID == 0 && clusterID != 0
     if self.clusterID == 0 { lastInput = now } else { forgiveOwnPause(now: now) }
@@ -80,7 +83,7 @@ package struct GossipCore: Sendable {
     respond(to: message, at, by: transport, now: now, &outputs)
   }
 
-  /// Call it at `nextDeadline`, or at short intervals.
+  /// Runs timers. Call it at `nextDeadline`, or at short intervals.
   package mutating func tick(
     now: Now, load: UInt16 = 0, into outputs: inout GossipOutputs
   ) {
@@ -98,14 +101,14 @@ package struct GossipCore: Sendable {
     exchange(now: now.instant, &outputs)
   }
 
-  /// When `tick` has something to do.
+  /// The next time at which `tick` has work to do.
   package var nextDeadline: Instant {
     guard clusterID != 0 else { return .distantFuture }
     let gossip = queue.isEmpty ? Instant.distantFuture : nextGossip
     return min(prober.nextDeadline, table.nextSuspicionEnds, gossip, nextExchange)
   }
 
-  /// This node stops: those who hear it need not find out.
+  /// Announces that this node is stopping, so that other members do not have to detect a failure.
   package mutating func stop(into outputs: inout GossipOutputs) {
     guard clusterID != 0, own.number != 0 else { return }
     isStopping = true
@@ -113,7 +116,7 @@ package struct GossipCore: Sendable {
     sendUpdates(to: table.members.count, &outputs)
   }
 
-  // MARK: What is known
+  // MARK: Member status
 
   package struct MemberStatus: Sendable {
     package var node: NodeID
@@ -122,16 +125,18 @@ package struct GossipCore: Sendable {
     package var since: Instant
     package var software: String
     package var load: UInt16
-    /// `nil`: it has not answered yet.
+    /// How far the member's clock is ahead of the local one. `nil` until it has responded to a
+    /// probe.
     package var clockAheadMilliseconds: Int64?
     package var roundTrip: TimeAmount
-    /// It has answered over its link only, several times.
+    /// Whether several consecutive probes were acknowledged only over TCP, which suggests UDP loss.
     package var losesDatagrams: Bool
   }
 
   package var members: [MemberStatus] { table.members.map { status(of: $0) } }
 
-  /// Where a member says that it is, else where the map has it; `nil`: it is no other member.
+  /// Returns the address that the member advertises, or otherwise its address in the cluster map.
+  /// Returns `nil` if `node` is not one of the other members.
   package func address(of node: NodeID) -> String? {
     table.position(of: node).map { table.members[$0].address }
   }
@@ -150,26 +155,28 @@ package struct GossipCore: Sendable {
 
   // MARK: Updates
 
-  /// What this node says of itself.
+  /// The update that describes this node.
   private var ownUpdate: MemberUpdate {
     MemberUpdate(
       node: node, incarnation: incarnation, announcement: own.number,
       claim: isStopping ? .down(by: node) : .up(address: address, software: software))
   }
 
-  /// Says where this node is, under a new number where one was wanted and is durable.
+  /// Announces this node under a new incarnation number once that number is durable, and requests
+  /// that more numbers be persisted if needed.
   private mutating func announce(_ outputs: inout GossipOutputs) {
     if own.advance() { queue.add(ownUpdate) }
     if let number = own.nextReservation() { outputs.announcement = number }
   }
 
-  /// `isWhole`: the sender has told all that it knows, which may be old.
+  /// Applies an update about a member. `isWhole` means that it came from a full state exchange and
+  /// may be outdated.
   private mutating func apply(
     _ update: MemberUpdate, isWhole: Bool, now: Instant, _ outputs: inout GossipOutputs
   ) {
     guard update.node != node else { return refute(update, &outputs) }
     var update = update
-    // Whoever is taken for down has time to say that it is not.
+    // Downgrade a possibly outdated "down" to a suspicion, so that the member can refute it.
     if isWhole, case .down(let by) = update.claim, by != update.node {
       update.claim = .suspect(by: [by])
     }
@@ -185,8 +192,8 @@ package struct GossipCore: Sendable {
     }
   }
 
-  /// Some of those who hear of a suspicion probe the member at once: so it is confirmed soon, or
-  /// the member hears of it and refutes it.
+  /// With some probability, probes a newly suspected member immediately. This quickly either
+  /// confirms the suspicion or informs the member, which then refutes it.
   private mutating func verify(
     _ suspicion: MemberUpdate, now: Instant, _ outputs: inout GossipOutputs
   ) {
@@ -200,18 +207,18 @@ package struct GossipCore: Sendable {
   }
 
   private mutating func refute(_ update: MemberUpdate, _ outputs: inout GossipOutputs) {
-    // Who has not met this node yet says so of incarnation 0. Beyond the jump it is no honest
-    // member's word, and would leave no next number.
+    // Members that have not met this node yet use data directory ID 0. An incarnation number that
+    // jumps too far cannot come from a correct member, and could exhaust the number range.
     guard update.incarnation == incarnation || update.incarnation == 0, own.number != 0,
       !isStopping, update.announcement < own.number + Limits.announcementJump
     else { return }
     switch update.claim {
     case .up:
-      // Of an earlier life, whose number the disk has lost.
+      // Refute only an update from before a restart whose incarnation number the disk has lost.
       guard update.announcement >= own.number, update != ownUpdate else { return }
     case .suspect, .down:
       guard update.announcement >= own.number else {
-        // Refuted already, and somebody has not heard it.
+        // Already refuted, but some member missed the refutation. Gossip it again.
         return queue.add(ownUpdate)
       }
       prober.suspectedByOthers()
@@ -268,8 +275,8 @@ package struct GossipCore: Sendable {
     if table.members[at].losesDatagrams { outputs.losingDatagrams.append(answerer) }
   }
 
-  /// What is said of the receiver itself goes first, so that it can refute it: Lifeguard's buddy
-  /// system (§IV.C).
+  /// Sends a message with piggybacked updates. Any suspicion of the receiver goes first, so that
+  /// the receiver can refute it (Lifeguard's buddy system, §IV.C).
   private mutating func send(
     _ body: GossipMessage.Body, to at: Int, by transport: GossipOutputs.Transport,
     _ outputs: inout GossipOutputs
@@ -313,7 +320,8 @@ package struct GossipCore: Sendable {
         send(
           .ping(sequence: sequence, target: target, incarnation: incarnation), to: at,
           by: transport, &outputs)
-        // It may be there, and not know where this node is; or no datagram may reach it.
+        // Also exchange state over TCP. The member may be up, but not know this node's address or
+        // not receive datagrams.
         if table.members[at].isDown { sendAll(isAnswer: false, to: at, &outputs) }
       case .askOthers(let target, let sequence): askOthers(about: target, sequence, &outputs)
       case .suspect(let target): accuse(target, .suspect(by: [node]), now: now, &outputs)
@@ -346,7 +354,8 @@ package struct GossipCore: Sendable {
     apply(update, isWhole: false, now: now, &outputs)
   }
 
-  /// A node that did not run for a while judges nobody by the answers that it could not hear.
+  /// Extends the deadlines if this process was paused, because it could not receive responses
+  /// during the pause and must not suspect members for that.
   private mutating func forgiveOwnPause(now: Instant) {
     let late = now - max(nextDeadline, lastInput)
     lastInput = now
@@ -355,7 +364,7 @@ package struct GossipCore: Sendable {
     prober.postpone(by: late)
   }
 
-  // MARK: Spreading
+  // MARK: Dissemination
 
   private mutating func passOn(now: Instant, _ outputs: inout GossipOutputs) {
     guard nextGossip <= now, !queue.isEmpty else { return }
@@ -369,7 +378,8 @@ package struct GossipCore: Sendable {
     }
   }
 
-  /// Mends what datagrams have missed. A node that has started knows little and asks more often.
+  /// Periodically exchanges the full state with a random member, to repair updates that datagrams
+  /// missed. Runs more often while any member's state is unknown, such as after startup.
   private mutating func exchange(now: Instant, _ outputs: inout GossipOutputs) {
     guard nextExchange <= now else { return }
     let doublings = UInt64(max(1, (table.members.count + 1).binaryDigits - 5))

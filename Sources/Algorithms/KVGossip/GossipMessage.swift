@@ -1,33 +1,34 @@
 package import KVBase
 
-/// One datagram between members: what it asks or answers, and updates that ride along (SWIM §4.1).
+/// A gossip message: a request or response, with piggybacked membership updates (SWIM §4.1).
 ///
-/// An answer goes to where its receiver is known to be, not to where the question came from: so a
-/// datagram can be relayed by who knows only its one way.
+/// A response is sent to the requester's known address, not to the datagram's source address.
+/// Datagrams can therefore pass through a relay that forwards in one direction only.
 package struct GossipMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// Answered by `ack`, if the receiver is `target` with this data directory: an address that
-    /// was used by another node answers for nobody.
+    /// A direct probe. The receiver sends `ack` only if it is `target` and has this data directory
+    /// ID, so that a node that reuses an address cannot respond for the previous owner.
     case ping(sequence: UInt32, target: NodeID, incarnation: UInt64)
-    /// Ping `target`, and answer with `ack` if it answers, with `nack` if it does not (SWIM §3.1,
-    /// Lifeguard §IV.A).
+    /// Requests an indirect probe of `target`. The receiver sends `ack` if the target responds, and
+    /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A).
     case pingRequest(sequence: UInt32, target: NodeID, incarnation: UInt64)
     case ack(sequence: UInt32, Vitals)
-    /// The member that was to be probed does not answer; the one that was asked does.
+    /// The helper of an indirect probe is reachable, but the target did not respond to it.
     case nack(sequence: UInt32)
-    /// Updates only.
+    /// Carries only the piggybacked updates.
     case updates
-    /// All that the sender knows, answered by the same. Over links only: it does not fit elsewhere.
+    /// The sender's full member table. The receiver responds with its own. Sent only over TCP,
+    /// because it does not fit in a datagram.
     case exchange(isAnswer: Bool)
 
     var isExchange: Bool { if case .exchange = self { true } else { false } }
   }
 
-  /// What a member says of itself each time that it answers.
+  /// Status that a member includes in every `ack`.
   package struct Vitals: Hashable, Sendable {
-    /// Milliseconds since 1970 on its clock.
+    /// The member's wall clock, in milliseconds since 1970.
     package var wallMilliseconds: UInt64
-    /// Of a thousand parts of time, those in which its event loop was busy.
+    /// Event loop utilization, 0 to 1000.
     package var load: UInt16
 
     package init(wallMilliseconds: UInt64 = 0, load: UInt16 = 0) {
@@ -36,7 +37,7 @@ package struct GossipMessage: Hashable, Sendable {
     }
   }
 
-  /// Both clusters' members drop what comes from the other, whatever addresses they share.
+  /// Messages from another cluster are dropped, even if the two clusters share addresses.
   package var clusterID: UInt64
   package var from: NodeID
   package var incarnation: UInt64
@@ -56,8 +57,8 @@ package struct GossipMessage: Hashable, Sendable {
 
   private static let formatVersion: UInt8 = 1
 
-  /// u8 version 1, u64 cluster id, u32 from, u64 incarnation, u8 body and its fields, updates (u16
-  /// count), u64 XXH3 of all before it.
+  /// Encoding: u8 format version (1), u64 cluster ID, u32 sender, u64 data directory ID, u8 body
+  /// kind and its fields, u16 update count, the updates, u64 XXH3 of all preceding bytes.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: Limits.datagramBytes)
     writer.append(Self.formatVersion)

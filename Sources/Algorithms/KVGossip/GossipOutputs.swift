@@ -1,11 +1,11 @@
 package import KVBase
 
-/// What a `GossipCore` asks for.
+/// The side effects and notifications that `GossipCore` returns to its host.
 package struct GossipOutputs: Sendable {
   package enum Transport: UInt8, Sendable {
-    /// UDP: may be lost, doubled and reordered.
+    /// UDP. Messages may be lost, duplicated and reordered.
     case datagram
-    /// The connection between the two nodes, where there is one.
+    /// The TCP connection between the two nodes, if there is one.
     case link
   }
 
@@ -23,13 +23,13 @@ package struct GossipOutputs: Sendable {
   }
 
   package var messages: [Message] = []
-  /// Make this number durable, then tell `persisted(announcement:)`.
+  /// An incarnation number to persist. Call `persisted(incarnation:)` once it is durable.
   package var announcement: UInt64?
-  /// Members that stand differently now.
+  /// Members whose liveness has changed.
   package var changes: [Change] = []
-  /// Members that say that they are at another address now.
+  /// Members that advertise a new address.
   package var moved: [NodeID] = []
-  /// Members that answer over their links only.
+  /// Members that respond only over TCP and not to datagrams.
   package var losingDatagrams: [NodeID] = []
 
   package init() {}

@@ -1,35 +1,39 @@
 package import KVBase
 
-/// Intervals and numbers of the failure detector, as SWIM (Das, Gupta and Motivala, 2002) and
-/// Lifeguard (Dadgar, Phillips and Currey, 2018) name them.
+/// Parameters of the failure detector. See SWIM (Das, Gupta and Motivala, 2002) and Lifeguard
+/// (Dadgar, Phillips and Currey, 2018).
 package struct GossipSettings: Sendable {
-  /// Between two probes; SWIM's protocol period.
+  /// Interval between probes (SWIM's protocol period).
   package var probeInterval: TimeAmount = .milliseconds(200)
-  /// A member that has not answered for this long is asked by way of others, too.
+  /// A member that has not responded within this time is also probed indirectly.
   package var probeTimeout: TimeAmount = .milliseconds(100)
-  /// A member that has not answered for this long is suspected.
+  /// A member that has not responded within this time is suspected.
   package var probeDeadline: TimeAmount = .milliseconds(400)
-  /// How many others are asked to probe a member that does not answer.
+  /// Number of members that are asked to probe an unresponsive member indirectly.
   package var helpers = 3
-  /// Between two rounds of sending on what is new, and to how many members it goes in each.
+  /// Interval between gossip rounds, and the number of members that each round sends updates to.
   package var gossipInterval: TimeAmount = .milliseconds(100)
   package var gossipFanout = 3
-  /// An update is sent on this often for each binary digit of the number of members.
+  /// Retransmission multiplier: an update is sent this many times per binary digit of the cluster
+  /// size.
   package var transmissionsPerDigit = 2
-  /// So many of those who hear of a suspicion see for themselves at once.
+  /// Expected number of members that probe a suspected member as soon as they learn of the
+  /// suspicion.
   package var verifiers = 6
-  /// The shortest time that a suspicion lasts, for each binary digit of the number of members, and
-  /// how many digits are counted at least.
+  /// The minimum suspicion timeout is `suspicionPerDigit` times the number of binary digits of the
+  /// cluster size, counting at least `minSuspicionDigits` digits.
   package var suspicionPerDigit: TimeAmount = .milliseconds(120)
   package var leastSuspicionDigits = 7
-  /// A suspicion that nobody else confirms lasts this many times as long.
+  /// A suspicion that no other member confirms lasts this many times the minimum timeout.
   package var longestSuspicion: UInt64 = 6
-  /// So often a member that is down is probed: it may be there again, or the network whole.
+  /// Interval between probes of down members, to detect a restart or a healed network partition.
   package var downProbeInterval: TimeAmount = .seconds(2)
-  /// Between two exchanges of all that is known, for up to 32 members; longer for each doubling.
+  /// Interval between full state exchanges for up to 32 members. It grows with each doubling of the
+  /// cluster size.
   package var exchangeInterval: TimeAmount = .seconds(15)
-  /// Lifeguard: a node that has reason to doubt its own speed is slower to suspect others, and a
-  /// suspicion lasts the shorter the more members have it. Off only to measure what it does.
+  /// Enables Lifeguard: a node that appears to be slow itself waits longer before it suspects
+  /// others, and a suspicion times out sooner as more members confirm it. Disable only to measure
+  /// the effect.
   package var usesLifeguard = true
 
   package init() {}

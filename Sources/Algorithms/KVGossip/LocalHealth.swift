@@ -1,14 +1,14 @@
 internal import KVBase
 
-/// How much a node doubts its own speed: Lifeguard's local health multiplier (§IV.A). One that is
-/// short of processor time takes the silence of others for its own fault, and waits longer.
+/// Lifeguard's local health multiplier (§IV.A). A node that is short of CPU time may be the cause
+/// of its own missed responses, so it lengthens its timeouts as its score rises.
 struct LocalHealth: Sendable {
   enum Finding {
-    /// A member answered in time.
+    /// A member responded to a probe in time.
     case answered
-    /// One did not, or none of those asked for help said anything.
+    /// A probe timed out, and either indirect probes had not started or a helper sent no `nack`.
     case unanswered
-    /// Others could not reach this node.
+    /// Other members could not reach this node.
     case suspectedByOthers
   }
 

@@ -1,15 +1,16 @@
 package import KVBase
 
-/// A member as the cluster map has it.
+/// A member as recorded in the cluster map.
 package struct GossipMember: Hashable, Sendable {
   package var node: NodeID
-  /// Of its data directory; 0: not met yet, and any will do.
+  /// The member's data directory ID. Zero if it is not known yet, in which case any ID is accepted.
   package var incarnation: UInt64
   package var address: String
-  /// The address was given by hand: the member's own announcement does not change it.
+  /// Whether the operator configured the address. If so, the member's advertised address is
+  /// ignored.
   package var isAddressFixed: Bool
-  /// Where the node was told at its start that the member is: it is tried, too, while the member is
-  /// not found. Empty: it was told nothing.
+  /// The member's address from this node's startup configuration, or empty if there is none. It is
+  /// also tried while the member is unknown or down.
   package var seed: String
 
   package init(
@@ -24,8 +25,8 @@ package struct GossipMember: Hashable, Sendable {
   }
 }
 
-/// The other members and what was last said of each. Who belongs to the cluster comes from the map
-/// alone (`set`).
+/// The latest known state of every other member. The list of members comes only from the cluster
+/// map (`set`).
 struct MemberTable: Sendable {
   struct Member: Sendable {
     enum State: Sendable {
@@ -44,19 +45,19 @@ struct MemberTable: Sendable {
     }
 
     var given: GossipMember
-    /// Of the data directory that all of this is about; 0: nothing was heard.
+    /// The data directory ID that this state refers to, or zero if nothing has been received yet.
     var heardIncarnation: UInt64 = 0
     var announcement: UInt64 = 0
-    /// Where it says that it is; empty before it was heard.
+    /// The address that the member advertises, or empty if none has been received.
     var announcedAddress = ""
     var software = ""
     var state = State.unknown
     var since: Instant
     var vitals = GossipMessage.Vitals()
-    /// How far its clock is ahead of this node's; `nil`: not asked yet.
+    /// How far the member's clock is ahead of this node's. `nil` until it has responded to a probe.
     var clockAheadMilliseconds: Int64?
     var roundTrip = TimeAmount.zero
-    /// So often it has answered over its link, and not by a datagram since.
+    /// Number of probes acknowledged over TCP since the last one acknowledged by datagram.
     var answersByLink = 0
 
     var node: NodeID { given.node }
@@ -67,7 +68,8 @@ struct MemberTable: Sendable {
       given.isAddressFixed || announcedAddress.isEmpty ? given.address : announcedAddress
     }
 
-    /// Where to send: to its seed, too, while it is not found.
+    /// Returns the addresses to send to. Datagrams also go to the seed address while the member is
+    /// unknown or down.
     func addresses(for transport: GossipOutputs.Transport) -> [String] {
       let isFound = liveness == .up || liveness == .suspect
       let triesSeed =
@@ -84,11 +86,11 @@ struct MemberTable: Sendable {
       }
     }
 
-    /// A few may get lost on any network.
+    /// Requires several consecutive losses, because any network drops a few datagrams.
     var losesDatagrams: Bool { answersByLink >= 5 }
     var isDown: Bool { if case .down = state { true } else { false } }
 
-    /// What others say that it has to refute.
+    /// The "suspect" or "down" update that the member needs to refute, if any.
     var accusation: MemberUpdate? {
       switch state {
       case .suspect, .down: update
@@ -96,7 +98,8 @@ struct MemberTable: Sendable {
       }
     }
 
-    /// What others are to know of it; `nil` where it is unknown.
+    /// The update that describes this member to others, or `nil` if its state or advertised address
+    /// is unknown.
     var update: MemberUpdate? {
       let claim: MemberUpdate.Claim
       switch state {
@@ -113,18 +116,18 @@ struct MemberTable: Sendable {
   }
 
   enum Outcome {
-    /// Something older, or nothing new.
+    /// The update is outdated or already known.
     case known
-    /// To be passed on.
+    /// The update changed the table and must be gossiped to other members.
     case news
   }
 
   private let settings: GossipSettings
-  /// In the order of their nodes.
+  /// Sorted by node ID.
   private(set) var members: [Member] = []
-  /// For looking up only.
+  /// Used only for lookups, never iterated.
   private var positions: [NodeID: Int] = [:]
-  /// Positions of the members that are suspected.
+  /// Indexes in `members` of the suspected members.
   private var suspects: [Int] = []
 
   init(_ settings: GossipSettings) { self.settings = settings }
@@ -141,7 +144,7 @@ struct MemberTable: Sendable {
       guard member.heardIncarnation == 0 || member.heardIncarnation == given.incarnation else {
         return Member(given: given, since: now)
       }
-      // The map has followed the member to where it is now.
+      // The cluster map has a new address for the member, which replaces the advertised one.
       if member.given.address != given.address, !member.announcedAddress.isEmpty {
         member.announcedAddress = given.address
       }
@@ -155,15 +158,15 @@ struct MemberTable: Sendable {
     }
   }
 
-  /// Whether it comes from the member that the map names.
+  /// Returns the member's index if the node and data directory ID match the cluster map.
   func knows(_ node: NodeID, incarnation: UInt64) -> Int? {
     guard let at = positions[node] else { return nil }
     let known = members[at].given.incarnation
     return known == 0 || known == incarnation ? at : nil
   }
 
-  /// Before the map names a member's data directory any will do; what was said of one is not true
-  /// of the next.
+  /// Records the data directory ID from a member's message. Any ID is accepted until the cluster
+  /// map names one. If the ID changes, the state of the previous directory is discarded.
   private mutating func note(_ incarnation: UInt64, _ at: Int, now: Instant) {
     guard incarnation != 0, members[at].heardIncarnation != incarnation else { return }
     if members[at].heardIncarnation != 0 {
@@ -173,11 +176,13 @@ struct MemberTable: Sendable {
     members[at].heardIncarnation = incarnation
   }
 
-  /// SWIM §4.2: a later announcement holds, and of one the graver claim.
+  /// Applies an update by the rules of SWIM §4.2: the higher incarnation number wins, and for equal
+  /// numbers the more severe claim wins.
   mutating func apply(_ update: MemberUpdate, now: Instant) -> Outcome {
     guard let at = knows(update.node, incarnation: update.incarnation) else { return .known }
     if members[at].heardIncarnation == 0 { members[at].heardIncarnation = update.incarnation }
-    // Where the map names none, it is the one that was heard last, and not what others remember.
+    // If the cluster map has no data directory ID, trust the one last received from the member
+    // rather than an ID that other members remember.
     guard members[at].heardIncarnation == update.incarnation || update.incarnation == 0 else {
       return .known
     }
@@ -215,8 +220,8 @@ struct MemberTable: Sendable {
     members[at].state = state
   }
 
-  /// It has spoken itself. Only what it announces refutes a suspicion, but of an unknown one it is
-  /// all that was missing.
+  /// Records a message received directly from the member. This marks an unknown member as up. It
+  /// does not clear a suspicion, which only a higher incarnation number can refute.
   mutating func heard(_ at: Int, incarnation: UInt64, now: Instant) {
     note(incarnation, at, now: now)
     if case .unknown = members[at].state { enter(.up, at, now: now) }
@@ -229,7 +234,7 @@ struct MemberTable: Sendable {
     members[at].vitals.load = min(1000, vitals.load)
     members[at].roundTrip = now.instant - sent
     members[at].answersByLink = isByLink ? members[at].answersByLink + 1 : 0
-    // Half of the way ago this node's clock showed so much.
+    // Compare with the local clock at the midpoint of the round trip.
     let half = min(now.wallMilliseconds, members[at].roundTrip.milliseconds / 2)
     members[at].clockAheadMilliseconds =
       Int64(clamping: vitals.wallMilliseconds) - Int64(clamping: now.wallMilliseconds - half)
@@ -247,7 +252,7 @@ struct MemberTable: Sendable {
     return next
   }
 
-  /// The members whose suspicions were not refuted in time.
+  /// Returns the members whose suspicion has timed out without being refuted.
   func condemned(now: Instant) -> [NodeID] {
     suspects.compactMap {
       guard case .suspect(let suspicion) = members[$0].state, suspicion.deadline <= now
@@ -264,18 +269,19 @@ struct MemberTable: Sendable {
     }
   }
 
-  // MARK: Choice
+  // MARK: Random selection
 
   func someDown(_ random: inout SeededRandom) -> NodeID? {
     let down = members.filter(\.isDown)
     return down.isEmpty ? nil : down[Int(random.below(UInt64(down.count)))].node
   }
 
-  /// Up to `count` different members that are not down, by chance.
+  /// Returns the indexes of up to `count` distinct random members that are not down.
   func some(_ count: Int, without excluded: NodeID?, _ random: inout SeededRandom) -> [Int] {
     var chosen: [Int] = []
     guard !members.isEmpty else { return [] }
-    // As often as finds them with near certainty where there are enough; few members are all tried.
+    // In a small cluster, try every member. In a large one, sample often enough to almost certainly
+    // find `count` members if that many are available.
     let start = Int(random.below(UInt64(members.count)))
     for attempt in 0..<max(members.count, 3 * count) where chosen.count < count {
       let at =

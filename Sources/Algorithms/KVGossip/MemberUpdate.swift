@@ -1,16 +1,19 @@
 package import KVBase
 
-/// What is said of a member, by itself or by others (SWIM §4.1 and §4.2), and passed on by all.
+/// A claim about a member's liveness, made by the member itself or by others and spread by gossip
+/// (SWIM §4.1 and §4.2).
 package struct MemberUpdate: Hashable, Sendable {
   package enum Claim: Hashable, Sendable {
-    /// Said by the member only.
+    /// The member is alive. Only the member itself originates this claim.
     case up(address: String, software: String)
-    /// These could not reach it, each by itself: rising, at most `Suspicion.sourceLimit`.
+    /// The listed nodes independently failed to reach the member. The list is sorted and has at
+    /// most `Suspicion.sourceLimit` elements.
     case suspect(by: [NodeID])
-    /// `by` has suspected it for long enough; or the member itself: it is stopping.
+    /// The suspicion timed out on node `by`. If `by` is the member itself, it is shutting down.
     case down(by: NodeID)
 
-    /// Of two claims about one announcement the one of higher rank holds (SWIM §4.2).
+    /// Precedence between claims with the same incarnation number. The higher rank wins (SWIM
+    /// §4.2).
     var rank: UInt8 {
       switch self {
       case .up: 1
@@ -21,9 +24,9 @@ package struct MemberUpdate: Hashable, Sendable {
   }
 
   package var node: NodeID
-  /// Which data directory: claims about another one than the map's say nothing of this member.
+  /// The member's data directory ID. A claim is ignored if its ID conflicts with the cluster map.
   package var incarnation: UInt64
-  /// SWIM's incarnation number: raised only by the member, to refute what is said of it.
+  /// SWIM's incarnation number. Only the member itself raises it, to refute claims about it.
   package var announcement: UInt64
   package var claim: Claim
 
@@ -34,8 +37,11 @@ package struct MemberUpdate: Hashable, Sendable {
     self.claim = claim
   }
 
-  /// u8 claim, u32 node, u64 incarnation, u64 announcement; up: short address, short software;
-  /// suspect: u8 count, u32 nodes; down: u32 by.
+  /// Encoding: u8 claim kind, u32 node, u64 data directory ID, u64 incarnation number, and then:
+  ///
+  /// - up: length-prefixed address, length-prefixed software version
+  /// - suspect: u8 count, u32 for each node
+  /// - down: u32 node that made the claim
   package func encode(into writer: inout ByteWriter) {
     writer.append(claim.rank)
     writer.append(node.rawValue)
@@ -57,7 +63,7 @@ package struct MemberUpdate: Hashable, Sendable {
     node = NodeID(try reader.read(UInt32.self))
     incarnation = try reader.read(UInt64.self)
     announcement = try reader.read(UInt64.self)
-    // So that there is always a next one.
+    // Leave room so that the incarnation number can always be incremented.
     guard announcement < 1 << 62 else { throw .invalid("announcement") }
     switch kind {
     case 1:

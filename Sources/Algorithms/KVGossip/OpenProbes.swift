@@ -1,13 +1,14 @@
 internal import KVBase
 
-/// A ping that is not answered yet.
+/// A ping that has not been acknowledged yet.
 struct Probe: Sendable {
   enum Purpose: Sendable {
-    /// To know whether the member is up. `help`: when others are asked, too; `nil`: they were.
+    /// Checks whether the member is up. `help` is the time at which to start indirect probes, or
+    /// `nil` if they have been started.
     case detection(help: Instant?, missingNacks: Int)
-    /// To find one that is down there again: its silence says nothing new.
+    /// Checks whether a down member is back. A timeout changes nothing.
     case revival
-    /// For another member.
+    /// An indirect probe on behalf of another member.
     case request(of: NodeID, sequence: UInt32, GossipOutputs.Transport)
   }
 
@@ -22,18 +23,20 @@ struct Probe: Sendable {
   }
 }
 
+/// The probes in flight, limited to `Limits.openProbes`.
 struct OpenProbes: Sendable {
   private var probes: [Probe] = []
   private var lastSequence: UInt32 = 0
 
   var nextDue: Instant { probes.map(\.due).min() ?? .distantFuture }
 
-  /// For others: they leave room for this node's own.
+  /// Number of probes on behalf of other members. They are limited to leave room for this node's
+  /// own.
   private var requests: Int {
     probes.count { if case .request = $0.purpose { true } else { false } }
   }
 
-  /// The sequence number of the ping; `nil`: there are too many.
+  /// Registers a probe and returns its sequence number, or `nil` if too many are in flight.
   mutating func open(
     _ target: NodeID, _ purpose: Probe.Purpose, deadline: Instant, now: Instant
   ) -> UInt32? {
@@ -51,7 +54,8 @@ struct OpenProbes: Sendable {
     return probes.remove(at: at)
   }
 
-  /// A helper did not reach the member either: so this node's silence is not its own fault.
+  /// Records that a helper could not reach the target either, which shows that the missing response
+  /// is not caused by this node.
   mutating func nack(_ sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }),
       case .detection(nil, let missing) = probes[at].purpose
@@ -59,7 +63,8 @@ struct OpenProbes: Sendable {
     probes[at].purpose = .detection(help: nil, missingNacks: missing - 1)
   }
 
-  /// Those for which others are to be asked now: see `asked`.
+  /// Returns the probes that are due for indirect probing. The caller must then call
+  /// `expectResponses`.
   mutating func needingHelp(now: Instant) -> [Probe] {
     var due: [Probe] = []
     for at in probes.indices {
@@ -70,13 +75,13 @@ struct OpenProbes: Sendable {
     return due
   }
 
-  /// So many have been asked, and are to say `ack` or `nack`.
+  /// Records how many helpers were asked to probe. Each is expected to send `ack` or `nack`.
   mutating func asked(_ helpers: Int, about sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }) else { return }
     probes[at].purpose = .detection(help: nil, missingNacks: helpers)
   }
 
-  /// Takes out those that were not answered in time.
+  /// Removes and returns the probes that have passed their deadline.
   mutating func expired(now: Instant) -> [Probe] {
     let expired = probes.filter { $0.deadline <= now }
     if !expired.isEmpty { probes.removeAll { $0.deadline <= now } }

@@ -1,25 +1,25 @@
-/// The number under which this node speaks of itself. None is sent before the disk has a number at
-/// least as high, so that after a restart the node says nothing new under an old number.
+/// This node's SWIM incarnation number. A number is sent only after an equal or higher number is
+/// durable, so that the node never reuses a number after a restart.
 struct OwnAnnouncement: Sendable {
-  /// Numbers are made durable this many at a time.
+  /// How many numbers are reserved with each disk write.
   private static let reservation: UInt64 = 1024
 
-  /// What the disk has.
+  /// The highest number that is durable.
   private var reserved: UInt64
   private var wanted: UInt64
-  /// What the disk was last asked for.
+  /// The highest number for which a disk write was requested.
   private var asked: UInt64 = 0
-  /// 0: none yet.
+  /// The current incarnation number, or zero if there is none yet.
   private(set) var number: UInt64 = 0
 
-  /// `reserved`: the highest number that was ever made durable; 0 in a new directory.
+  /// - Parameter reserved: The highest number ever persisted, or zero for a new data directory.
   init(reserved: UInt64) {
     self.reserved = reserved
     wanted = reserved + 1
   }
 
-  /// What is to be made durable before the wanted number is sent; `nil`: nothing, or it is on its
-  /// way.
+  /// Returns the number to persist before the wanted number can be sent. Returns `nil` if a high
+  /// enough number is already durable or being written.
   mutating func nextReservation() -> UInt64? {
     guard wanted > max(reserved, asked) else { return nil }
     asked = wanted + Self.reservation
@@ -30,7 +30,8 @@ struct OwnAnnouncement: Sendable {
 
   mutating func persisted(_ number: UInt64) { reserved = max(reserved, number) }
 
-  /// Takes the wanted number if it may be sent; whether it is a new one.
+  /// Switches to the wanted number if a durable reservation covers it. Returns true if the number
+  /// changed.
   mutating func advance() -> Bool {
     guard wanted <= reserved, wanted > number else { return false }
     number = wanted

@@ -1,7 +1,8 @@
 internal import KVBase
 
-/// Whom to probe next: everyone once in a round, in an order by chance, so that the time until a
-/// member is probed has a bound (SWIM §4.3). New members come in anywhere.
+/// Chooses the next member to probe. Each pass visits every member once in random order, which
+/// bounds the time until a member is probed (SWIM §4.3). New members are inserted at random
+/// positions.
 struct ProbeSchedule: Sendable {
   private var order: [NodeID] = []
   private var next = 0

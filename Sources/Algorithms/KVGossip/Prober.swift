@@ -1,14 +1,15 @@
 internal import KVBase
 
-/// Whom this node probes, and what it makes of answers and of silence (SWIM §3.1, Lifeguard §IV.A).
+/// Schedules this node's probes and handles their acknowledgements and timeouts (SWIM §3.1,
+/// Lifeguard §IV.A).
 struct Prober: Sendable {
   enum Order: Sendable {
     case ping(NodeID, sequence: UInt32, by: GossipOutputs.Transport)
-    /// Others may reach it: `asked` says how many were.
+    /// Ask other members to probe the target. Report how many were asked with `expectResponses`.
     case askOthers(about: NodeID, sequence: UInt32)
-    /// It has not answered in any way.
+    /// Suspect the member, because it responded to neither direct nor indirect probes.
     case suspect(NodeID)
-    /// Another member wanted it probed, and it does not answer.
+    /// Report to the requester of an indirect probe that the target did not respond.
     case nack(to: NodeID, sequence: UInt32, by: GossipOutputs.Transport)
   }
 
@@ -27,7 +28,7 @@ struct Prober: Sendable {
   var nextDeadline: Instant { min(nextProbe, nextRevival, probes.nextDue) }
 
   mutating func begin(now: Instant, _ random: inout SeededRandom) {
-    // Nodes that start together do not probe in step.
+    // Add jitter, so that nodes that start together do not probe in lockstep.
     nextProbe = now + random.amount(from: .zero, to: settings.probeInterval)
     nextRevival = now + settings.downProbeInterval
   }
@@ -44,7 +45,7 @@ struct Prober: Sendable {
     into orders: inout [Order]
   ) {
     for probe in probes.needingHelp(now: now) {
-      // Where it answers by this, it is the datagrams that get lost.
+      // Also probe over TCP. A response over TCP alone shows that datagrams are being lost.
       orders.append(.ping(probe.target, sequence: probe.sequence, by: .link))
       orders.append(.askOthers(about: probe.target, sequence: probe.sequence))
     }
@@ -73,7 +74,7 @@ struct Prober: Sendable {
     return nil
   }
 
-  /// Probes a member to know whether it is up.
+  /// Starts a probe to check whether a member is up.
   mutating func detect(_ target: NodeID, now: Instant, into orders: inout [Order]) {
     let help = now + health.scaled(settings.probeTimeout)
     open(
@@ -81,7 +82,7 @@ struct Prober: Sendable {
       deadline: now + health.scaled(settings.probeDeadline), now: now, into: &orders)
   }
 
-  /// Probes a member for another one.
+  /// Starts an indirect probe on behalf of `asker`.
   mutating func probe(
     _ target: NodeID, for asker: NodeID, sequence: UInt32, by transport: GossipOutputs.Transport,
     now: Instant, into orders: inout [Order]
@@ -103,7 +104,7 @@ struct Prober: Sendable {
     probes.asked(helpers, about: sequence)
   }
 
-  /// The probe that was answered; `nil`: none is open any more.
+  /// Handles an acknowledgement. Returns the matching probe, or `nil` if it is no longer pending.
   mutating func answered(_ sequence: UInt32) -> Probe? {
     guard let probe = probes.close(sequence) else { return nil }
     if case .request = probe.purpose { return probe }

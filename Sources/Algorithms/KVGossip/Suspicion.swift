@@ -1,22 +1,24 @@
 internal import KVBase
 
-/// A member that others could not reach, and how long it has to say that it is there. The more
-/// members have found so by themselves, the less: Lifeguard §IV.B.
+/// The timer of a suspected member, which must refute the suspicion before the deadline. The
+/// timeout shrinks as more members independently confirm the suspicion (Lifeguard §IV.B).
 struct Suspicion: Sendable {
-  /// Of how many others than the first a suspicion counts.
+  /// Maximum number of confirmations that are counted, in addition to the first report.
   private static let confirmations = 3
   static let sourceLimit = confirmations + 1
-  /// What each of them takes off the longest time, in parts of a thousand: log(c + 1) / log(4).
+  /// For `c` confirmations, how far the timeout moves from its maximum toward its minimum, in parts
+  /// per thousand: log(c + 1) / log(4).
   private static let shares: [UInt64] = [0, 500, 792, 1000]
 
-  /// Moved on by what this node itself has slept.
+  /// The start of the suspicion, moved forward by the time that this node was paused.
   private var began: Instant
   private let shortest: TimeAmount
   private let longest: TimeAmount
-  /// Who has found so by itself: rising.
+  /// The members that independently suspect the target, sorted by ID.
   private(set) var sources: [NodeID]
 
-  /// `members`: in the cluster. Where there are too few to confirm it, the shortest time holds.
+  /// `members` is the cluster size. If the cluster is too small to provide the confirmations, the
+  /// minimum timeout applies.
   init(by sources: [NodeID], members: Int, _ settings: GossipSettings, now: Instant) {
     let digits = max(settings.leastSuspicionDigits, members.binaryDigits)
     shortest = settings.suspicionPerDigit * UInt64(digits)
@@ -34,7 +36,7 @@ struct Suspicion: Sendable {
           - (longest.nanoseconds - shortest.nanoseconds) / 1000 * share)
   }
 
-  /// Other members say so too; whether that is worth passing on.
+  /// Adds confirmations from other members. Returns true if any was new and should be gossiped.
   mutating func confirm(by others: [NodeID]) -> Bool {
     let before = sources.count
     for other in others where sources.count < Self.sourceLimit && !sources.contains(other) {
@@ -47,6 +49,6 @@ struct Suspicion: Sendable {
 }
 
 extension Int {
-  /// 7 for 100: grows as the logarithm does.
+  /// The number of binary digits, such as 7 for 100. Used as an integer logarithm.
   var binaryDigits: Int { Int.bitWidth - Swift.max(1, self).leadingZeroBitCount }
 }

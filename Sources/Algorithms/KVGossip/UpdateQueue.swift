@@ -1,25 +1,25 @@
 internal import KVBase
 
-/// Updates to pass on: each goes out a number of times that grows with the logarithm of the number
-/// of members, those first that have gone out least (SWIM §4.1). At most one for each member.
+/// The queue of updates to gossip, with at most one per member. Each update is sent a number of
+/// times that is logarithmic in the cluster size, and the least-sent updates go first (SWIM §4.1).
 struct UpdateQueue: Sendable {
   private struct Item {
     var update: MemberUpdate
-    /// Of its member's updates, which one: an older one that is still in its place is dropped
-    /// there.
+    /// Insertion number. An item is outdated if `latest` has a different number for its member, and
+    /// is discarded when it is next encountered.
     var order: UInt64
   }
 
-  /// By how often they have gone out.
+  /// The items, grouped by how many times they have been sent.
   private var levels: [[Item]] = [[]]
-  /// Of each member with something to pass on, the latest update. For looking up only.
+  /// The insertion number of each member's latest queued update. Used only for lookups.
   private var latest: [NodeID: UInt64] = [:]
   private var nextOrder: UInt64 = 0
   private var stored = 0
 
   var isEmpty: Bool { latest.isEmpty }
 
-  /// Takes the place of what was to be said of the member before.
+  /// Queues an update, replacing any queued update about the same member.
   mutating func add(_ update: MemberUpdate) {
     nextOrder += 1
     latest[update.node] = nextOrder
@@ -35,7 +35,8 @@ struct UpdateQueue: Sendable {
     stored = latest.count
   }
 
-  /// Those for the next datagram, of at most `bytes` together. `transmissions`: of each, in all.
+  /// Returns the updates for the next datagram, with a total size of at most `bytes`. An update
+  /// leaves the queue after it has been sent `transmissions` times.
   mutating func next(bytes: Int, transmissions: Int) -> [MemberUpdate] {
     var chosen: [MemberUpdate] = []
     var again: [(item: Item, level: Int)] = []
@@ -66,7 +67,7 @@ struct UpdateQueue: Sendable {
 }
 
 extension MemberUpdate {
-  /// What `encode` writes.
+  /// Number of bytes that `encode` writes.
   var encodedBytes: Int {
     switch claim {
     case .up(let address, let software): 25 + address.utf8.count + software.utf8.count

@@ -3,7 +3,7 @@ package import KVCommand
 internal import KVPlacement
 
 extension ClusterMap {
-  /// The changes of preferred leaders that spread the partitions evenly over the nodes.
+  /// The changes of preferred leader that would spread leadership evenly over the nodes.
   package var balancedLeaders: [LeaderChoice] {
     let groups = replicaSets.indices.dropFirst().map { GroupID(UInt32($0)) }
     let present = zip(groups, replicaSets.dropFirst()).map { group, set in
@@ -17,10 +17,12 @@ extension ClusterMap {
     }
   }
 
-  /// The node that should lead a group while `leader` does; `nil`: leadership stays where it is.
+  /// Returns the node that should lead `group`, given its current `leader`, or `nil` if no
+  /// leadership transfer is needed.
   ///
-  /// That is the preferred leader, except in a group that moves, where a new leader would begin its
-  /// snapshot anew. A leader that is drained, or whose replica moves away, hands over in any case.
+  /// Normally this is the preferred leader. A group keeps its leader during a replica move, because
+  /// a new leader would restart the snapshot transfer. A leader that is drained, or whose own
+  /// replica is moving away, transfers leadership regardless.
   package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
     -> NodeID?
   {

@@ -2,23 +2,24 @@ package import KVBase
 package import KVCommand
 internal import KVPlacement
 
-/// Everything that has yet to move until a map is settled, if the nodes that it expects come.
+/// Predicts all replica moves that remain until the cluster map reaches its target placement,
+/// assuming that all expected nodes join.
 package struct MoveForecast: Sendable {
   package struct Move: Hashable, Sendable {
     package let group: GroupID
-    /// The nodes that lose their replica, or have lost it, and those that get one.
+    /// The nodes that lose or have already lost their replica, and the nodes that gain one.
     package let from: [NodeID]
     package let to: [NodeID]
-    /// The move ends only while all of these are up.
+    /// The nodes that must all be up for the move to complete.
     package let needs: [NodeID]
   }
 
   package let moves: [Move]
   private let map: ClusterMap
-  /// The voters of each group in the end.
+  /// The final voters of each group.
   private let targets: [[NodeID]]
 
-  /// `map` is formed.
+  /// `map` must belong to a bootstrapped cluster.
   package init(_ map: ClusterMap) {
     var map = map
     for at in map.members.indices where map.members[at].isExpected {
@@ -37,13 +38,14 @@ package struct MoveForecast: Sendable {
     self.targets = targets
   }
 
-  /// Replicas of partitions that a node holds in the end.
+  /// Returns the number of partition replicas that `node` has after all moves.
   package func load(of node: NodeID) -> Int { targets.dropFirst().count { $0.contains(node) } }
 
-  /// Replicas of each partition in the end.
+  /// The smallest number of replicas that any partition has after all moves.
   package var copies: Int { targets.dropFirst().map(\.count).min() ?? 0 }
 
-  /// Partitions that have, in the end, no majority without one of the zones.
+  /// The number of partitions that, after all moves, would lose their majority if a single zone
+  /// failed.
   package var partitionsDependingOnAZone: Int {
     targets.dropFirst().count { nodes in
       let zones = nodes.map { map.member($0)?.zone }
@@ -51,8 +53,8 @@ package struct MoveForecast: Sendable {
     }
   }
 
-  /// Of each group, while it moves: a joint configuration needs majorities of the present voters
-  /// and of those to come, so the weaker of the two counts.
+  /// Returns each group's redundancy during its move. A joint configuration needs majorities of
+  /// both the old and the new voters, so the weaker of the two sets counts.
   package func redundancy(without down: [NodeID]) -> [Redundancy] {
     zip(map.redundancy(without: down), targets).map { present, nodes in
       let next = Redundancy(live: nodes.count { !down.contains($0) }, voters: nodes.count)

@@ -2,25 +2,27 @@ package import KVBase
 package import KVCommand
 internal import KVPlacement
 
-/// Decides which replicas move next, so that every node gets its share and a node that leaves holds
-/// nothing in the end. The leader of the meta group proposes what it says, one command at a time.
+/// Decides which replicas move next, so that every node reaches its quota and a leaving node ends
+/// up with no replicas. The meta group's leader proposes the resulting commands one at a time.
 ///
-/// Where replicas belong follows from the map alone, so the next leader goes on where this one
-/// stopped. Which nodes are reachable decides only when a move runs.
+/// The target placement depends only on the cluster map, so a new leader continues where the
+/// previous one stopped. Reachability affects only when a move runs.
 package struct MovePlan: Sendable {
-  /// The target is kept while the members stay the same: it takes long to compute, and it is what
-  /// `MoveForecast` has shown.
+  /// The target placement, cached while the members are unchanged. It is expensive to compute, and
+  /// caching keeps the moves consistent with the prediction of `MoveForecast`.
   private var target: (members: [MemberRecord], placement: Placement)?
 
   package init() {}
 
-  /// Nothing is moving or left to move, and no node is expected.
+  /// Whether no move is running or pending, and no node is expected to join.
   package static func isSettled(_ map: ClusterMap) -> Bool {
     map.isFormed && !map.isChangingMembers && !map.members.contains(where: \.isExpected)
       && metaMove(map) == nil && isReached(map.targetPlacement, by: map)
   }
 
-  /// `unreachable`: nodes that have been so for `Limits.moveTargetTimeout`.
+  /// Returns the next command to propose, or `nil` if there is nothing to do now.
+  ///
+  /// - Parameter unreachable: Nodes that have been unreachable for `Limits.moveTargetTimeout`.
   package mutating func next(_ map: ClusterMap, unreachable: [NodeID] = []) -> MetaCommand? {
     guard map.isFormed else { return nil }
     if let move = Self.metaMove(map) { return move }
@@ -47,7 +49,8 @@ package struct MovePlan: Sendable {
     zip(map.replicaSets.dropFirst(), placement.replicas).allSatisfy { $0.nextVoters.are(on: $1) }
   }
 
-  /// Every node has a replica of the map, also one that leaves, until it has handed all over.
+  /// Returns the move that the meta group needs, if any. Every node has a replica of the meta
+  /// group, including a leaving node until all of its other replicas have moved.
   private static func metaMove(_ map: ClusterMap) -> MetaCommand? {
     let set = map.replicaSets[0]
     let learning = set.move?.learners ?? set.learners
@@ -72,7 +75,7 @@ package struct MovePlan: Sendable {
     for (number, nodes) in placement.replicas.enumerated() where !nodes.isEmpty {
       let group = GroupID(UInt32(number + 1))
       let set = map.replicaSets[number + 1]
-      // No copy is given up for lack of a node that is about to come.
+      // Do not reduce the number of replicas while an expected node has yet to join.
       let lacksNode = nodes.count < set.voters.count && !awaited.allSatisfy(nodes.contains)
       let wouldWait =
         lacksNode || map.nodesNeeded(toMove: set, to: nodes).contains(where: unreachable.contains)
@@ -81,9 +84,9 @@ package struct MovePlan: Sendable {
       {
         return .abortMove(group, number: move.number)
       }
-      // A missing copy comes before all else, whatever the limit is.
+      // Replacing a lost replica takes priority and ignores the limit on concurrent moves.
       if renewed.live(of: set.nextVoters) != set.nextVoters {
-        // A node that was removed as lost would never fill a new replica.
+        // Exclude nodes that were removed as lost, because they would never populate a new replica.
         let gone = map.members.filter { $0.isLeaving && $0.isExpected }
         let present = gone.live(of: set.voters).map(\.node)
         let stays = (isPaused || wouldWait) && !present.isEmpty
@@ -97,8 +100,8 @@ package struct MovePlan: Sendable {
     return next
   }
 
-  /// What has been copied is not copied again for another plan, unless the move depends on a node
-  /// that leaves, and that may never answer.
+  /// Whether a running move may be replaced by a new plan. A move that has started copying ap data
+  /// is kept to avoid copying again, unless it depends on a leaving node, which may never respond.
   private static func maySupersedeMove(of set: ReplicaSet, _ map: ClusterMap) -> Bool {
     if set.move?.stage == .announced || !map.hasHadQuorums { return true }
     return set.nextVoters.contains { replica in
@@ -109,8 +112,8 @@ package struct MovePlan: Sendable {
 }
 
 extension ClusterMap {
-  /// The nodes without any one of which a move of a partition does not end: those that get a
-  /// replica and, where ap replicas move, all that have or keep one.
+  /// Returns the nodes that must be up for a partition's move to complete: those that gain a
+  /// replica and, if ap replicas are involved, all current holders.
   func nodesNeeded(toMove set: ReplicaSet, to nodes: [NodeID]) -> [NodeID] {
     let holders = members.live(of: set.voters).map(\.node)
     return nodes.filter { !holders.contains($0) } + (hasHadQuorums ? holders : [])
@@ -118,7 +121,8 @@ extension ClusterMap {
 }
 
 extension [ReplicaID] {
-  /// In any order: who is to lead is no reason to move anything.
+  /// Whether the replicas are on exactly these nodes. Order is ignored, because a different
+  /// preferred leader does not require a move.
   func are(on nodes: [NodeID]) -> Bool {
     count == nodes.count && allSatisfy { nodes.contains($0.node) }
   }

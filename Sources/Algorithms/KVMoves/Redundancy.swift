@@ -1,27 +1,28 @@
 package import KVBase
 package import KVCommand
 
-/// How many of a group's voters are live. Replicas are counted and not nodes: one that went with a
-/// lost disk is not live, though its node may be up again.
+/// How many of a group's voters are live. It counts replicas rather than nodes: a replica on a lost
+/// disk is not live, even if its node is up again.
 package struct Redundancy: Hashable, Sendable {
   package let live: Int
   package let voters: Int
 
   package var majority: Int { voters / 2 + 1 }
-  /// Further replicas that may fail while a majority is left; negative: none is left.
+  /// How many more replicas can fail without losing the majority. Negative if it is already lost.
   package var failuresSurvived: Int { live - majority }
 }
 
 extension ClusterMap {
-  /// By group, with these nodes down. Of a group that may be in a joint configuration, the weaker
-  /// of its two sets of voters.
+  /// Returns the redundancy of each group if the nodes in `down` are down. For a group that may be
+  /// in a joint configuration, returns that of the weaker voter set.
   package func redundancy(without down: [NodeID]) -> [Redundancy] {
     func redundancy(_ voters: [ReplicaID]) -> Redundancy {
       Redundancy(
         live: members.live(of: voters).count { !down.contains($0.node) }, voters: voters.count)
     }
     return replicaSets.map { set in
-      // Replicas of an aborted move may vote yet, each in the place of a live one.
+      // Replicas of an aborted move may still be voters. Assume that each of them that is down
+      // takes the place of a live voter.
       let aborted = redundancy(set.move?.leaving ?? [])
       let present = Redundancy(
         live: max(0, redundancy(set.voters).live - (aborted.voters - aborted.live)),

@@ -3,8 +3,8 @@ internal import KVCommand
 internal import KVPlacement
 
 extension ClusterMap {
-  /// Where the partitions should be, computed from where the moves under way take them: a node with
-  /// less than its share gets the rest, and a node that leaves gives up all that it holds.
+  /// The target placement of all partitions, computed from the state after the running moves. Nodes
+  /// below their quota gain replicas, and leaving nodes lose all of theirs.
   var targetPlacement: Placement {
     func placed(_ record: MemberRecord) -> PlacementMember {
       PlacementMember(node: record.node, zone: record.zone)
@@ -27,11 +27,11 @@ extension ClusterMap {
     return placement
   }
 
-  /// Nodes that will take replicas once they have come.
+  /// Nodes that are expected to join and will then receive replicas.
   var awaitedNodes: [NodeID] { members.filter { $0.isExpected && !$0.isLeaving }.map(\.node) }
 
-  /// Who should vote in the meta group: up to `Limits.metaVoters` nodes, spread over the zones.
-  /// Present voters stay where that costs no spread.
+  /// The target voters of the meta group: up to `Limits.metaVoters` nodes, spread over the zones.
+  /// Current voters are kept unless that would worsen the spread.
   var targetMetaVoters: [NodeID] {
     let voting = replicaSets[0].nextVoters.map(\.node)
     let staying = members.filter { !$0.isLeaving && !$0.isExpected }
@@ -47,7 +47,7 @@ extension ClusterMap {
       candidates.removeAll { $0.node == next.node }
     }
     guard !awaitedNodes.isEmpty else { return chosen.map(\.node) }
-    // Where too few would be left, one that leaves votes until its successor has come.
+    // If too few voters would remain, a leaving node keeps voting until its replacement has joined.
     let leaving = members.live(of: replicaSets[0].nextVoters).map(\.node).filter {
       member($0)?.isLeaving ?? false
     }

@@ -1,21 +1,23 @@
-/// Chooses one of several nodes for each of many things, so that no node is chosen much more often
-/// than another: preferred leaders of partitions, takers of the lists of a node that leaves.
+/// Chooses one node from each of many candidate lists, so that all nodes are chosen about equally
+/// often. Used to pick preferred leaders, and to pick the new owners of a leaving node's replicas.
 enum EvenChoice {
-  /// Reorders each list so that its first node is the chosen one. Those that stand first as given
-  /// are kept where that costs no balance. `loads` is what each node has before.
+  /// Reorders each list so that the chosen node is first. The node that is already first stays
+  /// chosen unless that harms the balance. `loads` is each node's load before any choice.
   ///
-  /// Semi-matching (Harvey, Ladner, Lovász, Tamir, 2006): while a chain leads from a node to one
-  /// whose load is lower by at least two, each choice of the chain is handed on by one. Where no
-  /// such chain is left, no choice is more even.
+  /// This is the semi-matching algorithm of Harvey, Ladner, Lovász and Tamir (2006). While an
+  /// alternating path leads from one node to another whose load is lower by at least two, every
+  /// choice on the path is shifted to the next node. When no such path remains, the balance is
+  /// optimal.
   static func balance(_ lists: inout [[Int]], loads before: [Int]) {
     var loads = before
     for list in lists { if let first = list.first { loads[first] += 1 } }
     while improve(&lists, &loads) {}
   }
 
-  /// Shortens the longest of the uneven; false where nothing is left to improve.
+  /// Moves one unit of load off the most loaded node that has an improving path. Returns false if
+  /// no node has one.
   private static func improve(_ lists: inout [[Int]], _ loads: inout [Int]) -> Bool {
-    // By load from the highest, then by position: the same on every node.
+    // Sort by descending load, then by index, so that every node computes the same result.
     let order = loads.indices.sorted { loads[$0] != loads[$1] ? loads[$0] > loads[$1] : $0 < $1 }
     let chosen = listsByChoice(lists, nodes: loads.count)
     for source in order {
@@ -45,7 +47,8 @@ enum EvenChoice {
     var to: Int
   }
 
-  /// The shortest chain from `source` to a node whose load is lower by at least two.
+  /// Finds the shortest alternating path from `source` to a node whose load is lower by at least
+  /// two.
   private static func chain(
     from source: Int, _ lists: [[Int]], _ loads: [Int], _ chosen: [[Int]]
   ) -> [Step]? {

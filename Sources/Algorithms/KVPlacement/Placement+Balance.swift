@@ -1,7 +1,8 @@
 package import KVBase
 
 extension Placement {
-  /// The members that hold less than the smallest share in their zone: `adding` gives them more.
+  /// Returns the members that have fewer replicas than the smallest quota in their zone. Use
+  /// `adding` to assign them more.
   package func underloaded(among members: [PlacementMember], replication: Int) -> [NodeID] {
     let table = MemberTable(members)
     let quotas = PlacementQuotas(table, partitions: replicas.count, replication: replication)
@@ -11,7 +12,8 @@ extension Placement {
     }.map { table.nodes[$0] }
   }
 
-  /// The same replicas, with preferred leaders spread evenly; those that can stay do.
+  /// Returns the same replica sets with the preferred leaders spread evenly. Current leaders are
+  /// kept if the balance allows it.
   package func balancingLeaders(over nodes: [NodeID]) -> Placement {
     var lists = replicas.map { $0.compactMap { nodes.firstIndex(of: $0) } }
     EvenChoice.balance(&lists, loads: nodes.map { _ in 0 })

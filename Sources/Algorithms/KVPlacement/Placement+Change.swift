@@ -1,12 +1,14 @@
 package import KVBase
 
-/// Later placements are computed from the present one. A replica moves only to the node that joins
-/// or off the node that leaves, never between two that stay.
+/// Incremental changes to a placement. A replica moves only to the joining node or off the leaving
+/// node, never between two other nodes.
 extension Placement {
-  /// The placement with one node more. It takes its share from the nodes that hold most, at most
-  /// one replica a partition, and never so that a partition is in fewer zones.
+  /// Returns the placement after a node joins. The new node takes its quota from the most loaded
+  /// nodes. It takes at most one replica per partition, and never reduces the number of zones that
+  /// a partition spans.
   ///
-  /// Where there were fewer nodes than `replication`, it joins every partition and nothing moves.
+  /// If there were fewer nodes than `replication`, the new node is added to every partition and no
+  /// replica moves.
   package func adding(
     _ joiner: PlacementMember, to present: [PlacementMember], replication: Int
   ) -> Placement {
@@ -18,10 +20,10 @@ extension Placement {
     return change.placement()
   }
 
-  /// The placement with one node fewer. Each replica that it held goes to the node that holds least
-  /// of its share, in a zone that the partition uses least.
+  /// Returns the placement after a node leaves. Each of its replicas goes to the node that is
+  /// furthest below its quota, among the zones that the partition uses least.
   ///
-  /// Where fewer nodes than `replication` stay, its replicas are not replaced.
+  /// If fewer nodes than `replication` remain, the replicas are not replaced.
   package func removing(
     _ leaver: NodeID, from present: [PlacementMember], replication: Int
   ) -> Placement {
@@ -33,7 +35,7 @@ extension Placement {
     return change.placement()
   }
 
-  /// The replicas as positions in the table, without nodes that it lacks.
+  /// Converts the replica lists to indexes into `table`, omitting nodes that are not in the table.
   private func positions(in table: MemberTable) -> [[Int]] {
     replicas.map { $0.compactMap { table.position(of: $0) } }
   }

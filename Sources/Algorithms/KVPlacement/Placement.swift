@@ -1,10 +1,11 @@
 package import KVBase
 
-/// Which nodes hold each partition; the first of a partition's nodes is its preferred leader.
+/// The assignment of partitions to nodes. The first node of each partition is its preferred leader.
 ///
-/// A pure function of members, partitions and replication: every node computes the same.
+/// A placement is a pure function of the members, the partition count and the replication factor,
+/// so every node computes the same one.
 package struct Placement: Hashable, Sendable {
-  /// By partition. A node stands at most once in each list.
+  /// The nodes of each partition, indexed by partition. A node appears at most once in each list.
   package private(set) var replicas: [[NodeID]]
 
   package init(replicas: [[NodeID]]) {
@@ -15,20 +16,22 @@ package struct Placement: Hashable, Sendable {
     replicas[Int(partition.rawValue)]
   }
 
-  /// How many replicas a node holds.
+  /// Returns the number of replicas on `node`.
   package func load(of node: NodeID) -> Int {
     replicas.reduce(0) { $0 + ($1.contains(node) ? 1 : 0) }
   }
 
-  /// The first placement of a cluster: consistent hashing with bounded load (Mirrokni, Thorup and
-  /// Zadimoghaddam, 2016), where the bound of each node is its exact share.
+  /// Computes a cluster's initial placement by consistent hashing with bounded loads (Mirrokni,
+  /// Thorup and Zadimoghaddam, 2016). Each node's bound is its exact quota.
   ///
-  /// From each partition's first token on, the ring is walked clockwise, and a node met is taken
-  /// while it and its zone have a share left. Shares add up to what is needed, so a node (or zone)
-  /// whose share equals the partitions left must be in every one of them; taking those always
-  /// leaves a placement possible (Gale and Ryser: no share exceeds the partitions left).
+  /// For each partition, the ring is walked clockwise from the partition's first token. A node is
+  /// chosen if both it and its zone have quota left. The quotas add up to exactly the number of
+  /// replicas, so a node or zone whose remaining quota equals the number of remaining partitions
+  /// must be in all of them. Always choosing those keeps the placement feasible, because no quota
+  /// then exceeds the number of remaining partitions (Gale and Ryser).
   ///
-  /// `replication` above the number of members gives one replica a member.
+  /// If `replication` exceeds the number of members, every member gets one replica of each
+  /// partition.
   package static func initial(
     members: [PlacementMember], partitions: Int, replication: Int
   ) -> Placement {

@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// A placement that is being changed, with nodes as positions in the table.
+/// A placement that is being modified. Nodes are represented by their indexes in the member table.
 struct PlacementChange {
   private let table: MemberTable
   private let quotas: PlacementQuotas
@@ -15,14 +15,15 @@ struct PlacementChange {
     for list in lists { for node in list { loads[node] += 1 } }
   }
 
-  /// The result, with preferred leaders spread anew; those that can stay do.
+  /// Returns the resulting placement with rebalanced preferred leaders. Current leaders are kept if
+  /// the balance allows it.
   func placement() -> Placement {
     var balanced = lists
     EvenChoice.balance(&balanced, loads: table.nodes.map { _ in 0 })
     return Placement(replicas: balanced.map { $0.map { table.nodes[$0] } })
   }
 
-  /// How much a node holds over its share.
+  /// Returns how many replicas the node has above its quota. Negative if it is below its quota.
   private func excess(_ node: Int) -> Int { loads[node] - quotas.ofNode[node] }
 
   private func replicasInZone(of node: Int, _ list: [Int]) -> Int {
@@ -41,7 +42,7 @@ struct PlacementChange {
       lists[number].append(joiner)
       loads[joiner] += 1
     }
-    // The smallest share in its zone: a share rounded up would move more than is needed.
+    // Use the smallest quota in the zone, because rounding up would move more replicas than needed.
     let zone = table.nodesOfZone[table.zoneOf[joiner]]
     let share = zone.map { quotas.ofNode[$0] }.min() ?? 0
     while loads[joiner] < share {
@@ -57,8 +58,9 @@ struct PlacementChange {
     loads[joiner] += 1
   }
 
-  /// From the node that holds most, a partition whose other nodes have least over their shares,
-  /// so that those with several such nodes are left for later.
+  /// Chooses the next replica to move to the joining node, from the most loaded node that has one
+  /// to offer. Prefers the partition whose other nodes are least over quota, so that partitions
+  /// with several overloaded nodes remain available for later moves.
   private func nextGift(to joiner: Int) -> (number: Int, donor: Int)? {
     let donors = loads.indices.filter { $0 != joiner }
       .sorted { (loads[$0], excess($0), $1) > (loads[$1], excess($1), $0) }
@@ -83,7 +85,7 @@ struct PlacementChange {
       ? others < best.others : affinity(joiner, number) < affinity(joiner, best.number)
   }
 
-  /// Whether the partition stays as well spread over the zones.
+  /// Whether the replica can move to the joining node without making the zone distribution worse.
   private func mayGive(_ number: Int, from donor: Int, to joiner: Int) -> Bool {
     let list = lists[number]
     guard list.contains(donor), !list.contains(joiner) else { return false }
@@ -93,8 +95,8 @@ struct PlacementChange {
 
   // MARK: - Leaving
 
-  /// Gives every partition that lacks a replica one on another node: first each to the best at its
-  /// turn, then evened out.
+  /// Adds a replica on another node to every partition that lacks one. Nodes are first chosen
+  /// greedily, and the choices are then balanced.
   mutating func refill() {
     let lacking = lists.indices.filter { lists[$0].count < quotas.replication }
     var takers: [[Int]] = []
@@ -110,8 +112,8 @@ struct PlacementChange {
     for (number, list) in zip(lacking, takers) { lists[number].append(list[0]) }
   }
 
-  /// The nodes that may take a replica of the partition: those of the zones that it uses least.
-  /// The first is the one with least of its share.
+  /// Returns the nodes that can take a replica of the partition: those in the zones that the
+  /// partition uses least. The node furthest below its quota comes first.
   private func candidates(for number: Int) -> [Int] {
     let list = lists[number]
     let free = table.nodes.indices.filter { !list.contains($0) }

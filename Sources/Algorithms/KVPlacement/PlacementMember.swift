@@ -1,9 +1,9 @@
 package import KVBase
 
-/// A node that can hold replicas, and the zone that it fails with.
+/// A node that can hold replicas, and its zone (failure domain).
 package struct PlacementMember: Hashable, Sendable {
   package var node: NodeID
-  /// A name of the operator's choice. Nodes without one share the zone "".
+  /// A name chosen by the operator. Nodes without a zone share the zone "".
   package var zone: String
 
   package init(node: NodeID, zone: String = "") {
@@ -12,13 +12,13 @@ package struct PlacementMember: Hashable, Sendable {
   }
 }
 
-/// The members in order of id, with zones as small numbers: what the calculations work on. Nodes
-/// are named by their position here.
+/// The members sorted by node ID, with zones numbered from zero. The placement algorithms refer to
+/// nodes by their index in this table.
 struct MemberTable {
   let nodes: [NodeID]
-  /// The zone of each node.
+  /// The zone number of each node.
   let zoneOf: [Int]
-  /// The nodes of each zone.
+  /// The node indexes in each zone.
   let nodesOfZone: [[Int]]
 
   init(_ members: [PlacementMember]) {
@@ -27,7 +27,7 @@ struct MemberTable {
     for (a, b) in zip(sorted, sorted.dropFirst()) {
       precondition(a.node != b.node, "\(a.node) stands twice among the members")
     }
-    // By the order of UTF-8, not of `String`: it is the same under every version of Unicode.
+    // Sort by UTF-8 bytes, because the order of `String` can depend on the Unicode version.
     var names: [String] = []
     for name in sorted.map(\.zone).sorted(by: { Bytes($0) < Bytes($1) })
     where names.last.map({ Bytes($0) != Bytes(name) }) ?? true {
@@ -43,6 +43,6 @@ struct MemberTable {
 
   var count: Int { nodes.count }
 
-  /// The position of a node.
+  /// Returns the index of `node` in the table.
   func position(of node: NodeID) -> Int? { nodes.firstIndex(of: node) }
 }

@@ -1,19 +1,20 @@
-/// How many replicas each zone and each node should hold, decided before any is placed.
+/// The target number of replicas for each zone and each node, computed before any replica is
+/// placed.
 ///
-/// Every partition gets its replicas from as many zones as there are, and as evenly: first `base`
-/// from each zone, then one more from `extrasPerPartition` of the zones that have nodes left. Where
-/// that leaves a choice, the load of the nodes decides.
+/// Each partition's replicas are spread as evenly as possible over all zones. Every zone provides
+/// its `base` number of replicas, and `extrasPerPartition` of the zones with spare nodes provide
+/// one more. If there is a choice of zones, the load per node decides.
 struct PlacementQuotas {
   let partitions: Int
-  /// Replicas of each partition: the replication asked for, at most one a node.
+  /// Replicas per partition: the requested replication factor, capped at the number of nodes.
   let replication: Int
-  /// Replicas that every partition has in a zone.
+  /// For each zone, the minimum number of replicas that every partition has in it.
   let base: [Int]
-  /// Zones that give a partition one replica more than their base.
+  /// Number of zones that provide one replica beyond their base to each partition.
   let extrasPerPartition: Int
-  /// In how many partitions a zone gives one replica more.
+  /// For each zone, the number of partitions to which it provides an extra replica.
   let extrasOfZone: [Int]
-  /// Replicas that a node should hold: within a zone, all the same or one more.
+  /// For each node, its target number of replicas. Quotas within a zone differ by at most one.
   let ofNode: [Int]
 
   init(_ table: MemberTable, partitions: Int, replication: Int) {
@@ -36,8 +37,8 @@ struct PlacementQuotas {
     )
   }
 
-  /// Hands out `units` one by one, each to the zone whose nodes would then be the least loaded, at
-  /// most one a partition.
+  /// Distributes `units` extra replicas one at a time, each to the zone whose nodes would then be
+  /// least loaded. A zone gets at most one extra replica per partition.
   private static func spread(
     _ units: Int, over sizes: [Int], base: [Int], level: Int, partitions: Int
   ) -> [Int] {
@@ -59,8 +60,8 @@ struct PlacementQuotas {
     return given
   }
 
-  /// Shares the load of each zone among its nodes. Who has one more is decided by hash, so that it
-  /// is not always the lowest id.
+  /// Divides each zone's load among its nodes. A hash decides which nodes get the remainder, so
+  /// that it does not always go to the lowest IDs.
   private static func share(_ table: MemberTable, loads: [Int]) -> [Int] {
     var result = table.nodes.map { _ in 0 }
     for (zone, nodes) in table.nodesOfZone.enumerated() {

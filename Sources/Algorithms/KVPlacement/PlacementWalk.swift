@@ -1,13 +1,13 @@
 internal import KVBase
 
-/// The walk around the ring that places the replicas of one partition after the other.
+/// Walks the ring to place the replicas of each partition in turn.
 struct PlacementWalk {
   private let table: MemberTable
   private let quotas: PlacementQuotas
   private let ring: VirtualNodes
-  /// What each node may still take.
+  /// The remaining quota of each node.
   private var nodeShare: [Int]
-  /// In how many partitions to come each zone takes part; known once `zoneCounts` has run.
+  /// For each zone, the number of remaining partitions with a replica in it. Set by `zoneCounts`.
   private var columnsLeft: [Int]
 
   init(_ table: MemberTable, _ quotas: PlacementQuotas) {
@@ -18,7 +18,7 @@ struct PlacementWalk {
     columnsLeft = table.nodesOfZone.map { _ in 0 }
   }
 
-  /// How many replicas each zone gives to each partition.
+  /// Returns, for each partition, the number of replicas in each zone.
   mutating func zoneCounts() -> [[Int]] {
     var share = quotas.extrasOfZone
     var result: [[Int]] = []
@@ -26,7 +26,8 @@ struct PlacementWalk {
     for partition in 0..<quotas.partitions {
       let left = quotas.partitions - partition
       var counts = quotas.base
-      // Zones that must give to every partition left, and what remains for the walk to decide.
+      // First assign the zones that must provide an extra replica to every remaining partition. The
+      // ring walk chooses the other `free` zones.
       var free = quotas.extrasPerPartition
       for zone in share.indices where share[zone] == left {
         assign(zone, &share, &counts)
@@ -56,7 +57,7 @@ struct PlacementWalk {
     counts[zone] += 1
   }
 
-  /// The nodes of a partition, in the order in which the walk met them.
+  /// Chooses the nodes of a partition, and returns them in ring order from its first token.
   mutating func choose(partition: Int, counts: [Int]) -> [Int] {
     var isForced = table.nodes.map { _ in false }
     var free = counts

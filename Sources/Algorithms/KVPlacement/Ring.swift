@@ -1,12 +1,14 @@
 package import KVBase
 
-/// Where a key lies on the ring of 2^64 tokens, and which of Q equal ranges that is.
+/// Maps keys to tokens on a ring of 2^64 values, and tokens to partitions, which are equal ranges
+/// of the ring.
 package enum Ring {
   private static let openingBrace = UInt8(ascii: "{")
   private static let closingBrace = UInt8(ascii: "}")
 
-  /// The offsets of the key's routing part: the text between its first `{` and the next `}` where
-  /// that is not empty, else the whole key. Keys with the same routing part share a partition.
+  /// Returns the byte range of the key's routing part. This is the text between the first `{` and
+  /// the next `}` if that text is not empty, and the whole key otherwise. Keys with the same
+  /// routing part are in the same partition.
   package static func routingRange(of key: Bytes) -> Range<Int> {
     unsafe key.withUnsafeBytes { bytes in
       let count = bytes.count
@@ -23,11 +25,11 @@ package enum Ring {
     Token(rawValue: XXH3.hash(key[routingRange(of: key)]))
   }
 
-  /// The partition that holds the key: the high bits of its token. `partitions` is a power of two
-  /// of at most `Limits.partitions`.
+  /// Returns the key's partition, taken from the high bits of its token. `partitions` must be a
+  /// power of two and at most `Limits.partitions`.
   package static func partition(of key: Bytes, partitions: Int) -> PartitionID {
     precondition(isValid(partitions: partitions), "\(partitions) partitions")
-    // A shift by 64, where there is one partition, gives 0.
+    // With a single partition, the shift is by 64 bits and yields 0.
     let high = token(of: key).rawValue >> UInt64(64 - partitions.trailingZeroBitCount)
     return PartitionID(UInt16(truncatingIfNeeded: high))
   }
@@ -37,12 +39,12 @@ package enum Ring {
     precondition(
       isValid(partitions: partitions) && Int(partition.rawValue) < partitions,
       "\(partition) of \(partitions) partitions")
-    // A shift by 64, where there is one partition, gives 0.
+    // With a single partition, the shift is by 64 bits and yields 0.
     return Token(
       rawValue: UInt64(partition.rawValue) << UInt64(64 - partitions.trailingZeroBitCount))
   }
 
-  /// Whether a cluster can have this many partitions: a power of two of 1…`Limits.partitions`.
+  /// Whether `partitions` is a valid partition count: a power of two from 1 to `Limits.partitions`.
   package static func isValid(partitions: Int) -> Bool {
     partitions >= 1 && partitions <= Limits.partitions && partitions.nonzeroBitCount == 1
   }

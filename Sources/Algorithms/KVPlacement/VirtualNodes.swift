@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// The points of the nodes on the ring (Karger et al., "Consistent Hashing and Random Trees", 1997;
-/// several points a node as in the Dynamo paper, §4.2), in order of token.
+/// The nodes' points on the consistent hashing ring, sorted by token (Karger et al., "Consistent
+/// Hashing and Random Trees", 1997). Each node has several points, as in §4.2 of the Dynamo paper.
 struct VirtualNodes {
   static let perNode = 64
 
@@ -23,7 +23,7 @@ struct VirtualNodes {
 
   var count: Int { owners.count }
 
-  /// The index of the first point at or after `token`, going round.
+  /// Returns the index of the first point at or after `token`, wrapping around the ring.
   func index(at token: Token) -> Int {
     var low = 0
     var high = tokens.count
@@ -34,10 +34,11 @@ struct VirtualNodes {
     return low == tokens.count ? 0 : low
   }
 
-  /// The position of the node that owns a point.
+  /// Returns the member table index of the node that owns the point.
   func owner(of index: Int) -> Int { owners[index < owners.count ? index : index - owners.count] }
 
-  /// A number that is the same wherever it is computed: also breaks ties between equals.
+  /// A hash of a node and a number that is identical on all nodes. Used for ring tokens and to
+  /// break ties.
   static func hash(_ node: NodeID, _ number: UInt32) -> UInt64 {
     var writer = ByteWriter(capacity: 8)
     writer.append(node.rawValue)

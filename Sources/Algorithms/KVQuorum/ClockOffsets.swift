@@ -1,22 +1,24 @@
 package import KVBase
 
-/// How far a node's wall clock is from the others', measured with each request that another node
-/// answers with its own wall clock.
+/// Estimates the offset between this node's wall clock and the wall clocks of its peers. Every
+/// response to a clock query provides one measurement.
 ///
-/// A peer's clock is kept as what it showed at an instant of this node's monotonic clock. So a jump
-/// of the wall clock here is seen at once, without another measurement.
+/// A peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock
+/// is therefore detected immediately, without a new measurement.
 package struct ClockOffsets: Sendable {
-  /// How fast clocks may drift apart.
+  /// Assumed maximum drift between two clocks, in parts per thousand.
   private static let driftPerMille: Int64 = 1
-  /// A peer not heard for so long, while another one was, is down or has left, and has no say.
-  /// Where none was heard, this node is cut off, and keeps what it knew.
+  /// A peer that has not responded for this long, while another peer has, is considered down or
+  /// removed, and its measurement is discarded. If no peer responds, this node is isolated and
+  /// keeps all of its measurements.
   private static let silenceLimit = TimeAmount.seconds(60)
 
   private struct Peer: Sendable {
     var node: NodeID
-    /// What its wall clock showed when the monotonic clock here was zero, in microseconds.
+    /// The peer's wall clock at the zero point of the local monotonic clock, in microseconds.
     var origin: Int64
-    /// Half of how long the answer took: it was written at some time in between.
+    /// Measurement error in microseconds: half the round-trip time, because the peer read its clock
+    /// at an unknown point during the round trip.
     var error: Int64
     var measured: Instant
 
@@ -29,8 +31,8 @@ package struct ClockOffsets: Sendable {
 
   package init() {}
 
-  /// `node` answered a request of `sent` at `received`, and its wall clock showed `physical`
-  /// milliseconds.
+  /// Records a measurement. `node` reported a wall clock of `physical` milliseconds in response to
+  /// a request that was sent at `sent` and completed at `received`.
   package mutating func measured(
     _ node: NodeID, physical: UInt64, sent: Instant, received: Instant
   ) {
@@ -44,18 +46,21 @@ package struct ClockOffsets: Sendable {
       if peers.count < Limits.nodes { peers.append(new) }
       return
     }
-    // A quick answer says more than a slow one that came later, unless the clock was set since.
+    // Prefer the measurement with the smaller error, even if it is older. If the two measurements
+    // contradict each other, the peer's clock was changed, and the new measurement wins.
     let old = peers[at]
     let oldError = old.error(at: received)
     if error <= oldError || abs(new.origin - old.origin) > error + oldError { peers[at] = new }
   }
 
-  /// Why this node gives no versions now: a sentence; `nil` where its clock is good. That needs
-  /// evidence: one other clock alone, or half of them, says nothing about which side is wrong.
+  /// Returns the reason why this node must not assign versions, or `nil` if its clock is
+  /// acceptable. Quarantine requires evidence: disagreement with a single peer, or with half of the
+  /// clocks, does not show which side is wrong.
   package func quarantine(now: Now) -> String? {
     guard let heard = peers.map(\.measured).max() else { return nil }
     let offset = offsetFromMedian(now)
-    // How far it may have drifted since is no evidence: a node that hears nobody goes on.
+    // Possible drift since the last measurement is not evidence of a wrong clock, so an isolated
+    // node keeps assigning versions.
     guard abs(offset) > Int64(Limits.clockOffset.microseconds) else { return nil }
     let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
     let found = "this node's clock is \(distance) the clocks of the other nodes"
@@ -63,30 +68,33 @@ package struct ClockOffsets: Sendable {
     return "\(found), and was last compared with them \(now.instant - heard) ago: set it"
   }
 
-  /// Whether the comparison says what the wall clock is worth: another one agrees with it, or there
-  /// are enough to tell which one is wrong.
+  /// Whether the measurements are sufficient to validate the wall clock: either a peer agrees with
+  /// it, or there are enough peers to identify the wrong clock.
   package func isConclusive(now: Now) -> Bool {
     let limit = Int64(Limits.clockOffset.microseconds)
     return peers.count > 1 || peers.contains { abs(offset(from: $0, now)) <= limit }
   }
 
-  /// The wall clock for a `HybridClock`, which never falls: where it is in quarantine for being
-  /// ahead, the others' median instead. Else a node whose clock was set ahead for a moment could
-  /// give no versions until the others' clocks have come that far.
+  /// Returns the physical time to pass to a `HybridClock`. This is the local wall clock, or the
+  /// cluster median if the local clock is quarantined for being ahead. A hybrid clock never
+  /// decreases, so following a brief forward jump would stop the node from assigning versions until
+  /// the other clocks caught up.
   package func physicalMilliseconds(now: Now) -> UInt64 {
     let offset = offsetFromMedian(now)
     guard offset > Int64(Limits.clockOffset.microseconds) else { return now.wallMilliseconds }
     return now.wallMilliseconds - min(now.wallMilliseconds, UInt64(offset / 1000))
   }
 
-  /// How far the wall clock is ahead of the median of all, itself included, at the least.
+  /// Returns how far the local wall clock is ahead of the median of all clocks, including its own,
+  /// in microseconds. Only the part that exceeds the measurement error is counted.
   private func offsetFromMedian(_ now: Now) -> Int64 {
     let all = (peers.map { offset(from: $0, now) } + [0]).sorted()
     let (low, high) = (all[(all.count - 1) / 2], all[all.count / 2])
     return abs(low) < abs(high) ? low : high
   }
 
-  /// How far the wall clock is ahead of a peer's, at the least.
+  /// Returns how far the local wall clock is ahead of the peer's, in microseconds. Only the part
+  /// that exceeds the measurement error is counted.
   private func offset(from peer: Peer, _ now: Now) -> Int64 {
     let own = Self.microseconds(now.wallMilliseconds) - Int64(now.instant.nanoseconds / 1000)
     let offset = own - peer.origin
@@ -98,7 +106,8 @@ package struct ClockOffsets: Sendable {
     Int64((now - since).microseconds) * driftPerMille / 1000
   }
 
-  /// Of a wall clock, which may show anything.
+  /// Converts a wall clock reading to microseconds. The reading may have any value, so it is
+  /// clamped to avoid overflow.
   private static func microseconds(_ milliseconds: UInt64) -> Int64 {
     Int64(min(milliseconds, UInt64.max >> 16)) * 1000
   }

@@ -1,33 +1,36 @@
 package import KVBase
 
-/// The last version that a replica gave on each key of `siblings` keyspaces. An update claims what
-/// the replica gave on the key before as a whole interval (`SeenVersions`), and what lies in the
-/// interval counts as superseded: so it must begin no earlier than the last version given on that
-/// key, which the client may not have seen.
+/// Remembers the last version that a replica assigned to each key of a `siblings` keyspace.
 ///
-/// Bounded by `Limits.givenVersions`: it remembers the keys written last, in two generations. When
-/// the younger one is full, the older one is forgotten; claims then begin no earlier than what was.
+/// An update marks a whole interval of the replica's own versions as seen (`SeenVersions`), and
+/// earlier versions in that interval count as superseded. The interval must therefore start no
+/// earlier than the key's previous version, because the client may not have seen that version.
 ///
-/// Keys are known by a hash. Where two have the same one, each counts as written when the other
-/// was: its next claim begins later than it could, which is safe.
+/// Memory is bounded by `Limits.givenVersions`. The most recently written keys are kept in two
+/// generations. When the younger generation is full, the older one is discarded, and later
+/// intervals start no earlier than the latest discarded version.
+///
+/// Keys are identified by hash. If two keys collide, a write to one counts as a write to both. The
+/// next interval then starts later than necessary, which is safe.
 package struct GivenVersions: Sendable {
   private var younger: [UInt64: HybridTime] = [:]
   private var older: [UInt64: HybridTime] = [:]
-  /// The latest time given on any key that is in `older`.
+  /// The latest timestamp assigned to any key in `older`.
   private var olderThrough: HybridTime
-  /// What was given later is known by key.
+  /// Every version assigned after this time is tracked by key.
   private var since: HybridTime
 
-  /// `since`: the node's clock when the replica is opened, above all that was given in earlier
-  /// runs.
+  /// - Parameter since: The node's clock when the replica is opened. It is later than every
+  ///   timestamp assigned before the restart.
   package init(since: HybridTime) {
     self.since = since
     olderThrough = since
   }
 
-  /// Remembers that `time` is given on a key, and answers where the claim of that update begins: it
-  /// is `(answer, time]`. Times rise from call to call. `stable`: at or below it everything counts
-  /// as seen in any case.
+  /// Records that `time` was assigned to the key, and returns the exclusive start of the interval
+  /// `(start, time]` that the update marks as seen. `time` must increase with every call.
+  ///
+  /// - Parameter stable: The stable time. Versions at or below it always count as seen.
   package mutating func give(
     _ name: KeyName, _ time: HybridTime, stable: HybridTime
   ) -> HybridTime {

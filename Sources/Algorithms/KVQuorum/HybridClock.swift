@@ -1,74 +1,84 @@
 package import KVBase
 
-/// A node's hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014), which gives
-/// the times of versions in the ap plane. Milliseconds of the physical clock come with each call.
+/// A node's hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014). It assigns the
+/// timestamps of versions in ap keyspaces. Callers pass in the physical time, in milliseconds.
 ///
-/// **No time is given twice, whatever physical clocks do.** A time is given only up to a *ceiling*
-/// that is in the node's log: a node that starts again begins at the ceiling that it finds there,
-/// above all that it gave before. The ceiling is raised ahead of use, so that a write rarely waits
-/// for it.
+/// **No timestamp is assigned twice, regardless of how physical clocks behave.** Timestamps are
+/// assigned only up to a *ceiling* that is durable in the node's log. After a restart the clock
+/// resumes at that ceiling, so new timestamps are above all earlier ones. The ceiling is raised in
+/// advance, so writes rarely wait for it.
 package struct HybridClock: Sendable {
-  /// How far the ceiling is ahead when it is written. The next is due when half of that is used.
+  /// How far ahead of the clock a new ceiling is set. The next ceiling is written when half of this
+  /// lead is used up.
   private static let leadMilliseconds: UInt64 = 1000
-  /// A clock that nobody used for this long writes no ceilings: an idle node leaves its disk alone.
+  /// A clock that has been unused for this long stops writing ceilings, so that an idle node does
+  /// not write to its disk.
   private static let idleMilliseconds: UInt64 = 60_000
 
-  /// At or above everything read, observed and given.
+  /// At least as late as every timestamp that this clock has returned, observed or assigned.
   package private(set) var time: HybridTime
   private var ceiling: HybridTime
-  /// On its way to the log.
+  /// The ceiling that is being written to the log and is not yet durable.
   private var raising: HybridTime?
-  /// What it began with, until the physical clock is near that.
+  /// The clock's value at startup. Set to `nil` once the physical clock is close to that value.
   private var start: HybridTime?
 
-  /// Whether the physical clock raises this one. Not while it may be far ahead of the others',
-  /// since this clock never falls; what they say still does.
+  /// Whether the physical clock advances this clock. False while the physical clock may be far
+  /// ahead of the other nodes' clocks, because a hybrid clock can never move back. Timestamps
+  /// observed from other nodes advance the clock in either case.
   package var followsPhysical = true
 
   #if PlantedFaults
     private var plantedFault: PlantedFault?
 
-    /// Right after a start.
+    /// Enables a planted fault. Call immediately after startup.
     package mutating func plant(_ fault: PlantedFault) {
       plantedFault = fault
       if fault == .versionGivenAgain { time = .zero }
     }
   #endif
 
-  /// After a start. `ceiling`: the highest in the log; `latest`: the latest time of anything that
-  /// the node holds.
+  /// Creates the clock at node startup.
+  ///
+  /// - Parameter ceiling: The highest ceiling found in the log.
+  /// - Parameter latest: The latest timestamp of any data that the node stores.
   package init(ceiling: HybridTime, latest: HybridTime) {
     time = max(ceiling, latest)
     self.ceiling = ceiling
     start = time
   }
 
-  /// What a replica's mark may be: no version at or below it will be given, not even after a crash.
+  /// Upper bound for a replica's low-water mark in an anti-entropy round. No future version gets a
+  /// timestamp at or below this time, even after a crash.
   package var mark: HybridTime { min(time, ceiling) }
 
-  /// A clock or version of somebody else. False where it is more than
-  /// `Limits.clockAheadMilliseconds` ahead of the physical clock: refuse what came with it, and
-  /// nothing has changed.
+  /// Advances the clock to a timestamp received from another node or a client. Returns false, and
+  /// changes nothing, if the timestamp is more than `Limits.clockAheadMilliseconds` ahead of the
+  /// physical clock. The caller must then reject the data that carried the timestamp.
   package mutating func observe(_ other: HybridTime, physical: UInt64) -> Bool {
     guard other <= latestAccepted(physical) else { return false }
     time = max(time, other)
     return true
   }
 
-  /// The time to tell others: never falls, not below a physical clock that is followed.
+  /// Advances the clock and returns the time to send to other nodes and clients. The result never
+  /// decreases, and is at least the physical time while `followsPhysical` is set.
   package mutating func read(physical: UInt64) -> HybridTime {
     time = current(physical: physical)
     return time
   }
 
-  /// The time that others are told without need: an idle clock stays idle.
+  /// Returns the current time without advancing the clock, so that an idle clock stays idle.
   package func current(physical: UInt64) -> HybridTime {
     followsPhysical ? max(time, HybridTime(milliseconds: physical)) : time
   }
 
-  /// A time for a new version: above everything read, observed and given. `nil` where it would pass
-  /// the ceiling, or be too far ahead for others to accept it. After a start that is judged with
-  /// half the bound: the others' physical clocks may be behind this one.
+  /// Assigns a timestamp for a new version, later than every timestamp returned, observed or
+  /// assigned so far.
+  ///
+  /// Returns `nil` if the timestamp would exceed the ceiling, or would be too far ahead for other
+  /// nodes to accept. After a restart only half of the usual lead is allowed, because the other
+  /// nodes' physical clocks may be behind this node's.
   package mutating func give(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
     #if PlantedFaults
@@ -95,10 +105,11 @@ package struct HybridClock: Sendable {
     return HybridTime(milliseconds: physical).adding(milliseconds: Limits.clockAheadMilliseconds)
   }
 
-  // MARK: The ceiling
+  // MARK: Clock ceiling
 
-  /// The ceiling to write to the log now, if any; `ceilingDurable` says that it is there. There is
-  /// one on its way at a time, unless the clock has passed it: then it may never arrive.
+  /// Returns a new ceiling if one must be written to the log now. Call `ceilingDurable` when the
+  /// write is durable. Only one ceiling is in flight at a time, unless the clock has already passed
+  /// it, in which case that write may never complete.
   package mutating func ceilingDue(physical: UInt64) -> HybridTime? {
     let latest = current(physical: physical)
     guard raising ?? .zero < latest, time.adding(milliseconds: Self.idleMilliseconds) >= latest,

@@ -1,6 +1,6 @@
 package import KVBase
 
-/// A key of an ap keyspace.
+/// Identifies a key in an ap keyspace by keyspace ID and key bytes.
 package struct KeyName: Hashable, Comparable, Sendable {
   package var keyspace: KeyspaceID
   package var key: Bytes
@@ -14,13 +14,14 @@ package struct KeyName: Hashable, Comparable, Sendable {
     a.keyspace != b.keyspace ? a.keyspace < b.keyspace : a.key < b.key
   }
 
-  /// The same in a buffer of its own, for what is kept: a key is a slice of all that came with it.
+  /// Returns a copy with its own buffer, for long-term storage. A decoded key is a slice that keeps
+  /// the whole message buffer alive.
   package func detached() -> KeyName { KeyName(keyspace, key.detached()) }
 
-  /// XXH3-64 of the key, exclusive-or the keyspace: the same on all nodes.
+  /// XXH3-64 of the key, XORed with the keyspace ID. Identical on all nodes.
   var stableHash: UInt64 { XXH3.hash(key) ^ UInt64(keyspace.rawValue) }
 
-  /// u32 keyspace, short key.
+  /// Encoding: u32 keyspace ID, length-prefixed key.
   package func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     writer.append(short: key)
@@ -33,7 +34,7 @@ package struct KeyName: Hashable, Comparable, Sendable {
   }
 }
 
-/// A key with what a replica holds of it.
+/// A key and the record that a replica stores for it.
 package struct KeyedRecord: Hashable, Sendable {
   package var name: KeyName
   package var record: QuorumRecord
@@ -43,10 +44,10 @@ package struct KeyedRecord: Hashable, Sendable {
     self.record = record
   }
 
-  /// Bytes of key and record, as pages count them.
+  /// Size of the key and record in bytes, as counted toward page limits.
   package var size: Int { name.key.count + record.encodedSize }
 
-  /// Key, then the sized record.
+  /// Encoding: the key, then the length-prefixed record.
   package func encode(into writer: inout ByteWriter) {
     name.encode(into: &writer)
     record.encodeSized(into: &writer)

@@ -1,42 +1,46 @@
 package import KVBase
 
-/// One change of a replica in the ap plane. A replica's state is a function of its entries in the
-/// order of the node's log: what was judged when an entry was appended is not judged again when it
-/// is applied or replayed.
+/// A log entry that changes the state of an ap replica.
+///
+/// A replica's state is a deterministic function of its entries in log order. An entry is validated
+/// once, when it is appended, and not again when it is applied or replayed.
 package enum QuorumEntry: Hashable, Sendable {
-  /// What a coordinator has sent to all replicas. `floor`: the stable time that its client's
-  /// context had seen. `hints`: replicas that were out of reach then, and are owed the record;
-  /// noted by the coordinator alone.
+  /// A write that a coordinator sent to all replicas. `floor` is the stable time in the client's
+  /// context. `hints` lists the replicas that were unreachable at the time and need a hint; only
+  /// the coordinator's own entry has hints.
   case update(KeyedRecord, floor: HybridTime, hints: [ReplicaID])
-  /// Records as other replicas held them, whose stable time was `floor`: of hints, write-backs and
-  /// rounds.
+  /// Records received through hinted handoff, read repair or anti-entropy. `floor` is the stable
+  /// time of the replicas that they came from.
   case merge([KeyedRecord], floor: HybridTime)
-  /// From here on no update at or below this time is taken first-hand.
+  /// A write fence (a barrier for old writes). From this entry on, the replica rejects updates from
+  /// coordinators with a timestamp at or below this time.
   case fence(HybridTime)
-  /// The replica is stable through this time, which is at or below its fence.
+  /// Raises the replica's stable time to this time, which is at or below its write fence.
   case commit(HybridTime)
-  /// No version above this time has been given. Durable before a version up to it is sent.
+  /// A clock ceiling: no assigned timestamp exceeds this time. The entry must be durable before any
+  /// version that relies on it is sent.
   case ceiling(HybridTime)
-  /// The replica is owed these records.
+  /// Stores hints for these keys, to be delivered to the given replica.
   case hint(ReplicaID, [KeyName])
-  /// The replica has these records, as they are here now.
+  /// Removes the hints for these keys, because the given replica now has their current records.
   case hintsDone(ReplicaID, [KeyName])
-  /// What was owed to this replica is left to a round.
+  /// Discards all hints for the given replica, leaving its repair to anti-entropy.
   case dropHints(ReplicaID)
-  /// The keyspace is gone, and its records with it.
+  /// Deletes all records of a dropped keyspace.
   case dropKeyspace(KeyspaceID)
-  /// The replica heeds no coordinator any more that knows of less than this version of the
-  /// partition's replicas.
+  /// Joins an epoch of the partition's replica set. From this entry on, the replica ignores
+  /// coordinators with an older epoch.
   case join(Epoch)
-  /// All records and hints are gone, and the stable time is zero: the replica is to be filled, or
-  /// has left the partition.
+  /// Deletes all records and hints and resets the stable time to zero. Appended before a new
+  /// replica copies the partition, and after a replica has left the partition.
   case clear
 }
 
-/// What one turn appended for a replica: the payload of a data record of the node's log.
+/// Entries that one replica appended in one event loop iteration. They form the payload of one data
+/// record in the node's log.
 package struct QuorumEntries: Hashable, Sendable {
-  /// Rises by one with each data record of the replica. A state that has applied this one passes it
-  /// over in a replay.
+  /// Increases by one with each data record of the replica. Replay skips records whose sequence
+  /// number has already been applied.
   package var sequence: UInt64
   package var entries: [QuorumEntry]
 
@@ -46,7 +50,8 @@ package struct QuorumEntries: Hashable, Sendable {
   }
 }
 
-/// u8 format 1, u64 sequence, then the entries to the end: u8 kind, and what the kind has.
+/// Encoding: u8 format version (1), u64 sequence number, then entries until the end of the payload.
+/// Each entry is a u8 kind followed by the fields of that kind.
 extension QuorumEntries {
   private static let formatVersion: UInt8 = 1
 
@@ -64,7 +69,7 @@ extension QuorumEntries {
     case clear = 11
   }
 
-  /// What comes before the entries, which `QuorumEntry.encode` appends.
+  /// Encodes the header. The caller then appends each entry with `encode(_:into:)`.
   package static func encodeHead(sequence: UInt64, into writer: inout ByteWriter) {
     writer.append(formatVersion)
     writer.append(sequence)

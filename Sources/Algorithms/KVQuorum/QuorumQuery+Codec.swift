@@ -1,15 +1,15 @@
 package import KVBase
 
-/// What stands in lists of messages between replicas.
+/// A value that can be encoded as a list element in messages between replicas.
 package protocol ListElement {
-  /// Bytes of one at least: what a count from outside is held against.
+  /// Minimum encoded size of one element, in bytes. Used to validate untrusted element counts.
   static var minimumSize: Int { get }
   func encode(into writer: inout ByteWriter)
   init(from reader: inout ByteReader) throws(WireError)
 }
 
 extension Array where Element: ListElement {
-  /// u32 count, then the elements.
+  /// Encoding: u32 count, then the elements.
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt32(count))
     for element in self { element.encode(into: &writer) }
@@ -41,7 +41,7 @@ extension KeyedRecord: ListElement {
 extension RecentSlot: ListElement {
   package static var minimumSize: Int { 9 }
 
-  /// u64 second, u8 bucket.
+  /// Encoding: u64 second, u8 bucket.
   package func encode(into writer: inout ByteWriter) {
     writer.append(second)
     writer.append(bucket)
@@ -56,7 +56,7 @@ extension RecentSlot: ListElement {
 extension SlotSum: ListElement {
   package static var minimumSize: Int { 33 }
 
-  /// Slot, sum.
+  /// Encoding: slot, sum.
   package func encode(into writer: inout ByteWriter) {
     slot.encode(into: &writer)
     sum.encode(into: &writer)
@@ -71,7 +71,7 @@ extension SlotSum: ListElement {
 extension RangeSum: ListElement {
   package static var minimumSize: Int { 27 }
 
-  /// Short key, sum.
+  /// Encoding: length-prefixed key, sum.
   package func encode(into writer: inout ByteWriter) {
     writer.append(short: last)
     sum.encode(into: &writer)
@@ -84,7 +84,7 @@ extension RangeSum: ListElement {
 }
 
 extension RecordSum {
-  /// u64 low, u64 high, u64 count.
+  /// Encoding: u64 low, u64 high, u64 count.
   fileprivate func encode(into writer: inout ByteWriter) {
     writer.append(low)
     writer.append(high)
@@ -101,7 +101,7 @@ extension RecordSum {
 extension KeyOutline: ListElement {
   package static var minimumSize: Int { 23 }
 
-  /// Key, u64 low, u64 high.
+  /// Encoding: key, u64 low half of the digest, u64 high half.
   package func encode(into writer: inout ByteWriter) {
     name.encode(into: &writer)
     writer.append(digest.low)
@@ -116,7 +116,8 @@ extension KeyOutline: ListElement {
 }
 
 extension RecordRange {
-  /// u32 keyspace, short from, u8 whether there is an end, short end, u8 descending, u32 limit.
+  /// Encoding: u32 keyspace ID, length-prefixed `from`, u8 flag for the presence of `to`,
+  /// length-prefixed `to`, u8 `descending`, u32 limit.
   package func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     writer.append(short: from)
@@ -138,7 +139,8 @@ extension RecordRange {
 }
 
 extension ScrubRange {
-  /// u32 keyspace, optional after, optional through, u16 records of a sum, u32 limit.
+  /// Encoding: u32 keyspace ID, optional key `after`, optional key `through`, u16 records per sum,
+  /// u32 limit.
   package func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     writer.append(optionalKey: after)
@@ -159,7 +161,7 @@ extension ScrubRange {
 }
 
 extension ByteWriter {
-  /// u8 whether there is one, and if so the short key.
+  /// Appends a u8 presence flag, followed by the length-prefixed key if there is a key.
   package mutating func append(optionalKey key: Bytes?) {
     append(key != nil)
     if let key { append(short: key) }

@@ -1,25 +1,26 @@
 package import KVBase
 
-/// A question to the state of one replica in the ap plane, as of all that was applied.
+/// A query against the state of one ap replica. The result reflects all applied entries.
 package enum QuorumQuery: Hashable, Sendable {
-  /// What is held of one key; an empty record where that is nothing.
+  /// Reads the record of one key. The result is an empty record if the key is absent.
   case record(KeyName, ConflictPolicy)
-  /// The same of several, in their order: as many as `Limits.pageBytes` allow, and at least one.
-  /// Those of which nothing is held are left out.
+  /// Reads the records of several keys, in order, up to `Limits.pageBytes` but at least one record.
+  /// Absent keys are omitted.
   case records([KeyName])
   case page(RecordRange)
-  /// Sums over the records that have versions above the stable time, for each slot of `RecentSlot`
-  /// up to this time.
+  /// Returns a digest sum for each `RecentSlot` up to this time. The sums cover only records that
+  /// have versions above the stable time.
   case sums(through: HybridTime)
-  /// The keys of these slots.
+  /// Lists the keys in these slots with their digests.
   case outlines([RecentSlot])
-  /// Keys owed to a replica, from the first one after `after` on.
+  /// Lists the keys that have hints for a replica, starting after the key `after`.
   case hints(ReplicaID, after: KeyName?, limit: Int)
-  /// Sums over all records, below the stable time too, of the ranges between keys that are chosen
-  /// by their hash: so that replicas that hold nearly the same have nearly the same ranges.
+  /// Returns digest sums by key range over all records, including those below the stable time.
+  /// Range boundaries are chosen by key hash, so replicas with nearly the same data produce nearly
+  /// the same ranges.
   case digests(ScrubRange)
 
-  /// The same with buffers of its own, where it is a client's and has to wait.
+  /// Returns a copy with its own buffers, for a client query that has to wait.
   package func detached() -> QuorumQuery {
     switch self {
     case .record(let name, let policy): return .record(name.detached(), policy)
@@ -32,11 +33,11 @@ package enum QuorumQuery: Hashable, Sendable {
   }
 }
 
-/// Records of a keyspace with `from` <= key < `to`, at most `limit`.
+/// Selects up to `limit` records of a keyspace with `from` <= key < `to`.
 package struct RecordRange: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var from: Bytes
-  /// `nil`: to the last.
+  /// Exclusive upper bound, or `nil` for the end of the keyspace.
   package var to: Bytes?
   package var descending: Bool
   package var limit: Int
@@ -52,13 +53,13 @@ package struct RecordRange: Hashable, Sendable {
   }
 }
 
-/// Records of a keyspace with `after` < key <= `through`, `nil`: without that bound; up to `limit`
-/// of them.
+/// Selects up to `limit` records of a keyspace with `after` < key <= `through`. A `nil` bound
+/// leaves that side of the range open.
 package struct ScrubRange: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var after: Bytes?
   package var through: Bytes?
-  /// Of one sum, on average; 1: each record has its own.
+  /// Average number of records per digest sum. With 1, every record gets its own sum.
   package var recordsPerSum: UInt16
   package var limit: Int
 
@@ -74,9 +75,9 @@ package struct ScrubRange: Hashable, Sendable {
   }
 }
 
-/// Where the sums of a replica count a key: by the second of the earliest thing above the stable
-/// time that its record knows, and a few bits of the key's hash, so that a difference names few
-/// keys.
+/// A bucket in which anti-entropy compares recently written keys. A key's slot consists of the
+/// second of its record's earliest timestamp above the stable time, and a few bits of the key's
+/// hash. The hash bits keep slots small, so that a mismatch narrows down to few keys.
 package struct RecentSlot: Hashable, Comparable, Sendable {
   package static let bucketsPerSecond: UInt64 = 16
 
@@ -93,8 +94,8 @@ package struct RecentSlot: Hashable, Comparable, Sendable {
   }
 }
 
-/// The sum of the digests of a set of records: equal sets have equal sums, and others as good as
-/// never do. What is added can be taken away again.
+/// The sum of the digests of a set of records. Equal sets have equal sums, and different sets
+/// almost never do. Digests can be added and removed incrementally.
 package struct RecordSum: Hashable, Sendable {
   package var low: UInt64 = 0
   package var high: UInt64 = 0
@@ -127,7 +128,7 @@ package struct RecordSum: Hashable, Sendable {
   }
 }
 
-/// XXH3-128 of a key and what its record knows above a stable time.
+/// XXH3-128 of a key and of its record's versions above a stable time.
 package struct RecordDigest: Hashable, Sendable {
   package var low: UInt64
   package var high: UInt64
@@ -148,12 +149,12 @@ package struct SlotSum: Hashable, Sendable {
   }
 }
 
-/// Of the records after the last one of the range before it.
+/// The digest sum of one key range, which starts after the last key of the previous range.
 package struct RangeSum: Hashable, Sendable {
-  /// How many records a range has on average.
+  /// Average number of records in a range.
   package static let meanRecords: UInt16 = 64
 
-  /// A key.
+  /// The last key of the range, inclusive.
   package var last: Bytes
   package var sum: RecordSum
 
@@ -163,6 +164,7 @@ package struct RangeSum: Hashable, Sendable {
   }
 }
 
+/// A key and the digest of its record.
 package struct KeyOutline: Hashable, Sendable {
   package var name: KeyName
   package var digest: RecordDigest
@@ -173,8 +175,9 @@ package struct KeyOutline: Hashable, Sendable {
   }
 }
 
-/// An answer, and the stable time of the state that it was read from. What is said of that time
-/// must not be a later one's: a version that came between the two would count as superseded.
+/// A query result together with the stable time of the state that it was read from. The result must
+/// never be sent with a later stable time, because a version that arrived between the two times
+/// would then count as superseded.
 package struct StateAnswer: Hashable, Sendable {
   package var answer: QuorumAnswer
   package var stable: HybridTime
@@ -185,15 +188,15 @@ package struct StateAnswer: Hashable, Sendable {
   }
 }
 
-/// Answers a `QuorumQuery`.
+/// The result of an `APQuery`.
 package enum QuorumAnswer: Hashable, Sendable {
   case record(QuorumRecord)
-  /// `of`: how many of the keys, from the first one on, were looked up.
+  /// `of` is the number of requested keys that were looked up, counted from the first.
   case records([KeyedRecord], of: Int)
   case page([KeyedRecord], more: Bool)
-  /// By slot; `nil`: the replica does not know all of its recent keys (see `RecentKeys`), and a
-  /// scrub has to compare them. So it also answers where the outlines asked for are too many for
-  /// one message.
+  /// Digest sums, sorted by slot. `nil` means that the replica's table of recent keys is incomplete
+  /// (see `RecentKeys`), so a scrub must compare the records instead. `.sums(nil)` is also the
+  /// result of a key listing that does not fit in one message.
   case sums([SlotSum]?)
   case outlines([KeyOutline])
   case hints([KeyName], more: Bool)

@@ -1,27 +1,28 @@
 package import KVBase
 
-/// The one owner of a record's bytes: in the store, in the node's log and between nodes.
+/// The single encoding of a record, used in the store, in the node's log and between nodes.
 ///
-/// | bytes | what |
+/// | part | contents |
 /// | --- | --- |
 /// | u8 | format 1 and policy: 0x11 `lastWriteWins`, 0x12 `siblings` |
-/// | `lastWriteWins` | u8 flags (1: a deletion), version, u64 expiry, then the value |
-/// | `siblings` | u32 count of values (version, u64 expiry, sized value), then `seen` |
+/// | `lastWriteWins` | u8 flags (1: tombstone), version, u64 expiry, then the value |
+/// | `siblings` | u32 count, each value (version, u64 expiry, length, bytes), then `seen` |
 ///
-/// The value of a `lastWriteWins` record stands last and without a length, so that an update's
-/// bytes are the stored record.
+/// The value of a `lastWriteWins` record comes last and has no length prefix, so that the bytes of
+/// an update can be stored unchanged as the record.
 extension QuorumRecord {
   private static let formatBits: UInt8 = 0x10
-  /// Of a `lastWriteWins` record, before the value.
+  /// Size in bytes of a `lastWriteWins` record without its value.
   package static let headerSize = 26
-  /// Of a sibling: version, expiry, length.
+  /// Size in bytes of a sibling's version, expiry and length fields.
   private static let siblingHeaderSize = 28
 
   package func encode(into writer: inout ByteWriter) {
     writer.append(raw: encodeHeader(into: &writer))
   }
 
-  /// The same but for the last bytes, which are answered: a value that nobody needs to copy.
+  /// Encodes the record except for its trailing value, and returns that value so that the caller
+  /// can avoid copying it. For a `siblings` record, everything is encoded and the result is empty.
   package func encodeHeader(into writer: inout ByteWriter) -> Bytes {
     writer.append(Self.formatBits | policy.rawValue)
     switch policy {
@@ -46,7 +47,7 @@ extension QuorumRecord {
     }
   }
 
-  /// Bytes of `encode`.
+  /// Number of bytes that `encode` writes.
   package var encodedSize: Int {
     switch policy {
     case .lastWriteWins: Self.headerSize + valueBytes
@@ -60,13 +61,13 @@ extension QuorumRecord {
     return writer.take()
   }
 
-  /// The next sized record.
+  /// Decodes the next length-prefixed record.
   package init(from reader: inout ByteReader) throws(WireError) {
     try self.init(
       decoding: try reader.readSized(limit: Limits.recordBytes, what: "record"))
   }
 
-  /// A `u32` length, then the record.
+  /// Encodes a u32 length followed by the record.
   package func encodeSized(into writer: inout ByteWriter) {
     let start = writer.count
     writer.append(UInt32(0))
@@ -74,7 +75,7 @@ extension QuorumRecord {
     writer.overwrite(UInt32(writer.count - start - 4), at: start)
   }
 
-  /// All of `bytes`; values are slices of them.
+  /// Decodes a record that occupies all of `bytes`. The decoded values are slices of `bytes`.
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     let head = try reader.read(UInt8.self)

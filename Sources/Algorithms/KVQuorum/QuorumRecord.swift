@@ -1,11 +1,11 @@
 package import KVBase
 
-/// What one write left of a key.
+/// The value or tombstone that one write stored for a key, with its version.
 package struct VersionedValue: Hashable, Sendable {
   package var version: Version
-  /// `nil`: a deletion, which only a record of `lastWriteWins` keeps.
+  /// `nil` for a tombstone. Only `lastWriteWins` records contain tombstones.
   package var value: Bytes?
-  /// From then on the key counts as deleted; zero: never.
+  /// The time from which the key counts as deleted. Zero means that the value never expires.
   package var expiry: HybridTime
 
   package init(_ version: Version, _ value: Bytes?, expiry: HybridTime = .zero) {
@@ -14,27 +14,28 @@ package struct VersionedValue: Hashable, Sendable {
     self.expiry = expiry
   }
 
-  /// Nothing is to be shown of it from `time` on.
+  /// Whether this is a tombstone or a value that has expired at `time`.
   package func isGone(at time: HybridTime) -> Bool {
     value == nil || expiry > .zero && expiry <= time
   }
 }
 
-/// What a replica holds of one key in an ap keyspace.
+/// A replica's record of one key in an ap keyspace.
 ///
-/// **Merging.** `merge` is a pure function of two records and their floors, commutative,
-/// associative and idempotent, so replicas that have merged the same updates hold the same, in
-/// whatever order these came. A *floor* is a stable time: every version at or below it counts as
-/// seen by the side that has it, since whatever was not live there by then never will be.
+/// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
+/// associative and idempotent, so replicas that merge the same updates converge regardless of
+/// order. A record's *floor* is the stable time of the side that holds the record. That side treats
+/// every version at or below its floor as seen, because a version that was not live there by then
+/// never will be.
 ///
-/// - `lastWriteWins`: `live` has one element, a value or a deletion, and `seen` is empty.
-/// - `siblings`: `live` has the values that no write has superseded. A version in `seen` that is
-///   not in `live` is superseded.
+/// - `lastWriteWins`: `live` has one element, a value or a tombstone, and `seen` is empty.
+/// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
+///   but not in `live` is superseded.
 ///
-/// A deletion at or below the floor is no longer needed and not there: `trim`.
+/// Tombstones at or below the floor are no longer needed, and `trim` removes them.
 package struct QuorumRecord: Hashable, Sendable {
   package var policy: ConflictPolicy
-  /// By version.
+  /// The current values, sorted by version.
   package var live: [VersionedValue]
   package var seen: SeenVersions
 
@@ -46,25 +47,28 @@ package struct QuorumRecord: Hashable, Sendable {
     self.seen = seen
   }
 
-  /// Nothing is known of the key but what lies below the floor.
+  /// Whether the record has no values, tombstones or seen versions. Only the floor then describes
+  /// the key's history.
   package var isEmpty: Bool { live.isEmpty && seen.isEmpty }
 
-  /// What a reader is shown at `time`, by version.
+  /// Returns the values that are visible to a reader at `time`, sorted by version.
   package func shown(at time: HybridTime) -> [VersionedValue] {
     live.filter { !$0.isGone(at: time) }
   }
 
   package var valueBytes: Int { live.reduce(0) { $0 + ($1.value?.count ?? 0) } }
 
-  /// The latest time of any version that it knows of.
+  /// The latest timestamp of any live or seen version.
   package var latest: HybridTime { max(live.last?.version.time ?? .zero, seen.latest) }
 
   // MARK: Merging
 
-  /// Both sides merged. `floor` is this record's, `otherFloor` the other one's; what comes out has
-  /// the higher of the two, and is not trimmed.
+  /// Returns the merge of this record and `other`. `floor` is this record's stable time and
+  /// `otherFloor` is that of `other`. The result has the higher of the two floors and is not
+  /// trimmed.
   ///
-  /// What a floor alone says to be superseded stays where that can't be true (`lost`).
+  /// A version that only a floor marks as superseded is kept if the other side must have lost it
+  /// rather than superseded it (see `lost`).
   package func merged(
     with other: QuorumRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> QuorumRecord {
@@ -86,16 +90,19 @@ package struct QuorumRecord: Hashable, Sendable {
     return result
   }
 
-  // MARK: Damage
+  // MARK: Detecting lost values
 
-  /// Versions that are live here, and that a replica which holds `other` must have lost.
+  /// Returns the versions that are live in this record and that the replica holding `other` must
+  /// have lost.
   ///
-  /// Replicas that are stable through a time T have merged the same up to T. So where a value from
-  /// before T is live on one of them and not on the other, the other one knows a later write that
-  /// has superseded it, and this one does not. Where there is no such write, a disk or a hand has
-  /// removed the value there (or has brought it back here): a merge must not take that for a
-  /// deletion, and a person has to be told. Of a replica that is *behind* the other one nothing can
-  /// be said: it takes over the higher stable time first.
+  /// Replicas with stable time T have merged the same updates up to T. If a value from before T is
+  /// live on only one of two replicas, the other replica must therefore know a later write that
+  /// superseded it, which the first has not seen. If there is no such write, disk damage or manual
+  /// intervention removed the value from one replica or restored it on the other. A merge must not
+  /// treat that as a deletion, and an operator must be alerted.
+  ///
+  /// No conclusion is possible from a replica whose stable time is behind the other's. That replica
+  /// must adopt the higher stable time first.
   package func lost(
     by other: QuorumRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> [Version] {
@@ -110,8 +117,8 @@ package struct QuorumRecord: Hashable, Sendable {
     return missing.map(\.version)
   }
 
-  /// Whether what is live in `other`, not here, and not later than `floor` was lost, not
-  /// superseded.
+  /// Whether this record has lost, rather than superseded, any versions at or below `floor` that
+  /// are live in `other` and missing from this record.
   private func hasLost(
     _ other: QuorumRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> Bool {
@@ -126,7 +133,8 @@ package struct QuorumRecord: Hashable, Sendable {
     return known.trimmed(through: otherFloor) == other.seen.trimmed(through: otherFloor)
   }
 
-  /// By version: what both have, and what `keep` and `keepOther` leave of what only one has.
+  /// Merges two lists that are sorted by version. Values in both lists are always kept. A value in
+  /// only one list is kept if that list's predicate (`keep` or `keepOther`) accepts it.
   private static func union(
     _ mine: [VersionedValue], _ others: [VersionedValue], keep: (Version) -> Bool,
     keepOther: (Version) -> Bool
@@ -148,8 +156,9 @@ package struct QuorumRecord: Hashable, Sendable {
     return union + rest.filter { keepOther($0.version) }
   }
 
-  /// Forgets what a replica whose stable time is `floor` no longer needs: deletions and values
-  /// whose version and expiry are at or below it, and `seen` up to it.
+  /// Purges data that a replica with stable time `floor` no longer needs: tombstones at or below
+  /// `floor`, values whose version and expiry are both at or below it, and the part of `seen` up to
+  /// it.
   package mutating func trim(through floor: HybridTime) {
     if live.contains(where: { $0.version.time <= floor && $0.isGone(at: floor) }) {
       live.removeAll { $0.version.time <= floor && $0.isGone(at: floor) }
@@ -163,17 +172,19 @@ package struct QuorumRecord: Hashable, Sendable {
     return copy
   }
 
-  /// Whether both hold the same, once both are trimmed at the higher floor.
+  /// Whether the two records are equal after both are trimmed at the higher floor.
   package func isEqual(to other: QuorumRecord, floor: HybridTime, otherFloor: HybridTime) -> Bool {
     let higher = max(floor, otherFloor)
     return trimmed(through: higher) == other.trimmed(through: higher)
   }
 
-  /// What comes second-hand (a hint, a write-back, a round) and is merged into `self`, whose stable
-  /// time is `floor`: without versions at or below it that are not live here. Those were
-  /// superseded, and what superseded them may have been forgotten. Its `seen` stays as it is: where
-  /// the other side is not stable that far, nothing else says that it has superseded what is still
-  /// live here.
+  /// Filters a record from hinted handoff, read repair or anti-entropy before it is merged into
+  /// `self`, whose stable time is `floor`.
+  ///
+  /// Versions at or below `floor` that are not live in `self` are removed. They were superseded,
+  /// and the superseding write may already have been purged. The incoming `seen` is left unchanged:
+  /// if the sender's stable time is lower, only `seen` shows which versions in `self` the sender
+  /// has superseded.
   package func admitted(of incoming: QuorumRecord, floor: HybridTime) -> QuorumRecord {
     guard let first = incoming.live.first, first.version.time <= floor else { return incoming }
     var admitted = incoming

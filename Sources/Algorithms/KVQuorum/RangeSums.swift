@@ -1,15 +1,17 @@
 package import KVBase
 
-/// What a replica has summed up of a `ScrubRange`.
+/// The digest sums that a replica computed for a `ScrubRange`.
 package struct RangeSums: Hashable, Sendable {
-  /// By key.
+  /// Sorted by key.
   package var sums: [RangeSum]
-  /// They are of all its records up to this key; `nil`: to the end of what was asked for.
+  /// The sums cover all of the replica's records up to this key. `nil` means that they cover the
+  /// whole requested range.
   package var through: Bytes?
-  /// The next keyspace of which the replica holds records, whether or not its node has heard of it;
-  /// `nil`: there is none.
+  /// The next keyspace in which the replica has records, even if that keyspace is not in the node's
+  /// cluster map. `nil` if there is none.
   package var next: KeyspaceID?
-  /// The keyspace was dropped here: what others still hold of it means nothing.
+  /// Whether this replica has dropped the keyspace. If so, any records that other replicas still
+  /// have in it are irrelevant.
   package var isDropped: Bool
 
   package init(
@@ -21,7 +23,7 @@ package struct RangeSums: Hashable, Sendable {
     self.isDropped = isDropped
   }
 
-  /// Optional key, u32 next keyspace (0: none), bool dropped, sums.
+  /// Encoding: optional key `through`, u32 next keyspace ID (0 for none), u8 `isDropped`, sums.
   package func encode(into writer: inout ByteWriter) {
     writer.append(optionalKey: through)
     writer.append((next ?? .system).rawValue)

@@ -1,13 +1,14 @@
 package import KVBase
 
-/// Versions of one key that a replica has merged or knows to be superseded: for each replica that
-/// gave them, intervals of times. An interval `(after, through]` claims all versions that this
-/// replica ever gave the key in it, so it takes as much space for a thousand writes as for one.
+/// The versions of one key that a replica has merged or knows to be superseded, stored as timestamp
+/// intervals for each coordinating replica. An interval `(after, through]` covers every version
+/// that the coordinator assigned to the key in that period, so a thousand writes take no more space
+/// than one.
 package struct SeenVersions: Hashable, Sendable {
   package struct Interval: Hashable, Sendable {
-    /// Exclusive.
+    /// Exclusive lower bound.
     package let after: HybridTime
-    /// Inclusive; later than `after`.
+    /// Inclusive upper bound, later than `after`.
     package let through: HybridTime
 
     package init(after: HybridTime, through: HybridTime) {
@@ -19,11 +20,11 @@ package struct SeenVersions: Hashable, Sendable {
 
   package struct Row: Hashable, Sendable {
     package let replica: ReplicaID
-    /// By time; disjoint, and not touching.
+    /// Sorted by time. Intervals neither overlap nor touch.
     package fileprivate(set) var intervals: [Interval]
   }
 
-  /// By replica.
+  /// Sorted by replica ID.
   package private(set) var rows: [Row] = []
 
   package init() {}
@@ -32,7 +33,7 @@ package struct SeenVersions: Hashable, Sendable {
     rows = [Row(replica: replica, intervals: [Interval(after: after, through: through)])]
   }
 
-  /// These versions and no others.
+  /// Creates a set that contains exactly these versions.
   package init(_ versions: [Version]) {
     let order = versions.sorted { ($0.replica, $0.time) < ($1.replica, $1.time) }
     for version in order where version.time > .zero {
@@ -54,19 +55,19 @@ package struct SeenVersions: Hashable, Sendable {
     return interval < intervals.count && intervals[interval].after < version.time
   }
 
-  /// The latest version in it; `nil` where it is empty.
+  /// The latest version in the set, or `nil` if the set is empty.
   package var latestVersion: Version? {
     rows.compactMap { row in
       row.intervals.last.map { Version(time: $0.through, replica: row.replica) }
     }.max()
   }
 
-  /// The latest time in it; zero where it is empty.
+  /// The latest timestamp in the set, or zero if the set is empty.
   package var latest: HybridTime {
     rows.reduce(.zero) { max($0, $1.intervals.last?.through ?? .zero) }
   }
 
-  /// The earliest time above which it claims anything; `nil` where it is empty.
+  /// The exclusive lower bound of the earliest interval, or `nil` if the set is empty.
   package var earliest: HybridTime? {
     rows.compactMap { $0.intervals.first?.after }.min()
   }
@@ -112,7 +113,8 @@ package struct SeenVersions: Hashable, Sendable {
     return union
   }
 
-  /// Forgets what lies at `floor` and before, which counts as seen by whoever has that floor.
+  /// Removes everything at or below `floor`. A replica with that stable time treats those versions
+  /// as seen anyway.
   package mutating func trim(through floor: HybridTime) {
     guard let earliest, earliest < floor else { return }
     rows = rows.compactMap { row in
@@ -132,7 +134,8 @@ package struct SeenVersions: Hashable, Sendable {
 }
 
 extension [SeenVersions.Interval] {
-  /// Adds one that begins no earlier than the last: as a part of it where they touch.
+  /// Appends an interval that starts no earlier than the last one, and coalesces the two if they
+  /// overlap or touch.
   fileprivate mutating func join(_ next: Element) {
     guard let last, next.after <= last.through else { return append(next) }
     if next.through > last.through {
@@ -142,8 +145,8 @@ extension [SeenVersions.Interval] {
 }
 
 extension Array {
-  /// The first element of which `condition` holds, where it holds of all that follow it too; the
-  /// count where it holds of none.
+  /// Binary search for the index of the first element that satisfies `condition`. All later
+  /// elements must satisfy it too. Returns `count` if no element does.
   fileprivate func firstIndex(sorted condition: (Element) -> Bool) -> Int {
     var (low, high) = (0, count)
     while low < high {
@@ -155,10 +158,11 @@ extension Array {
 }
 
 extension SeenVersions {
-  /// Bytes of `encode`.
+  /// Number of bytes that `encode` writes.
   package var encodedSize: Int { rows.reduce(4) { $0 + 12 + 16 * $1.intervals.count } }
 
-  /// u32 count of replicas; u64 replica, u32 count; u64 after, u64 through.
+  /// Encoding: u32 replica count. For each replica: u64 replica ID, u32 interval count. For each
+  /// interval: u64 `after`, u64 `through`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt32(rows.count))
     for row in rows {

@@ -1,13 +1,15 @@
 package import KVBase
 
-/// What a read saw of a key, for the write that follows it: that write supersedes what is in it,
-/// and nothing else. Opaque to clients, which may store it.
+/// The causal context of a read: the versions of a key that the read saw. A write that passes this
+/// context supersedes exactly those versions. The context is opaque to clients, which may store it.
 ///
-/// Its bytes name the key. On another one the floor would cover values that its read never saw.
+/// The encoding includes a hash of the key. If the context were used with another key, its floor
+/// would cover values that the read never saw.
 package struct VersionContext: Hashable, Sendable {
   package var live: [Version]
   package var seen: SeenVersions
-  /// The stable time of the replicas that answered: what lies at or below it counts as seen.
+  /// The stable time of the replicas that served the read. Every version at or below it counts as
+  /// seen.
   package var floor: HybridTime
 
   package init(live: [Version], seen: SeenVersions, floor: HybridTime) {
@@ -20,23 +22,26 @@ package struct VersionContext: Hashable, Sendable {
     self.init(live: record.live.map(\.version), seen: record.seen, floor: floor)
   }
 
-  /// The latest time in it: one beyond the coordinator's clock is no context that anybody was
-  /// given.
+  /// The latest timestamp in the context. A context that is ahead of the coordinator's clock is
+  /// invalid, because no read can have returned it.
   package var latest: HybridTime {
     max(floor, seen.latest, live.map(\.time).max() ?? .zero)
   }
 
-  /// All that it says was seen, but for the floor.
+  /// All versions that the context explicitly marks as seen, not including those covered only by
+  /// the floor.
   package var claims: SeenVersions {
     var claims = SeenVersions(live)
     claims.formUnion(seen)
     return claims
   }
 
-  /// u8 format 2, u64 hash of the key's name, u64 floor, u32 count of versions, those, then `seen`.
+  /// Encoding: u8 format version (2), u64 key hash, u64 floor, u32 version count, the live
+  /// versions, then `seen`.
   ///
-  /// Of one longer than `Limits.contextBytes` `seen` is left out, then what is oldest of the
-  /// versions: what a write does not claim, it does not supersede, and nothing is lost.
+  /// If the result would exceed `Limits.contextBytes`, `seen` is omitted, and then the oldest live
+  /// versions. This loses no data, because a write does not supersede versions that are missing
+  /// from its context.
   package func encoded(for name: KeyName) -> Bytes {
     let most = (Limits.contextBytes - Self.headerSize) / Version.encodedSize
     var writer = encoded(name, live, seen)
@@ -46,7 +51,7 @@ package struct VersionContext: Hashable, Sendable {
     return writer.take()
   }
 
-  /// Without any versions.
+  /// Encoded size in bytes of a context that has no versions.
   private static let headerSize = 25
 
   private func encoded(
@@ -62,7 +67,7 @@ package struct VersionContext: Hashable, Sendable {
     return writer
   }
 
-  /// Refuses one that a read of another key gave.
+  /// Decodes a context. Throws if it came from a read of a different key.
   package init(decoding bytes: Bytes, for name: KeyName) throws(WireError) {
     guard bytes.count <= Limits.contextBytes else {
       throw .tooLong(what: "context", length: bytes.count, limit: Limits.contextBytes)

@@ -1,8 +1,11 @@
 internal import KVBase
 
-/// What waits for an answer, by number: the slot in the low 16 bits, and above it 40 bits that
-/// begin at random and rise with each use of the slot. So an answer that comes late finds nothing,
-/// nor does one to an earlier life of this node. The highest byte is left to others.
+/// A table of pending operations, addressed by generated IDs.
+///
+/// The low 16 bits of an ID are the slot index. The next 40 bits are a counter that starts at a
+/// random value and increases each time the slot is reused. As a result, a late response matches no
+/// entry, and neither does a response to a request from before a restart. The highest byte is left
+/// free for callers (see `Transfer`).
 struct OpenTable<Element: Sendable>: Sendable {
   private struct Slot: Sendable {
     var uses: UInt64
@@ -22,7 +25,7 @@ struct OpenTable<Element: Sendable>: Sendable {
   var isEmpty: Bool { count == 0 }
   var isFull: Bool { count == Self.limit }
 
-  /// There must be room.
+  /// Inserts an element and returns its ID. The table must not be full.
   mutating func insert(_ element: Element) -> UInt64 {
     if free.isEmpty {
       precondition(slots.count < Self.limit, "\(slots.count) elements are open")
@@ -44,7 +47,8 @@ struct OpenTable<Element: Sendable>: Sendable {
     return at
   }
 
-  /// Changed in place; `nil`: it has been removed, and a change of it is without effect.
+  /// Accesses an element in place. If the element has been removed, reads return `nil` and
+  /// modifications have no effect.
   subscript(number: UInt64) -> Element? {
     _read {
       if let at = position(number) { yield slots[at].element } else { yield nil }
@@ -69,17 +73,17 @@ struct OpenTable<Element: Sendable>: Sendable {
     return element
   }
 
-  /// Numbers in use, by slot.
+  /// The IDs in use, in slot order.
   var numbers: [UInt64] {
     guard !isEmpty else { return [] }
     return slots.indices.compactMap { slots[$0].element == nil ? nil : number(of: $0) }
   }
 }
 
-/// Names a transfer of records, so that whoever sent them knows what was answered: for which
-/// purpose in the highest byte, and a number.
+/// Identifies a transfer of records, so that the sender can match the acknowledgement to it. The
+/// highest byte of the encoded ID holds the purpose, and the remaining bytes hold a number.
 enum Transfer: Sendable {
-  /// The write-back of a read.
+  /// Read repair.
   case read(operation: UInt64)
   case hint(UInt64)
   case round(UInt64)
@@ -96,7 +100,7 @@ enum Transfer: Sendable {
     }
   }
 
-  /// A client waits for it.
+  /// Whether a client is waiting for this transfer, which is the case for read repair.
   static func isAwaited(_ number: UInt64) -> Bool {
     if case .read? = Transfer(number) { true } else { false }
   }

@@ -3,61 +3,63 @@ internal import KVLog
 internal import KVQuorum
 internal import KVState
 
-/// What a replica of the ap plane appends to the node's log, and what waits for that.
+/// Tracks the entries that an ap replica appends to the node's log, and the actions that wait for
+/// those entries.
 ///
-/// The entries of a turn become data records, each with the next sequence: one, or several where
-/// they are more than `Limits.applyBytes`. Once such a record is durable its entries are given to
-/// the state, and once they are applied there, what was promised of them may be said (`Promise`).
-/// So a replica acknowledges only what a crash leaves it with, and what a read after the
-/// acknowledgement finds.
+/// The entries of one event loop iteration form one data record with the next sequence number, or
+/// several records if they exceed `Limits.applyBytes`. When a record is durable, its entries are
+/// passed to the state machine. When they have been applied, their `DeferredAction`s run. A replica
+/// therefore acknowledges a write only after the write survives a crash and is visible to
+/// subsequent reads.
 struct QuorumLog: Sendable {
-  /// What is to be done when an entry is durable and applied.
+  /// An action to run when an entry is durable and applied.
   enum Promise: Sendable {
-    /// Tell another replica.
+    /// Send a message to a replica.
     case send(QuorumMessage.Body, to: ReplicaID)
-    /// The coordinator's own copy of a write.
+    /// Report that the coordinator has stored its own copy of a write.
     case stored(operation: UInt64)
-    /// Read the state.
+    /// Run a query against the replica's state.
     case ask(QuorumQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
-    /// A page of a copy is here: the next one may come.
+    /// Report that a page of the initial copy is stored, so that the next page can be requested.
     case copied
-    /// Answer the round's driver, which may be this replica.
+    /// Confirm the write fence to the anti-entropy driver, which may be this replica.
     case fenced(round: UInt64, through: HybridTime, to: ReplicaID)
   }
 
   private struct Gathering: Sendable {
     var entries: [QuorumEntry] = []
     var writer = ByteWriter()
-    /// Somebody waits for them; else they may stay until the next tick.
+    /// Whether anything waits for these entries. If not, they may be buffered until the next tick.
     var isAwaited = false
   }
 
-  /// More than this does not stay in memory until the next tick.
+  /// Maximum number of bytes that may stay buffered until the next tick.
   private static let heldBytes = 64 << 10
 
   private let partition: PartitionID
-  /// Of the last data record.
+  /// Sequence number of the last data record.
   private var sequence: UInt64
-  /// Applied by the state up to here.
+  /// Sequence number of the last record that the state machine has applied.
   private var applied: UInt64
-  /// The last one with an entry that was acknowledged before it was durable.
+  /// Sequence number of the last record with an entry that was acknowledged before it was durable.
   private var acknowledgedEarly: UInt64 = 0
   private var gathering = Gathering()
-  /// Records of this turn that are full.
+  /// Completed records of this event loop iteration that have not been added to the log batch yet.
   private var closed: [(sequence: UInt64, payload: Bytes)] = []
-  /// Records on their way to the disk, by sequence.
+  /// Records that are not yet durable, in sequence order.
   private var undurable: [(entries: QuorumEntries, bytes: Int)] = []
-  /// Records that the state has and has not applied, by sequence.
+  /// Durable records that the state machine has not applied yet, in sequence order.
   private var backlog: [(sequence: UInt64, bytes: Int)] = []
-  /// Bytes of those.
+  /// Total size of the records in `backlog`, in bytes.
   private(set) var backlogBytes = 0
-  /// Ceilings of the node's clock that are not durable, by sequence.
+  /// Clock ceilings that are not yet durable, in sequence order.
   private var ceilings: [(sequence: UInt64, time: HybridTime)] = []
-  /// By sequence.
+  /// Actions that wait for a record to be applied, in sequence order.
   private var promises: [(sequence: UInt64, promise: Promise)] = []
 
-  /// As appended, so before anything that is appended after them is judged: the replica is stable
-  /// through `stable`, and takes nothing first-hand at or below `fence`.
+  /// The replica's stable time and write fence as of the last appended entry. They are updated on
+  /// append, not on apply, so that every later entry is validated against them. Updates from
+  /// coordinators at or below `fence` are rejected.
   private(set) var stable: HybridTime
   private(set) var fence: HybridTime
 
@@ -70,12 +72,15 @@ struct QuorumLog: Sendable {
   }
 
   var isEmpty: Bool { gathering.entries.isEmpty && undurable.isEmpty && promises.isEmpty }
-  /// Nothing that was appended is on its way.
+  /// Whether every appended entry has been applied.
   var isApplied: Bool { gathering.entries.isEmpty && applied == sequence }
 
   // MARK: Appending
 
-  /// `isEarly`: it is acknowledged before it is durable, and nobody waits for that.
+  /// Appends an entry, optionally with an action to run once the entry is durable and applied.
+  ///
+  /// - Parameter isEarly: The entry is acknowledged before it is durable, so nothing waits for its
+  ///   sync.
   mutating func append(
     _ entry: QuorumEntry, then promise: Promise? = nil, isEarly: Bool = false
   ) {
@@ -88,7 +93,8 @@ struct QuorumLog: Sendable {
     let end = gathering.writer.count
     encode(entry)
     if gathering.writer.count > Limits.applyBytes, !gathering.entries.isEmpty {
-      // It begins the next record: the log takes none above `Limits.logDataBytes`.
+      // Move the entry to a new record, because the log rejects records larger than
+      // `Limits.logDataBytes`.
       gathering.writer.truncate(to: end)
       closeRecord()
       encode(entry)
@@ -116,7 +122,8 @@ struct QuorumLog: Sendable {
     gathering.isAwaited = false
   }
 
-  /// Reads wait for what was acknowledged before: `nil`, and done then.
+  /// Orders a read after all acknowledged writes. Returns the action if it can run now. Otherwise
+  /// defers it until those writes are applied, and returns `nil`.
   mutating func whenReadable(_ promise: Promise) -> Promise? {
     guard acknowledgedEarly > applied else { return promise }
     promises.append((max(acknowledgedEarly, promises.last?.sequence ?? 0), promise))
@@ -124,7 +131,8 @@ struct QuorumLog: Sendable {
     return nil
   }
 
-  /// Done at once where all that was appended is applied, else with the last of it.
+  /// Returns the action if all appended entries are already applied. Otherwise defers it until the
+  /// last of them is applied, and returns `nil`.
   mutating func whenApplied(_ promise: Promise) -> Promise? {
     if isApplied { return promise }
     promises.append((gathering.entries.isEmpty ? sequence : sequence + 1, promise))
@@ -132,14 +140,15 @@ struct QuorumLog: Sendable {
     return nil
   }
 
-  /// Entries stay here until the next tick.
+  /// Whether any entries are buffered. They stay buffered until the next tick at the latest.
   var holdsEntries: Bool { !gathering.entries.isEmpty }
 
-  /// A tick: what was held goes with this turn.
+  /// Called on each tick, so that buffered entries are flushed in this event loop iteration.
   mutating func endHold() { if holdsEntries { gathering.isAwaited = true } }
 
-  /// Puts what has gathered into the log's batch. Writes that were acknowledged before share a sync
-  /// with those of the ten milliseconds around them, unless somebody waits for one.
+  /// Moves the buffered entries into the log batch. Writes that were acknowledged early stay
+  /// buffered for up to ten milliseconds so that they share a sync, unless something waits for one
+  /// of the entries.
   mutating func flush(into log: inout LogBatch) {
     guard !gathering.entries.isEmpty,
       gathering.isAwaited || !closed.isEmpty || gathering.writer.count > Self.heldBytes
@@ -154,9 +163,10 @@ struct QuorumLog: Sendable {
     closed.removeAll()
   }
 
-  // MARK: Answers
+  // MARK: Persist and apply notifications
 
-  /// Records up to this one are durable: what the state is to apply.
+  /// Marks the records up to `sequence` as durable, and returns them for the state machine to
+  /// apply.
   mutating func persisted(_ sequence: UInt64) -> [QuorumEntries] {
     let count = undurable.prefix { $0.entries.sequence <= sequence }.count
     defer { undurable.removeFirst(count) }
@@ -167,15 +177,17 @@ struct QuorumLog: Sendable {
     return undurable[..<count].map(\.entries)
   }
 
-  /// The highest ceiling up to this record, which is durable; `nil`: there is no new one. A start
-  /// finds it in the log, so it need not be applied, which may wait for records in files.
+  /// Returns the highest new clock ceiling in the durable records up to `sequence`, or `nil` if
+  /// there is none. A ceiling is usable as soon as it is durable, because startup finds it in the
+  /// log. It does not have to wait for apply, which can be delayed by disk reads.
   mutating func takeCeiling(through sequence: UInt64) -> HybridTime? {
     let durable = ceilings.prefix { $0.sequence <= sequence }
     defer { ceilings.removeFirst(durable.count) }
     return durable.last?.time
   }
 
-  /// What may be said now that the state has applied the records up to this one.
+  /// Marks the records up to `sequence` as applied, and returns the deferred actions that can now
+  /// run.
   mutating func applied(_ sequence: UInt64) -> [Promise] {
     applied = max(applied, sequence)
     let done = backlog.prefix { $0.sequence <= applied }
@@ -189,8 +201,9 @@ struct QuorumLog: Sendable {
 }
 
 extension NodeOutputs {
-  /// One request for all of a partition that a sync made durable: the log is let go up to `end`
-  /// once it is applied, and the first of several may be long before the last.
+  /// Queues durable entries for apply, with a single request per partition. The log is released up
+  /// to `end` once a request is applied. With several requests for one sync, the first could be
+  /// applied, and release the log, long before the last.
   mutating func apply(_ batches: [QuorumEntries], of partition: PartitionID, end: LogPosition) {
     if let at = quorumApplies.firstIndex(where: { $0.partition == partition }) {
       quorumApplies[at].batches += batches

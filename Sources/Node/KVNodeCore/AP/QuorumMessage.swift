@@ -1,50 +1,53 @@
 package import KVBase
 package import KVQuorum
 
-/// What replicas of one partition send each other in the ap plane: u8 kind, u16 partition, u64
-/// epoch, u64 stable time, u64 clock, and what the kind has. The envelope before it names the
-/// replicas.
+/// A message between the ap replicas of one partition.
+///
+/// Encoding: u8 kind, u16 partition, u64 epoch, u64 stable time, u64 clock, then the fields of the
+/// kind. The preceding `PeerEnvelope` identifies the sending and receiving replicas.
 package struct QuorumMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// A coordinator's write. `floor`: the stable time that its client's context had seen.
-    /// `isPeriodic`: it is to be acknowledged before it is synced.
+    /// A write from a coordinator. `floor` is the stable time in the client's context. If
+    /// `isPeriodic` is set, the replica acknowledges the write before syncing it.
     case update(operation: UInt64, KeyedRecord, floor: HybridTime, isPeriodic: Bool)
     case updateAnswer(operation: UInt64, UpdateAnswer)
-    /// What is held of a key; `known`: the version that the coordinator holds itself, zero where
-    /// that says not enough.
+    /// Requests the record of a key. `known` is the version that the coordinator has, or zero if a
+    /// version alone does not identify the coordinator's record.
     case read(operation: UInt64, KeyName, ConflictPolicy, known: Version)
-    /// `nil`: what the coordinator holds itself.
+    /// Returns the record, or `nil` if the replica has the same version as the coordinator.
     case readAnswer(operation: UInt64, QuorumRecord?)
     case page(operation: UInt64, RecordRange)
     case pageAnswer(operation: UInt64, [KeyedRecord], more: Bool)
-    /// Records as the sender holds them.
+    /// Records from the sender for the receiver to merge.
     case merge(transfer: UInt64, [KeyedRecord])
-    /// They are merged and durable.
+    /// Confirms that the transferred records are merged and durable.
     case mergeAnswer(transfer: UInt64)
-    /// Sums over all records of a range; see `ScrubDriver`.
+    /// Requests digest sums over all records in a range. See `ScrubDriver`.
     case sum(scrub: UInt64, ScrubRange)
     case summed(scrub: UInt64, RangeSums)
     case round(RoundMessage)
   }
 
   package enum UpdateAnswer: UInt8, Hashable, Sendable {
-    /// Durable and applied.
+    /// The update is durable and applied.
     case stored = 1
-    /// At or below this replica's fence, or ahead of its clock: it will never be taken first-hand.
+    /// The update is at or below the replica's write fence, or too far ahead of its clock. The
+    /// replica will never accept it directly from the coordinator.
     case refused = 2
-    /// Not taken now: it is sent again while a client waits for it, and then owed to this replica.
+    /// The replica cannot accept the update now. The coordinator retries while the client is
+    /// waiting, and then stores a hint.
     case overloaded = 3
   }
 
   package var partition: PartitionID
   package var from: ReplicaID
   package var to: ReplicaID
-  /// The version of the partition's replicas that the sender knows: see `QuorumSet`.
+  /// The sender's epoch of the partition's replica set. See `QuorumSet`.
   package var epoch: Epoch
-  /// The sender is stable through this time: what lies at or below it and is not live there counts
-  /// as seen.
+  /// The sender's stable time. The sender treats every version at or below it as seen, even if that
+  /// version is not live on the sender.
   package var stable: HybridTime
-  /// The sender's clock.
+  /// The sender's hybrid clock.
   package var clock: HybridTime
   package var body: Body
 
@@ -62,25 +65,29 @@ package struct QuorumMessage: Hashable, Sendable {
   }
 }
 
-/// The conversation of a round that raises the stable time (`RoundDriver`).
+/// The messages of an anti-entropy round, which raises the stable time. See `AntiEntropyDriver`.
 package enum RoundMessage: Hashable, Sendable {
-  /// Driver: name your mark.
+  /// From the driver: requests the replica's low-water mark.
   case prepare(round: UInt64)
-  /// Below every version that the replica gave and that is not settled.
+  /// The replica's low-water mark: a time below every write that it coordinates and has not
+  /// finished replicating.
   case mark(round: UInt64, HybridTime)
-  /// Driver: take nothing first-hand at or below this time from now on, and say what you hold up to
-  /// it.
+  /// From the driver: sets a write fence, so that the replica rejects updates from coordinators at
+  /// or below this time, and requests digest sums up to this time.
   case fence(round: UInt64, through: HybridTime)
-  /// The fence is durable; `nil`: the replica can't sum up its recent keys.
+  /// Confirms that the write fence is durable, and returns the digest sums. `nil` means that the
+  /// replica cannot compute sums for its recent keys.
   case fenced(round: UInt64, [SlotSum]?)
-  /// Driver: the keys of these slots.
+  /// From the driver: requests the keys and digests in these slots.
   case list(round: UInt64, [RecentSlot])
   case listed(round: UInt64, [KeyOutline])
-  /// Driver: what you hold of these keys.
+  /// From the driver: requests the records of these keys.
   case fetch(round: UInt64, [KeyName])
-  /// `of`: how many of the keys, from the first one on, are answered.
+  /// Returns records. `of` is the number of requested keys that the response covers, counted from
+  /// the first.
   case fetched(round: UInt64, [KeyedRecord], of: Int)
-  /// All replicas hold everything up to this time.
+  /// From the driver: all replicas have every version up to this time, so it is the new stable
+  /// time.
   case commit(through: HybridTime)
 }
 
@@ -274,7 +281,7 @@ extension RoundMessage {
 }
 
 extension QuorumMessage.Body {
-  /// Somebody coordinates something by it; else it answers such a one.
+  /// Whether the message is a request from a coordinator or driver, as opposed to a response.
   var isRequest: Bool {
     switch self {
     case .update, .read, .page, .merge, .sum: true
@@ -283,7 +290,8 @@ extension QuorumMessage.Body {
     }
   }
 
-  /// What is said of a state's answer, and to whom; `nil`: nothing.
+  /// Builds the response message for a query result, and returns it with its recipient. Returns
+  /// `nil` if no message is needed.
   static func answering(
     _ purpose: QueryPurpose, _ answer: QuorumAnswer
   ) -> (QuorumMessage.Body, ReplicaID)? {

@@ -1,11 +1,12 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What a planted fault changes; in a build without them, what the rules say.
+/// Hooks for planted faults. Each comment describes the correct behavior, which applies unless the
+/// corresponding fault is planted.
 extension QuorumNode {
   // MARK: Writes
 
-  /// A write at `quorum` begins with the clocks of a majority.
+  /// Always true: a write at `quorum` first queries the clocks of a majority.
   var asksForClocks: Bool {
     #if PlantedFaults
       return plantedFault != .writeWithoutClocks
@@ -14,7 +15,8 @@ extension QuorumNode {
     #endif
   }
 
-  /// An update claims what was given since the last one that its replica remembers.
+  /// Always false: `AssignedVersions` must be kept, so that an update marks as seen only the
+  /// interval since the key's previous version.
   var forgetsGiven: Bool {
     #if PlantedFaults
       return plantedFault == .claimCoversUnseen
@@ -23,7 +25,7 @@ extension QuorumNode {
     #endif
   }
 
-  /// Replicas that are owed a write have no copy of it.
+  /// Always empty: a hint does not count as a copy of the write.
   func countedAsCopies(_ owed: [ReplicaID]) -> [ReplicaID] {
     #if PlantedFaults
       if plantedFault == .hintCountedAsCopy { return owed }
@@ -31,8 +33,7 @@ extension QuorumNode {
     return []
   }
 
-  /// A replica that has not answered an update for long is no longer counted as having it on its
-  /// way.
+  /// Stops counting an update as in flight to a node that did not acknowledge it in time.
   mutating func gaveUp(_ bytes: Int, by node: NodeID) {
     #if PlantedFaults
       if plantedFault == .updateCountedForever { return }
@@ -40,7 +41,7 @@ extension QuorumNode {
     answered(bytes, by: node)
   }
 
-  /// What a write may claim as seen.
+  /// Returns the context unchanged: a write supersedes only the versions that its client has seen.
   func claimed(_ context: VersionContext) -> VersionContext {
     #if PlantedFaults
       if plantedFault == .contextCoversUnseen {
@@ -50,9 +51,9 @@ extension QuorumNode {
     return context
   }
 
-  // MARK: Fences, marks and stable times
+  // MARK: Write fences, low-water marks and stable times
 
-  /// A higher stable time is taken over before what came with it.
+  /// Always true: a replica adopts a sender's higher stable time before it processes the message.
   var takesCommitsFirst: Bool {
     #if PlantedFaults
       return plantedFault != .commitNotTakenFirst
@@ -61,7 +62,7 @@ extension QuorumNode {
     #endif
   }
 
-  /// At or below it nothing is taken first-hand.
+  /// Returns the write fence unchanged: updates from coordinators at or below it are rejected.
   func heeded(_ fence: HybridTime) -> HybridTime {
     #if PlantedFaults
       if plantedFault == .fenceIgnored { return .zero }
@@ -69,7 +70,7 @@ extension QuorumNode {
     return fence
   }
 
-  /// A replica says that it keeps a fence once that is durable and applied.
+  /// Defers the confirmation of a write fence until the fence is durable and applied.
   func kept(_ promise: QuorumLog.Promise, _ log: inout QuorumLog) -> QuorumLog.Promise? {
     #if PlantedFaults
       if plantedFault == .fencedBeforeDurable { return promise }
@@ -77,7 +78,8 @@ extension QuorumNode {
     return log.whenApplied(promise)
   }
 
-  /// Marks lie below it.
+  /// Returns the timestamp of the earliest unfinished write unchanged: the replica's low-water mark
+  /// must be below it.
   func held(_ earliestUnsettled: HybridTime?) -> HybridTime? {
     #if PlantedFaults
       if plantedFault == .markAboveOpenWrite { return nil }
@@ -85,7 +87,7 @@ extension QuorumNode {
     return earliestUnsettled
   }
 
-  /// Who knows of less than this version of the replicas is not heeded.
+  /// Returns the joined epoch unchanged: requests with an older epoch are ignored.
   func heeded(_ joined: Epoch) -> Epoch {
     #if PlantedFaults
       if plantedFault == .epochIgnored { return Epoch(0) }
@@ -95,7 +97,7 @@ extension QuorumNode {
 
   // MARK: Merges
 
-  /// Records as another replica holds them, whose stable time is `floor`.
+  /// Returns the entry that merges whole records from a replica whose stable time is `floor`.
   func merge(_ records: [KeyedRecord], floor: HybridTime) -> QuorumEntry {
     #if PlantedFaults
       if plantedFault == .floorNotSeen { return .merge(records, floor: .zero) }
@@ -111,7 +113,8 @@ extension QuorumNode {
     return .merge(records, floor: floor)
   }
 
-  /// What a round's driver says: a commit only once all hold durably what they were given.
+  /// Returns the anti-entropy driver's actions unchanged: the commit is sent only after every
+  /// replica has durably stored the records that it was sent.
   func exchanged(
     _ orders: [RoundDriver.Order], through fence: HybridTime, _ set: QuorumSet
   ) -> [RoundDriver.Order] {
@@ -124,7 +127,8 @@ extension QuorumNode {
     return orders
   }
 
-  /// What a round gives is as of the last stable time: it deletes nothing.
+  /// Returns the stable time to send with an anti-entropy message. This is the last committed
+  /// stable time, not the new write fence, so that the exchange never deletes data.
   func floor(_ body: QuorumMessage.Body, _ log: borrowing QuorumLog) -> HybridTime {
     #if PlantedFaults
       if plantedFault == .exchangeDeletes, case .merge = body { return log.fence }
@@ -134,7 +138,7 @@ extension QuorumNode {
 
   // MARK: Reads
 
-  /// What a read found is brought back before it is answered.
+  /// Returns the actions unchanged: read repair must complete before the client gets a response.
   func writtenBack(
     _ orders: [ReplicaOrder], of read: UInt64, _ reads: inout QuorumReads, _ set: QuorumSet
   ) -> [ReplicaOrder] {
@@ -147,7 +151,7 @@ extension QuorumNode {
     return orders
   }
 
-  /// Reads wait for what was acknowledged before.
+  /// Defers a read until all previously acknowledged writes are applied.
   func readable(_ promise: QuorumLog.Promise, _ log: inout QuorumLog) -> QuorumLog.Promise? {
     #if PlantedFaults
       if plantedFault == .readBeforeApplied { return promise }

@@ -2,12 +2,12 @@ internal import KVBase
 internal import KVQuorum
 internal import KVState
 
-/// What a question to the state is for: what follows its answer.
+/// The reason for a state query, which determines how its result is handled.
 enum QueryPurpose: Sendable {
-  /// Another replica's read, or this one's own.
+  /// A read coordinated by this replica or by another one.
   case read(operation: UInt64, to: ReplicaID, known: Version)
   case page(operation: UInt64, to: ReplicaID)
-  /// How many siblings there are, for a write that may add one.
+  /// Counts the existing siblings before a write that may add one.
   case siblings(operation: UInt64)
   case sums(round: UInt64, to: ReplicaID)
   case outlines(round: UInt64, to: ReplicaID)
@@ -16,7 +16,7 @@ enum QueryPurpose: Sendable {
   case hints(ReplicaID)
   case hintRecords(ReplicaID, [KeyName])
 
-  /// A client waits for it, here or elsewhere.
+  /// Whether a client of this node or of another node is waiting for the query.
   fileprivate var isRead: Bool {
     switch self {
     case .read, .page, .siblings: true
@@ -25,43 +25,45 @@ enum QueryPurpose: Sendable {
   }
 }
 
-/// What all ap replicas of a shard share: the clock that gives versions, the rounds that compare it
-/// with others, and the questions to the state that have no answer yet.
+/// State shared by all ap replicas of a shard: the hybrid clock, the clock queries to other nodes,
+/// pending state queries and backpressure counters.
 struct QuorumNode: Sendable {
   struct Query: Sendable {
     var partition: PartitionID
     var purpose: QueryPurpose
   }
 
-  /// A clock that is further off than this from those of the others' median gives no versions.
+  /// Assigns the timestamps of new versions. Writes are refused while `offsets` shows that the wall
+  /// clock is too far from the cluster median.
   var clock: HybridClock
   var offsets = ClockOffsets()
-  /// What this node's own clocks showed last.
+  /// The last uncorrected reading of this node's wall clock and monotonic clock.
   private(set) var shown = Now(instant: .zero, wallMilliseconds: 0)
   private var judged: JudgedClock
-  /// Of mode ap, by id.
+  /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
-  /// The cluster has no other node.
+  /// Whether this is the only node in the cluster.
   var isAlone = false
   var rounds: ClockRounds
   private var queries: OpenTable<Query>
-  /// Bytes of updates that were sent to a node and have no answer; beyond a bound it is owed them.
+  /// Bytes of unacknowledged updates in flight to each node. Above `Limits.outstandingUpdateBytes`,
+  /// further updates for that node are stored as hints.
   private var outstanding: [(node: NodeID, bytes: Int)] = []
-  /// The partition whose records are being compared: one at a time. The last of a replica that has
-  /// gone ends by itself.
+  /// The partition that is being scrubbed. Only one partition is scrubbed at a time. The
+  /// reservation expires at `until`, in case its replica is removed during the scrub.
   private var scrub: (partition: PartitionID, until: Instant)?
-  /// Bytes of entries that are durable and not applied, of all replicas here.
+  /// Bytes of durable entries that are not yet applied, summed over all local replicas.
   var backlogBytes = 0
-  /// Of all replicas here.
+  /// Resources held by pending reads, summed over all local replicas.
   var reads = ReadRoom()
-  /// Bytes of writes that have no version yet, of all replicas here.
+  /// Bytes of writes that are waiting for a timestamp, summed over all local replicas.
   var waitingBytes = 0
-  /// A write was held back since other nodes have no room for it.
+  /// Set when a write was delayed because too few replicas could accept it.
   var lacksRoom = false
-  /// Updates to a replica here itself, and whatever else it says to itself.
+  /// Updates and other messages that local replicas have sent to themselves, awaiting delivery.
   var local: [QuorumMessage] = []
   #if PlantedFaults
-    /// What is done wrong: see `QuorumNode+Planted.swift`.
+    /// The active planted fault, if any. See `APSharedState+Planted.swift`.
     var plantedFault: PlantedFault?
   #endif
 
@@ -74,15 +76,16 @@ struct QuorumNode: Sendable {
 
   var isIdle: Bool { queries.isEmpty }
 
-  /// There is room for the questions of one more client: each key of a multi-get is one. What is
-  /// said to a replica here in this turn may become one, too.
+  /// Whether there is capacity for the queries of one more client request. Each key of a multi-get
+  /// needs one query, and each undelivered local message may need one too.
   var hasRoomForReads: Bool {
     queries.count + reads.unaskedKeys + local.count + Limits.multiGetKeys <= Limits.clientQueries
   }
 
-  /// A question that there is no room for is left out: false. Whoever waits for its answer bears
-  /// that, as with one that is lost on the way: reads ask another replica, rounds begin anew, and
-  /// so do hints once they are told.
+  /// Queues a state query. Returns false and drops the query if too many are pending.
+  ///
+  /// Callers handle a dropped query like a lost message: reads try another replica, anti-entropy
+  /// rounds restart, and hinted handoff restarts once it is notified.
   @discardableResult
   mutating func ask(
     _ query: QuorumQuery, _ partition: PartitionID, for purpose: QueryPurpose,
@@ -99,9 +102,9 @@ struct QuorumNode: Sendable {
 
   mutating func finish(_ number: UInt64) -> Query? { queries.remove(number) }
 
-  // MARK: The wall clock
+  // MARK: Wall clock
 
-  /// The time to go by.
+  /// Returns `now` with the wall clock corrected if it is too far ahead of the other nodes' clocks.
   mutating func trusted(_ now: Now) -> Now {
     shown = now
     let judgement = judged.judge(now, offsets, isAlone: isAlone)
@@ -113,7 +116,7 @@ struct QuorumNode: Sendable {
 
   private static let longestScrub = TimeAmount.seconds(10)
 
-  /// False where another partition's records are being compared.
+  /// Reserves the right to scrub. Returns false if another partition is being scrubbed.
   mutating func beginScrub(of partition: PartitionID, now: Instant) -> Bool {
     if let scrub, scrub.partition != partition, now < scrub.until { return false }
     scrub = (partition, now + Self.longestScrub)
@@ -124,8 +127,8 @@ struct QuorumNode: Sendable {
     if scrub?.partition == partition { scrub = nil }
   }
 
-  /// What is still counted of operations, in a sentence. Where none is in progress there must be
-  /// nothing: each thing that is never given back would lower a bound for ever.
+  /// Describes the resource counters that are not zero, or is `nil` if all are zero. When no
+  /// operation is in progress, a nonzero counter is a leak that would permanently lower a limit.
   var leftOver: String? {
     let counts = [
       ("waiting writes", waitingBytes), ("reads", reads.heldBytes),
@@ -136,9 +139,10 @@ struct QuorumNode: Sendable {
     return left.isEmpty ? nil : left.map { "\($0.0): \($0.1)" }.joined(separator: ", ")
   }
 
-  // MARK: Back-pressure
+  // MARK: Backpressure
 
-  /// What one replica may have to apply: `limit`, or less where all of them together have much.
+  /// Returns the apply backlog limit for one replica, in bytes. This is `limit`, or less if the
+  /// combined backlog of all local replicas is too large.
   func backlogLimit(ofOne limit: Int) -> Int {
     backlogBytes > Limits.nodeBacklogBytes ? min(Limits.smallBacklogBytes, limit) : limit
   }

@@ -4,23 +4,25 @@ internal import KVQuorum
 internal import KVState
 internal import KVWire
 
-/// The ap half of a shard: the replicas of its partitions, and the node's clock.
+/// The ap side of a shard. It owns the shard's ap replicas and their shared state, including the
+/// node's hybrid clock, and routes each input to the replica of its partition.
 struct QuorumPlane: Sendable {
-  /// How often clocks are compared while nobody writes.
+  /// Interval between clock queries while no write is waiting.
   private static let clockPause = TimeAmount.seconds(1)
-  /// The same while a write waits for their answers: a question may have been lost.
+  /// Interval between clock queries while a write is waiting, in case a query was lost.
   private static let shortClockPause = TimeAmount.milliseconds(100)
 
-  /// By partition; `nil`: no replica here.
+  /// Indexed by partition. `nil` if this node has no replica of the partition.
   private var replicas: [QuorumReplica?] = []
-  /// What the state says of partitions whose replica sets no map has named yet.
+  /// Stored status of each partition, used to open its replica once a cluster map assigns it here.
   private var recovered: [QuorumStatus]
   private var node: QuorumNode
   private var random: SeededRandom
-  /// Partitions that were given an input in this turn.
+  /// Partitions that received an input in this event loop iteration.
   private var dirty: [Int] = []
   private var firstInTurn = 0
-  /// Of the last map, and those that were dropped by then; `nil`: there was none.
+  /// The keyspaces and dropped keyspace IDs of the last cluster map. `dropped` is `nil` until the
+  /// first map arrives.
   private var keyspaces: [KeyspaceDescriptor] = []
   private var dropped: KeyspaceIDSet?
   private var clocksAskedAt: Instant?
@@ -36,7 +38,7 @@ struct QuorumPlane: Sendable {
       latest: recovered.map(\.latest).max() ?? .zero, &self.random)
   }
 
-  /// There is something for the clocks to be compared for.
+  /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
   private var isUsed = false
 
   var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -62,13 +64,14 @@ struct QuorumPlane: Sendable {
       let status =
         recovered.first { $0.partition == partition } ?? QuorumStatus(partition: partition)
       replicas[at] = QuorumReplica(status, set, since: node.clock.time, &random)
-      // The map came to the disk, and the entry that drops them did not.
+      // Repeat a drop if the cluster map became durable but the replica's drop entry did not.
       for gone in status.keyspaces where map.dropped.contains(gone) {
         touch(at)
         replicas[at]?.drop(gone)
       }
     }
-    // Others may have written to one here of which no map has told this node.
+    // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
+    // have written to them on this node.
     for gone in map.dropped.subtracting(dropped ?? map.dropped, limit: .max)
     where keyspaces.first(where: { $0.id == gone })?.mode != .cp {
       for at in replicas.indices where replicas[at] != nil {
@@ -88,7 +91,7 @@ struct QuorumPlane: Sendable {
     if !dirty.contains(at) { dirty.append(at) }
   }
 
-  /// `nil`: this node holds no replica.
+  /// Returns the partition's stable time, or `nil` if this node has no replica of it.
   func stable(of partition: PartitionID) -> HybridTime? {
     let at = Int(partition.rawValue)
     return at < replicas.count ? replicas[at]?.stable : nil
@@ -96,7 +99,7 @@ struct QuorumPlane: Sendable {
 
   // MARK: Inputs
 
-  /// False where this node holds no replica.
+  /// Starts a client request. Returns false if this node has no replica that can serve it.
   mutating func request(
     _ request: QuorumRequest, of partition: PartitionID, caller: Caller, now: Now,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -196,7 +199,7 @@ struct QuorumPlane: Sendable {
 
   // MARK: Moves
 
-  /// What replicas here say of the moves that they have a part in.
+  /// Returns the progress of each local replica that takes part in a replica move.
   mutating func standings(now: Now) -> [(PartitionID, ReplicaID, QuorumStanding)] {
     let now = node.trusted(now)
     return replicas.indices.compactMap { at in
@@ -206,8 +209,8 @@ struct QuorumPlane: Sendable {
     }
   }
 
-  /// The map lacks nothing that was agreed on before the node's start: what is here of partitions
-  /// that have moved away goes.
+  /// Deletes the local data of partitions that have moved away. `map` must include every change
+  /// that was committed before this node started.
   mutating func clearLeft(_ map: ClusterMap, own: NodeID) {
     for status in recovered where !status.isBlank {
       let at = Int(status.partition.rawValue)
@@ -221,7 +224,7 @@ struct QuorumPlane: Sendable {
       let set = map.replicaSet(of: GroupID(partition: PartitionID(UInt16(at))))
       replicas[at]?.clear(asOf: set?.epochWithout(own) ?? map.epoch)
       guard let left = replicas[at], left.isCleared, left.isDrained else { continue }
-      // The next one here goes on from there.
+      // A future replica of this partition on this node resumes from this status.
       recovered.removeAll { $0.partition == left.partition }
       recovered.append(left.status)
       left.leave(&node)
@@ -229,12 +232,12 @@ struct QuorumPlane: Sendable {
     }
   }
 
-  // MARK: What it says of itself
+  // MARK: Status reporting
 
-  /// Bytes of values that reads hold here until other replicas have answered.
+  /// Bytes of values that pending reads hold while they wait for other replicas.
   var heldReadBytes: Int { node.reads.heldBytes }
 
-  /// See `QuorumNode.leftOver`.
+  /// See `APSharedState.leakedResources`.
   var leftOver: String? {
     guard let at = replicas.firstIndex(where: { $0?.countsEndedSiblings ?? false }) else {
       return node.leftOver
@@ -256,7 +259,7 @@ struct QuorumPlane: Sendable {
     return report
   }
 
-  /// Once in a while: what a person should know, and what has become too much.
+  /// Periodically drops hints that exceed their limits and logs conditions that need attention.
   private mutating func look(
     now: Now, _ context: borrowing ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -268,7 +271,7 @@ struct QuorumPlane: Sendable {
       let at = Int(excess.partition.rawValue)
       touch(at)
       replicas[at]?.dropHints(for: excess.backlog.replica)
-      // Where none are to be kept nobody needs to hear of each.
+      // If hinted handoff is disabled, dropping hints is routine and needs no warning.
       if hintBounds.bytes > 0 { outputs.events.append(.note(.warning, excess.sentence)) }
     }
     let last = replicas.compactMap { $0 }.max { $0.lag(now: time) < $1.lag(now: time) }
@@ -280,9 +283,10 @@ struct QuorumPlane: Sendable {
     watch.observe(report(now: now), standing, now: now.instant, &outputs.events)
   }
 
-  // MARK: Time and turns
+  // MARK: Timers and event loop iterations
 
-  /// Whoever comes up is asked at once: a node that has started knows of nobody's clock.
+  /// Whether to query the other nodes' clocks now. A new connection triggers a query immediately,
+  /// because a node that has just started has no clock measurements.
   private func areClocksDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
     guard let clocksAskedAt else { return true }
     let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
@@ -334,8 +338,8 @@ struct QuorumPlane: Sendable {
     }
   }
 
-  /// Where writes wait for room at other nodes, another partition has the first one of it each
-  /// time: else the one whose writes took all of it would go on doing so.
+  /// Rotates which partition sends first when writes are blocked by backpressure. Otherwise one
+  /// partition could keep taking all the capacity that becomes free.
   private mutating func takeTurns() {
     guard node.lacksRoom else { return }
     node.lacksRoom = false
@@ -346,7 +350,7 @@ struct QuorumPlane: Sendable {
     dirty = waiting[start...] + waiting[..<start] + dirty.filter { !waiting.contains($0) }
   }
 
-  /// What replicas said to themselves.
+  /// Delivers the messages that local replicas have sent to themselves.
   private mutating func deliverLocal(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {

@@ -1,11 +1,12 @@
 internal import KVBase
 internal import KVWire
 
-/// What a client is told of a request to an ap keyspace that did not come to its end.
+/// The errors returned to clients for failed requests to ap keyspaces.
 enum QuorumRefusals {
-  /// `state`: who is reached and who is not.
+  /// Too few replicas are reachable for the consistency level. `state` describes which replicas are
+  /// reachable.
   static func tooFew(_ partition: PartitionID, _ state: String, _ level: Consistency) -> Failure {
-    // A quorum may be there where not all are.
+    // If level `all` cannot be met, `quorum` may still be available.
     let weaker = level == .all ? "quorum or one" : "one"
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
@@ -14,7 +15,8 @@ enum QuorumRefusals {
       retryAfter: .milliseconds(200))
   }
 
-  /// It was sent, and may yet take effect everywhere.
+  /// The write was sent but too few replicas acknowledged it. It may still take effect on all
+  /// replicas.
   static func notMet(_ partition: PartitionID, _ stored: Int, _ needed: Int) -> Failure {
     Failure(
       .deadlineExceeded, .none, notStarted: false,
@@ -68,12 +70,12 @@ enum QuorumRefusals {
     .invalidArgument, .malformed, notStarted: true,
     "the context is none that a read of this key gave: read the key again")
 
-  /// It supersedes what its context has seen, which is nothing.
+  /// A delete supersedes only the versions in its context, so without a context it has no effect.
   static let blindDelete =
     "a delete without the context of a read deletes nothing where siblings are kept: read the key,"
     + " and give its context"
 
-  /// `limit`: of the bytes of all of them.
+  /// `limit` is the maximum total size of a key's siblings, in bytes.
   static func tooManySiblings(_ count: Int, _ limit: Int) -> Failure {
     Failure(
       .resourceExhausted, .none, notStarted: true,
@@ -82,7 +84,7 @@ enum QuorumRefusals {
         + "that read")
   }
 
-  /// By so many replicas one sibling may be less than a value elsewhere.
+  /// With many replicas, the size limit for a sibling can be lower than the general value limit.
   static func siblingTooLong(_ bytes: Int, _ limit: Int, _ replicas: Int) -> Failure {
     Failure(
       .invalidArgument, .malformed, notStarted: true,

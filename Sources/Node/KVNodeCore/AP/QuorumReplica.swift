@@ -4,17 +4,16 @@ internal import KVQuorum
 internal import KVState
 internal import KVWire
 
-/// The engine of a partition in the ap plane: one replica among equals.
+/// One replica of an ap partition. All replicas are peers; there is no leader.
 ///
-/// It *coordinates* what clients ask of it (`QuorumWrites`, `QuorumReads`), *stores* what
-/// coordinators send (`QuorumLog`), and keeps replicas equal: `HintDelivery` for those that were
-/// away, `RoundDriver` for everything else. What it says to itself goes the same way as what it
-/// says to others: through `node.local`, which the plane delivers before the turn ends.
+/// A replica coordinates client requests (`APWrites`, `APReads`), stores updates (`APLog`), and
+/// repairs its peers by hinted handoff (`HintDelivery`) and anti-entropy (`AntiEntropyDriver`). It
+/// also sends messages to itself, which `APPlane` delivers in the same event loop iteration.
 struct QuorumReplica: Sendable {
   let partition: PartitionID
   private var place: ReplicaPlace
   private(set) var status: QuorumStatus
-  /// Findings that want a person.
+  /// Number of problems found that need an operator's attention.
   private(set) var alarms: UInt64 = 0
   private var log: QuorumLog
   private var writes: QuorumWrites
@@ -25,7 +24,7 @@ struct QuorumReplica: Sendable {
   private var lag: StableLag
   private var longRecords = LongRecords()
 
-  /// `since`: the node's clock when it began; of what it gave before it remembers nothing.
+  /// `since` is the node's current clock. The replica remembers no versions assigned before it.
   init(
     _ status: QuorumStatus, _ set: QuorumSet, since: HybridTime, _ random: inout SeededRandom
   ) {
@@ -45,7 +44,7 @@ struct QuorumReplica: Sendable {
   var hasLeft: Bool { place.hasLeft }
 
   mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) {
-    // A round is of one set of replicas.
+    // An anti-entropy round is valid only for the replica set that it started with.
     if place.update(set, &random) { rounds.driver.abandon() }
     reads.era = set.era
   }
@@ -55,27 +54,27 @@ struct QuorumReplica: Sendable {
     rounds.driver.abandon()
   }
 
-  /// Of a replica that has left and waits for nobody: what is here may go. From then on it serves
-  /// by no map that is older than the one that says so: after a crash there may be one.
+  /// Deletes the data of a replica that has left, once it is drained. Joining `epoch` keeps the
+  /// replica from serving under an older cluster map, which the node may load after a crash.
   mutating func clear(asOf epoch: Epoch) {
     guard !isCleared, isDrained else { return }
     log.append(.clear)
     log.append(.join(epoch))
   }
-  /// Nothing of the partition is here.
+  /// Whether this node has no data or pending log entries for the partition.
   var isCleared: Bool { status.isBlank && log.isEmpty }
 
-  /// Nobody waits for it.
+  /// Whether no write, read, log append or scrub is in progress.
   var isDrained: Bool { writes.isEmpty && reads.isEmpty && log.isEmpty && scrubs.isIdle }
 
   var stable: HybridTime { log.stable }
-  /// See `QuorumNode.leftOver`.
+  /// See `APSharedState.leakedResources`.
   var countsEndedSiblings: Bool { writes.countsEndedSiblings }
 
-  /// Of what is durable here and waits to be applied.
+  /// Bytes of durable entries that are not yet applied.
   var backlogBytes: Int { log.backlogBytes }
 
-  /// The node counts nothing of this replica any more.
+  /// Subtracts this replica's usage from the node's shared resource counters.
   func leave(_ node: inout QuorumNode) {
     node.backlogBytes -= backlogBytes
     node.waitingBytes -= writes.waitingBytes
@@ -83,12 +82,12 @@ struct QuorumReplica: Sendable {
     node.reads.heldBytes -= reads.room.heldBytes
   }
 
-  /// How far the stable time is behind.
+  /// Returns how far the stable time lags behind `now`, in milliseconds.
   func lag(now: HybridTime) -> UInt64 { lag.milliseconds(now: now) }
 
-  // MARK: Saying things
+  // MARK: Sending
 
-  /// `stable`: that of the state which the message speaks of, where it is not the present one.
+  /// Pass `stable` if `body` was read from a state with a stable time other than the current one.
   private mutating func send(
     _ body: QuorumMessage.Body, to replica: ReplicaID, stable: HybridTime? = nil, now: Now,
     _ node: inout QuorumNode, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -110,7 +109,7 @@ struct QuorumReplica: Sendable {
 
   // MARK: Requests
 
-  /// False where another replica is to be asked.
+  /// Starts a client request. Returns false if the client must use another replica.
   mutating func request(
     _ request: QuorumRequest, caller: Caller, now: Now, _ node: inout QuorumNode,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -239,7 +238,7 @@ struct QuorumReplica: Sendable {
     switch end {
     case .reply(let caller, let reply): outputs.reply(caller, reply)
     case .ask(let query, let purpose, let connection):
-      // It takes the room that the key before it has given back.
+      // The next key of a multi-get reuses the capacity that the previous key released.
       let client = NodeOutputs.ReadingClient(connection: connection, isHeld: false)
       ask(query, for: purpose, of: client, &node, &outputs)
     case nil: break
@@ -302,7 +301,7 @@ struct QuorumReplica: Sendable {
       }
       finishRead(operation, now: now, &node, &outputs)
     case .merge(let transfer, let records):
-      // It comes again; and who reads has no other time to wait for.
+      // The sender retries a dropped merge. Read repair is accepted under pressure: a client waits.
       guard !context.isLogFull, !context.isUnderPressure || Transfer.isAwaited(transfer) else {
         return
       }
@@ -352,7 +351,7 @@ struct QuorumReplica: Sendable {
     }
   }
 
-  // MARK: Rounds
+  // MARK: Anti-entropy rounds
 
   private mutating func round(
     _ message: RoundMessage, in envelope: QuorumMessage, now: Now,
@@ -402,7 +401,7 @@ struct QuorumReplica: Sendable {
     send(.round(mark), to: driver, now: now, &node, &context, &outputs)
   }
 
-  // MARK: The log and the state
+  // MARK: Log and state machine results
 
   mutating func persisted(
     _ sequence: UInt64, end: LogPosition, _ node: inout QuorumNode, _ outputs: inout NodeOutputs
@@ -452,7 +451,7 @@ struct QuorumReplica: Sendable {
     }
   }
 
-  /// The state's answer to a question of this replica's.
+  /// Handles the result of a state query that this replica issued.
   mutating func answered(
     _ purpose: QueryPurpose, _ answer: StateAnswer, now: Now, _ node: inout QuorumNode,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -466,11 +465,11 @@ struct QuorumReplica: Sendable {
       carryOut(orders, now: now, &node, &context, &outputs)
     case (.hints(let replica), .hints(let names, _)):
       guard !names.isEmpty else { return hints.gaveUp(replica) }
-      // With all that was written before they were on their way: `HintDelivery` notes the rest.
+      // Read after all earlier writes are applied. `HintDelivery` tracks keys written later.
       let read = log.whenApplied(.ask(.records(names), .hintRecords(replica, names)))
       if let read { keep(read, now: now, &node, &context, &outputs) }
     case (.hintRecords(let replica, let names), .records(let records, let count)):
-      // Even where there is none left: the answer says that the replica is still there.
+      // Send even an empty batch, because the response shows that the target is still reachable.
       let number = hints.send(Array(names.prefix(count)), records, to: replica, now: now.instant)
       send(
         .merge(transfer: Transfer.hint(number).number, records), to: replica, stable: stable,
@@ -489,23 +488,22 @@ struct QuorumReplica: Sendable {
     }
   }
 
-  // MARK: Time
+  // MARK: Timers and maintenance
 
-  /// This replica writes the ceiling of the node's clock.
   mutating func raise(ceiling: HybridTime) { log.append(.ceiling(ceiling)) }
 
   mutating func drop(_ keyspace: KeyspaceID) { log.append(.dropKeyspace(keyspace)) }
 
-  /// What the replica is owed is left to a round.
+  /// Discards all hints for `replica`, leaving its repair to anti-entropy.
   mutating func dropHints(for replica: ReplicaID) {
     log.append(.dropHints(replica))
     hints.forget(replica)
-    // Not again before it is applied.
+    // Update the status now, so that the hints are not dropped again before the entry is applied.
     status.hints.removeAll { $0.replica == replica }
   }
 
-  /// What it was asked for, and what it has acknowledged and not written, comes to its end: also
-  /// where the node has not heard of any keyspace, or the last one was dropped.
+  /// Advances pending requests and flushes writes that were acknowledged early. Runs even if the
+  /// node knows of no ap keyspace yet, or the last one was dropped.
   mutating func tickOpen(
     now: Now, _ node: inout QuorumNode, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -522,7 +520,7 @@ struct QuorumReplica: Sendable {
     carryOut(orders, now: now, &node, &context, &outputs)
   }
 
-  /// Replicas are kept equal.
+  /// Drives replica moves, hinted handoff and anti-entropy.
   mutating func tick(
     now: Now, _ node: inout QuorumNode, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -555,23 +553,21 @@ struct QuorumReplica: Sendable {
     }
   }
 
-  /// What waits for clocks or for time.
+  /// Whether any write is still waiting to be assigned a timestamp.
   var awaitsClocks: Bool { writes.isAnyWaiting }
 
   private func isRoundDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
     guard set.drives, set.raisesStable else { return false }
-    // The move waits for a stable time that is later than each replica's part in it.
+    // A move needs a stable time later than the moment at which each replica joined its epoch.
     return set.stage == .joint
       || rounds.isDue(status.latest, stable: log.stable, peers, now: now)
   }
 
-  /// For `tickOpen`.
   var hasOpenWork: Bool {
     !writes.isEmpty || !reads.isEmpty || log.holdsEntries || !scrubs.isIdle
       || rounds.driver.scrubbed != nil
   }
 
-  /// For `tick`.
   func hasWork(_ peers: borrowing PeerTable, now: Instant) -> Bool {
     !status.hints.isEmpty || !rounds.driver.isIdle || rounds.owesMark != nil
       || isRoundDue(peers, now: now) || place.hasWork(status)
@@ -581,7 +577,7 @@ struct QuorumReplica: Sendable {
     place.standing(status, clock: node.clock.read(physical: now.wallMilliseconds))
   }
 
-  /// Ends a turn: what can go on does.
+  /// Ends an event loop iteration: sends ready writes and any pending low-water mark.
   mutating func finishTurn(
     now: Now, _ node: inout QuorumNode, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -595,6 +591,5 @@ struct QuorumReplica: Sendable {
     payMark(now: now, &node, &context, &outputs)
   }
 
-  /// Gives the log what was appended.
   mutating func flush(into batch: inout LogBatch) { log.flush(into: &batch) }
 }

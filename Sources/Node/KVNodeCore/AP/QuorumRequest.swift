@@ -3,10 +3,10 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// What a client asks of a partition in the ap plane, checked against the map.
+/// A client request for an ap partition, already validated against the cluster map.
 struct QuorumRequest: Sendable {
   enum Body: Sendable {
-    /// `nil`: a deletion.
+    /// A put, or a delete if the value is `nil`.
     case write(KeyName, Bytes?)
     case read(KeyName)
     case readSeveral([KeyName])
@@ -16,26 +16,27 @@ struct QuorumRequest: Sendable {
 
   var body: Body
   var settings: QuorumSettings
-  /// `one`, `quorum`, `all`, or, for reads, `session`.
+  /// The consistency level: `one`, `quorum`, `all`, or `session` (reads only).
   var level: Consistency
-  /// When waiting is given up.
+  /// The time at which the request times out.
   var deadline: Instant
   var terms: QuorumTerms
   var versioning = Versioning.own
 
-  /// Where the version of a write comes from.
+  /// How a write gets its version.
   enum Versioning: Sendable {
-    /// The coordinator gives one, and sends the write.
+    /// The coordinator assigns a version and sends the write.
     case own
-    /// The coordinator gives one and names it, and nothing is sent yet.
+    /// The coordinator assigns a version and returns it to the caller without sending the write.
     case reserved
-    /// It was reserved before, perhaps by another coordinator. The write may have been sent before.
+    /// The write uses a version that was reserved earlier, possibly by another coordinator. The
+    /// write may already have been sent once.
     case given(Version)
   }
 }
 
 extension Consistency {
-  /// Replicas that must take part, of so many.
+  /// Returns how many of `replicas` replicas must respond at this consistency level.
   func needed(of replicas: Int) -> Int {
     switch self {
     case .quorum, .linearizable: QuorumLevel.quorum.count(of: replicas)

@@ -3,9 +3,10 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// Checks what is asked of an ap keyspace: which operations and levels it has.
+/// Checks that a request uses an operation and a consistency level that ap keyspaces support, and
+/// converts it to an `APRequest`.
 struct QuorumRoute: Sendable {
-  /// How long a request waits that names no deadline.
+  /// Timeout for requests that specify no deadline.
   let readTimeout: TimeAmount
 
   func write(

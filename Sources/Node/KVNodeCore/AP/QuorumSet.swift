@@ -2,32 +2,35 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Who replicates a partition in the ap plane, seen from one of them.
+/// The ap replicas of a partition, as seen by one of them.
 ///
-/// While replicas move there is a joint phase: whatever is read or written then needs a quorum of
-/// the replicas from before and one of those to come. So it meets everybody's, and both may be in
-/// use at one time; nobody uses those from before alone any more when those to come are used alone.
+/// A replica move has a joint phase, in which every read and write needs a quorum of the old
+/// replicas and a quorum of the new ones. A joint quorum intersects every old and every new quorum,
+/// so it can be in use at the same time as either. Quorums of only the old replicas are out of use
+/// before quorums of only the new replicas are allowed.
 struct QuorumSet: Sendable {
-  /// The replicas from before, or those to come. The lost ones count in `size`, and answer nothing.
+  /// The old or the new replica set. Replicas that were declared lost count toward `size`, but are
+  /// not in `live` and never respond.
   private struct Side: Sendable {
     var live: [ReplicaID]
     var size: Int
   }
 
   let own: ReplicaID
-  /// Those that are sent updates. The first one drives rounds.
+  /// The replicas that receive updates. The first one drives anti-entropy rounds.
   let replicas: [ReplicaID]
   let others: [ReplicaID]
-  /// The version of the map that made it so, or has announced that it will change. Messages carry
-  /// it.
+  /// The cluster map epoch that established this replica set or announced a change to it. Every
+  /// message carries this epoch.
   let epoch: Epoch
-  /// The one since which the same quorums are needed.
+  /// The epoch since which the quorum requirements have been unchanged.
   let era: Epoch
-  /// `nil`: nobody moves.
+  /// The stage of the current replica move, or `nil` if there is none.
   let stage: MoveStage?
   private var sides: [Side]
 
-  /// `members`: they say which replicas are lost. `nil`: the node has no part in it.
+  /// Returns `nil` if `node` has no replica in `set`. `members` determines which replicas have been
+  /// declared lost.
   init?(_ set: ReplicaSet, members: [MemberRecord] = [], own node: NodeID) {
     let present = Side(live: members.live(of: set.voters), size: set.voters.count)
     let next = set.move.map { Side(live: members.live(of: $0.voters), size: $0.voters.count) }
@@ -44,7 +47,7 @@ struct QuorumSet: Sendable {
     era = isJoint ? epoch : set.epoch
   }
 
-  /// Of a replica that has left: nobody is with it.
+  /// Creates a set with only the local replica, for a replica that has left its partition.
   init(left node: NodeID) {
     own = ReplicaID(node: node)
     replicas = [own]
@@ -56,16 +59,16 @@ struct QuorumSet: Sendable {
   }
 
   var count: Int { replicas.count }
-  /// Two quorums are needed.
+  /// Whether operations need quorums of both the old and the new replicas.
   var isJoint: Bool { sides.count > 1 }
   var drives: Bool { replicas.first == own }
-  /// This replica is new, and has to get what the others have first.
+  /// Whether this replica is new and must first copy the partition's data from the others.
   var isFilling: Bool { !replicas.contains(own) }
-  /// While new replicas are filled the stable time stands still: what they read of a replica at
-  /// different moments is then whole up to it.
+  /// Whether the stable time may advance. It is frozen while new replicas copy the data, so that
+  /// pages read at different moments are all complete up to the same stable time.
   var raisesStable: Bool { stage != .announced && stage != .copying }
 
-  /// Whether these are enough for a level.
+  /// Whether responses from `replicas` satisfy the consistency level.
   func isMet(_ level: Consistency, by replicas: [ReplicaID]) -> Bool {
     for side in sides {
       var count = 0
@@ -75,19 +78,19 @@ struct QuorumSet: Sendable {
     return true
   }
 
-  /// Whether there are enough others for a level.
+  /// Whether the consistency level can be met without the `missing` replicas.
   func canDoWithout(_ missing: [ReplicaID], at level: Consistency) -> Bool {
     missing.isEmpty || isMet(level, by: replicas.filter { !missing.contains($0) })
   }
 
-  /// The least number of replicas that may be enough for a level.
+  /// Returns the minimum number of replicas that can satisfy the consistency level.
   func needed(_ level: Consistency) -> Int {
     let most = sides.reduce(1) { max($0, level.needed(of: $1.size)) }
-    // Two sides of one replica each may have none in common.
+    // If the old and the new set have one replica each, these may be two different replicas.
     return isJoint && level.needed(of: 2) > 1 ? max(2, most) : most
   }
 
-  /// Those that can be sent to, this one first.
+  /// Returns this replica, followed by the other replicas whose nodes are connected.
   func reachable(_ peers: borrowing PeerTable) -> [ReplicaID] {
     var reachable = [own]
     for replica in others where peers.connection(to: replica.node) != nil {
@@ -106,7 +109,8 @@ struct QuorumSet: Sendable {
 }
 
 extension ReplicaSet {
-  /// The last version of the replicas in which the node, which has none of them, had no part.
+  /// Returns the latest epoch in which `node` is not part of this replica set. The node must have
+  /// no current replica in the set.
   func epochWithout(_ node: NodeID) -> Epoch {
     guard let move else { return epoch }
     let comesBack = move.replica(on: node) != nil

@@ -3,7 +3,7 @@ internal import KVQuorum
 internal import KVState
 internal import KVWire
 
-/// Since when a replica holds something that is not stable.
+/// Tracks how long a replica has had data above its stable time.
 struct StableLag: Sendable {
   private var since: HybridTime?
 
@@ -13,7 +13,7 @@ struct StableLag: Sendable {
   }
 
   mutating func update(_ status: QuorumStatus) {
-    // A partition to which nothing was written for long is not behind when something is.
+    // Count from the new write, so that a long-idle partition does not suddenly appear to lag.
     since = status.latest > status.stable ? max(since ?? status.latest, status.stable) : nil
   }
 
@@ -22,14 +22,15 @@ struct StableLag: Sendable {
   }
 }
 
-/// Notes in the node's log what a person should know of its ap replicas, once when it begins and
-/// once when it is over.
+/// Logs conditions of the node's ap replicas that an operator should know about: pending hints, a
+/// stalled stable time and clock quarantine. Each is logged once when it starts and once when it
+/// ends.
 struct QuorumWatch: Sendable {
-  /// A partition whose stable time is furthest behind.
+  /// Describes the partition whose stable time lags the most.
   struct Standing: Sendable {
     var partition: PartitionID
     var milliseconds: UInt64
-    /// Which of its replicas are reached.
+    /// A description of which replicas of the partition are reachable.
     var reached: String
   }
 
@@ -73,7 +74,8 @@ struct QuorumWatch: Sendable {
   private mutating func observe(
     _ standing: Standing?, now: Instant, _ events: inout [NodeEvent]
   ) {
-    // What stood still before this node started has not had its round yet.
+    // Do not warn just after startup. Lag from before the start needs time for an anti-entropy
+    // round.
     let isLate = standing.map { $0.milliseconds > Self.patience.milliseconds } ?? false
     let isNew = now - (startedAt ?? now) <= Self.patience
     guard isLate != isStanding, !isLate || !isNew else { return }

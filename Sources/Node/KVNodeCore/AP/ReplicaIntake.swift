@@ -1,16 +1,18 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What others send a replica to be written: it is taken into the log, refused, or left for later.
+/// Admission control for the writes that a replica receives. Each write is appended to the log,
+/// rejected, or dropped for the sender to retry.
 enum ReplicaIntake {
-  /// The state has as much to apply as may wait in memory: nothing more is taken on.
+  /// Whether the apply backlog exceeds its memory limit. If so, the replica accepts no more writes.
   static func isBehind(
     _ log: borrowing QuorumLog, _ node: borrowing QuorumNode, _ context: borrowing ShardContext
   ) -> Bool {
     log.backlogBytes > node.backlogLimit(ofOne: context.backlogLimit)
   }
 
-  /// Takes a coordinator's write into the log; an answer where that can be given at once.
+  /// Validates an update from a coordinator and appends it to the log. Returns the response if it
+  /// can be sent immediately, or `nil` if it will be sent once the update is durable and applied.
   static func store(
     _ record: KeyedRecord, _ floor: HybridTime, _ operation: UInt64, _ from: ReplicaID,
     isPeriodic: Bool, now: Now, _ log: inout QuorumLog, _ hints: inout HintDelivery,
@@ -36,7 +38,8 @@ enum ReplicaIntake {
     _ log: inout QuorumLog, _ hints: inout HintDelivery, _ node: inout QuorumNode,
     _ context: borrowing ShardContext
   ) {
-    // Delayed, never failed: it comes again when there is room and the clocks agree.
+    // Drop the merge instead of failing it. The sender retries until the backlog has shrunk and the
+    // clocks agree.
     guard !isBehind(log, node, context) else { return }
     for record in records {
       guard node.clock.observe(record.record.latest, physical: now.wallMilliseconds) else { return }
@@ -46,17 +49,20 @@ enum ReplicaIntake {
       node.merge(records, floor: floor), then: .send(.mergeAnswer(transfer: transfer), to: from))
   }
 
-  /// Takes over the sender's stable time, before anything that came with it is judged or merged.
-  /// False where that can't be.
+  /// Adopts the sender's stable time if it is higher than the local one. This must happen before
+  /// the message's contents are validated or merged. Returns false if the message must be ignored
+  /// because its stable time cannot be adopted.
   static func follow(
     _ message: QuorumMessage, _ place: ReplicaPlace, now: Now, _ alarms: inout UInt64,
     _ log: inout QuorumLog, _ node: inout QuorumNode, _ outputs: inout NodeOutputs
   ) -> Bool {
-    // One that is too far ahead is not taken over; what it came with is judged by itself.
+    // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
     _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
     guard message.stable > log.stable, node.takesCommitsFirst else { return true }
-    // The move may have ended, and a round without this replica. Its fence proves nothing then: it
-    // may be of a round that never came to its end. An acknowledgement depends on no stable time.
+    // The sender has a newer epoch, so the move may have ended, and an anti-entropy round may have
+    // run without this replica. The local write fence proves nothing in that case, because it may
+    // belong to a round that never completed. Only update acknowledgements are accepted, because
+    // they do not depend on a stable time.
     if place.set.isJoint, message.epoch > place.set.epoch {
       return if case .updateAnswer = message.body { true } else { false }
     }

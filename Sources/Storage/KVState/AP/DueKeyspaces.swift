@@ -1,19 +1,21 @@
 internal import KVBase
 internal import KVQuorum
 
-/// When the next deletion or expiring value of each keyspace is due: then the replica's stable time
-/// has reached it, nothing is shown of it any more, and it is removed from the store.
+/// Tracks when the next tombstone or expiring value of each keyspace is due to be purged. A record
+/// is due when the replica's stable time reaches its purge time. It is then invisible to readers
+/// and can be removed from the store.
 ///
-/// A row of the store stands for each, by keyspace and time. Another one may have taken the place
-/// of a record without its row having been known: so the record is looked at before it is removed.
+/// The store has one purge index row for each such record, ordered by keyspace and time. A record
+/// can be overwritten without its index row being removed, so the record is checked again before it
+/// is purged.
 struct DueKeyspaces {
   struct Next: Sendable {
     var keyspace: KeyspaceID
-    /// No row of it is due before; the last time there is: it has none.
+    /// No index row of the keyspace is due before this time.
     var time: HybridTime
   }
 
-  /// By keyspace.
+  /// Sorted by keyspace.
   private var next: [Next] = []
 
   init() {}
@@ -27,7 +29,7 @@ struct DueKeyspaces {
     }
   }
 
-  /// The first row of a range.
+  /// Returns the keyspace and time of the first purge index row in the range.
   static func first<View: StateView>(
     from: Bytes, to: Bytes, _ view: View
   ) throws(StorageError) -> Next? {
@@ -59,7 +61,7 @@ struct DueKeyspaces {
 
   func isAnyDue(at stable: HybridTime) -> Bool { next.contains { $0.time <= stable } }
 
-  /// What is due, and from then on counts as removed.
+  /// Removes and returns the keyspaces that have rows due at or before `stable`.
   mutating func take(through stable: HybridTime) -> [Next] {
     let due = next.filter { $0.time <= stable }
     next.removeAll { $0.time <= stable }

@@ -1,12 +1,12 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What other replicas are owed: the keys are rows of the store, and here is what tells a key that
-/// is owed already from one that is not, and how much it all is. A key written a thousand times is
-/// one.
+/// In-memory index of the hints stored for other replicas. The hinted keys are rows in the store.
+/// This table detects duplicates and tracks the totals, so a key that is written a thousand times
+/// counts as one hint.
 struct HintTable {
   private struct Keyspace {
-    /// Bytes of each key's record, by the hash of the name. Two names with one hash count as one.
+    /// Record size in bytes, by key hash. Two keys with the same hash count as one.
     var sizes: [UInt64: UInt32] = [:]
     var bytes = 0
   }
@@ -14,13 +14,13 @@ struct HintTable {
   private struct Target {
     let replica: ReplicaID
     let since: HybridTime
-    /// By id; for look-up and removal.
+    /// Used only for lookup and removal, never iterated.
     var keyspaces: [KeyspaceID: Keyspace] = [:]
     var keys = 0
     var bytes = 0
   }
 
-  /// By replica; none is empty.
+  /// Sorted by replica. Every target has at least one hint.
   private var targets: [Target] = []
 
   var backlogs: [HintBacklog] {
@@ -31,7 +31,7 @@ struct HintTable {
 
   var replicas: [ReplicaID] { targets.map(\.replica) }
 
-  /// False where nothing was owed to the replica until now.
+  /// Adds or updates a hint. Returns false if the replica had no hints before.
   mutating func insert(
     _ replica: ReplicaID, _ keyspace: KeyspaceID, hash: UInt64, bytes: UInt32, since: HybridTime
   ) -> Bool {
@@ -47,7 +47,7 @@ struct HintTable {
     return isKnown
   }
 
-  /// True where nothing is owed to the replica any more.
+  /// Removes one hint. Returns true if it was the replica's last hint.
   mutating func remove(_ replica: ReplicaID, _ keyspace: KeyspaceID, hash: UInt64) -> Bool {
     guard let at = targets.firstIndex(where: { $0.replica == replica }),
       let bytes = targets[at].keyspaces[keyspace]?.sizes.removeValue(forKey: hash)
@@ -60,7 +60,7 @@ struct HintTable {
 
   mutating func remove(_ replica: ReplicaID) { targets.removeAll { $0.replica == replica } }
 
-  /// True where nothing is owed to the replica any more.
+  /// Removes the replica's hints in one keyspace. Returns true if those were its last hints.
   mutating func remove(_ replica: ReplicaID, _ keyspace: KeyspaceID) -> Bool {
     guard let at = targets.firstIndex(where: { $0.replica == replica }),
       let removed = targets[at].keyspaces.removeValue(forKey: keyspace)

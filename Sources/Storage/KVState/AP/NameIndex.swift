@@ -1,19 +1,19 @@
-/// Finds positions in an array by hash: open addressing with linear probing. Removal moves later
-/// elements of a run back, so there are no marks of removed ones to pass over.
+/// A hash index of array positions, using open addressing with linear probing. Removal shifts later
+/// elements back (backward-shift deletion), so lookups never have to skip deleted cells.
 struct NameIndex {
   private struct Cell {
     var hash: UInt64 = 0
-    /// -1: free.
+    /// -1 if the cell is free.
     var position: Int32 = -1
   }
 
-  /// A power of two, and never more than three quarters full.
+  /// The capacity is a power of two, and the load factor is at most three quarters.
   private var cells: [Cell] = []
   private(set) var count = 0
 
   private func home(_ hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (cells.count - 1) }
 
-  /// The position with this hash of which `isSame` is true.
+  /// Returns the position that has this hash and satisfies `isSame`.
   func find(_ hash: UInt64, _ isSame: (Int) -> Bool) -> Int? {
     guard count > 0 else { return nil }
     var at = home(hash)
@@ -24,7 +24,7 @@ struct NameIndex {
     return nil
   }
 
-  /// Adds a position that is not there.
+  /// Inserts a position, which must not be in the index yet.
   mutating func insert(_ hash: UInt64, _ position: Int) {
     if (count + 1) * 4 > cells.count * 3 { grow() }
     place(Cell(hash: hash, position: Int32(position)))
@@ -43,14 +43,15 @@ struct NameIndex {
     for cell in old where cell.position >= 0 { place(cell) }
   }
 
-  /// Removes a position that is there.
+  /// Removes a position, which must be in the index.
   mutating func remove(_ hash: UInt64, _ position: Int) {
     var hole = home(hash)
     while cells[hole].position != Int32(position) { hole = (hole + 1) & (cells.count - 1) }
     count -= 1
     var next = (hole + 1) & (cells.count - 1)
     while cells[next].position >= 0 {
-      // An element may move back to the hole unless its home lies between the two.
+      // An element can move back into the hole unless its ideal cell lies between the hole and its
+      // current cell.
       let distance = (next - home(cells[next].hash)) & (cells.count - 1)
       if distance >= (next - hole) & (cells.count - 1) {
         cells[hole] = cells[next]

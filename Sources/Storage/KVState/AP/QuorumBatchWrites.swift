@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What one batch has written so far: its reads see its own earlier writes. Most entries read
-/// nothing, so writes are filed by key only when something is read.
+/// The records written by the current batch, so that reads within the batch see its earlier writes.
+/// Most entries read nothing, so the writes are indexed by key only on the first lookup.
 struct QuorumBatchWrites {
   private struct Target: Hashable {
     var partition: PartitionID
@@ -11,7 +11,7 @@ struct QuorumBatchWrites {
 
   private var unfiled: [(target: Target, record: QuorumRecord)] = []
   private var latest: [Target: QuorumRecord] = [:]
-  /// Partitions of which nothing was left.
+  /// Partitions that this batch has cleared.
   private var cleared: [PartitionID] = []
 
   mutating func removeAll() {
@@ -24,7 +24,7 @@ struct QuorumBatchWrites {
     unfiled.append((Target(partition: partition, name: name), record))
   }
 
-  /// All that the store and this batch have of a partition is gone.
+  /// Records that the partition's data was deleted, both in the store and in this batch.
   mutating func clear(_ partition: PartitionID) {
     unfiled.removeAll { $0.target.partition == partition }
     latest = latest.filter { $0.key.partition != partition }
@@ -35,7 +35,7 @@ struct QuorumBatchWrites {
     !cleared.isEmpty && cleared.contains(partition)
   }
 
-  /// What this batch left of a key; `nil` where it did not write it.
+  /// Returns the last record that this batch wrote for the key, or `nil` if it wrote none.
   mutating func lookup(_ partition: PartitionID, _ name: KeyName) -> QuorumRecord? {
     for write in unfiled { latest[write.target] = write.record }
     unfiled.empty()

@@ -1,19 +1,19 @@
 internal import KVBase
 internal import KVQuorum
 
-/// Digests of keys and records, as replicas compare them.
+/// Computes the key hashes and record digests that replicas compare.
 struct QuorumDigests {
   private var writer = ByteWriter(capacity: 512)
 
-  /// XXH3-64 of a name: of its bytes as all replicas have them.
+  /// Returns the XXH3-64 of the encoded key name, which is identical on all replicas.
   mutating func hash(of name: KeyName) -> UInt64 {
     writer.removeAll()
     name.encode(into: &writer)
     return writer.checksum(from: 0)
   }
 
-  /// Of a name and what its record says of versions after `floor`. A version names what was
-  /// written, so values are left out.
+  /// Returns the digest of a key and its record's versions after `floor`. Values are omitted,
+  /// because a version uniquely identifies its value.
   mutating func digest(of name: KeyName, _ record: QuorumRecord, after floor: HybridTime)
     -> RecordDigest
   {
@@ -30,20 +30,20 @@ struct QuorumDigests {
   }
 }
 
-/// What the table of recent keys keeps of a record.
+/// The summary of a record that `RecentKeys` keeps in memory.
 struct RecentRecord {
   var slot: RecentSlot
   var digest: RecordDigest
-  /// The latest version that is live.
+  /// The latest live version.
   var version: Version
   var due: DueTime?
-  /// Of key and record.
+  /// Size of the key and record, in bytes.
   var bytes: UInt32
-  /// Of `siblings`, without values: what is above the stable time, from which slot and digest are
-  /// computed anew when that rises.
+  /// For `siblings` only: the part of the record above the stable time, without values. Used to
+  /// recompute the slot and digest when the stable time advances.
   var outline: QuorumRecord?
 
-  /// `nil` where the record knows nothing above `floor`, at which it is trimmed.
+  /// Returns `nil` if the record has nothing above `floor`. `record` must be trimmed at `floor`.
   init?(
     _ name: KeyName, hash: UInt64, _ record: QuorumRecord, after floor: HybridTime,
     _ digests: inout QuorumDigests
@@ -63,14 +63,15 @@ struct RecentRecord {
       }, seen: record.seen)
   }
 
-  /// The same where the replica is stable through `floor`, above where it was before.
+  /// Returns the summary after the stable time has advanced to `floor`, or `nil` if nothing remains
+  /// above it.
   func raised(
     to floor: HybridTime, _ name: KeyName, hash: UInt64, _ digests: inout QuorumDigests
   ) -> RecentRecord? {
     guard let outline else { return version.time > floor ? self : nil }
     var raised = RecentRecord(
       name, hash: hash, outline.trimmed(through: floor), after: floor, &digests)
-    // These are of the whole record.
+    // These fields describe the whole record, so they cannot be derived from the outline.
     raised?.version = version
     raised?.due = due
     raised?.bytes = bytes
@@ -78,12 +79,13 @@ struct RecentRecord {
   }
 }
 
-/// When a record has nothing to say any more, once the replica is stable through that time.
+/// The stable time at which a record can be purged, because it then has only tombstones and expired
+/// values.
 struct DueTime: Equatable {
   var time: HybridTime
   var isDeletion: Bool
 
-  /// `nil`: it has a value that stays.
+  /// Returns `nil` if the record has a value that never expires.
   init?(_ record: QuorumRecord) {
     time = record.seen.latest
     isDeletion = true
@@ -99,16 +101,16 @@ struct DueTime: Equatable {
 }
 
 extension QuorumRecord {
-  /// What a replica that is owed the record is owed, approximately.
+  /// Approximate size in bytes of the data that a hint for this record would deliver.
   func hintedBytes(_ name: KeyName) -> UInt32 {
     let values = live.reduce(0) { $0 + Self.headerSize + ($1.value?.count ?? 0) }
     return UInt32(name.key.count + values)
   }
 
-  /// The earliest time after `floor` of which it knows anything; `nil`: none.
+  /// The earliest timestamp after `floor` in `live` or `seen`, or `nil` if there is none.
   fileprivate func earliest(after floor: HybridTime) -> HybridTime? {
     var earliest = live.first { $0.version.time > floor }?.version.time
-    // `seen` is trimmed at the floor: it begins there or later.
+    // `seen` is already trimmed, so it starts at or after the floor.
     if let after = seen.earliest { earliest = min(earliest ?? after.next, after.next) }
     return earliest
   }

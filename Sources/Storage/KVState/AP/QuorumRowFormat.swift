@@ -1,24 +1,25 @@
 package import KVBase
 
-/// How far an ap replica's state has come: written by every batch, beside the data it describes.
+/// The apply progress of an ap replica. Every batch writes it atomically with the data that it
+/// describes.
 package struct QuorumProgress: Hashable, Sendable {
-  /// Deletions of one keyspace that are remembered.
+  /// The number of tombstones stored in one keyspace.
   package struct Deletions: Hashable, Sendable {
     package var keyspace: KeyspaceID
     package var count: UInt64
   }
 
-  /// Of the last entries that are wholly applied.
+  /// Sequence number of the last data record that is fully applied.
   package var sequence: UInt64 = 0
-  /// How many of the entries of the next sequence are applied.
+  /// Number of entries of the next data record that are already applied.
   package var entries: UInt32 = 0
   package var stable: HybridTime = .zero
   package var fence: HybridTime = .zero
   package var ceiling: HybridTime = .zero
   package var latest: HybridTime = .zero
-  /// See `QuorumEntry.join`.
+  /// The latest replica set epoch that the replica has joined. See `APEntry.join`.
   package var joined = Epoch(0)
-  /// By keyspace; none is zero.
+  /// Tombstone counts, sorted by keyspace. Keyspaces without tombstones are omitted.
   package var deletions: [Deletions] = []
 
   package init() {}
@@ -33,14 +34,15 @@ package struct QuorumProgress: Hashable, Sendable {
   }
 }
 
-/// The one owner of the values of an ap replica's rows but for its records, which are
-/// `QuorumRecord`'s. Each begins with a version byte.
+/// Encodes the values of all of an ap replica's rows except records, which `APRecord` encodes. Each
+/// value starts with a format version byte.
 ///
 /// - progress: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest, u64
-///   joined epoch, u32 count of keyspaces with deletions, and for each: u32 keyspace, u64 count
-/// - dropped keyspaces: as `GroupMetaFormat` has them
-/// - hint: of a replica u8 1, u64 since; of a key u8 1, u32 bytes
-/// - due: u8 1, u8 whether it is a deletion
+///   joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64 count
+/// - dropped keyspaces: as in `GroupMetaFormat`
+/// - hint header of a replica: u8 1, u64 since
+/// - hint for a key: u8 1, u32 bytes
+/// - purge index: u8 1, u8 flag for a tombstone
 package enum QuorumRowFormat {
   package static let formatVersion: UInt8 = 1
 

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVQuorum
 
-/// The state of one ap replica but for its records: what its other rows hold, kept in memory.
+/// The in-memory state of one ap replica. It mirrors all of the replica's rows except the records.
 struct QuorumState {
   let partition: PartitionID
   let key: StateKey
@@ -10,25 +10,25 @@ struct QuorumState {
   var hints: HintTable
   var recent: RecentKeys
   var due: DueKeyspaces
-  /// What comes after it in the store is not known to `recent` yet; `nil`: all is, or it is given
-  /// up.
+  /// The store key at which the background scan that rebuilds `recent` continues. `nil` if the scan
+  /// is complete or was abandoned.
   var scanned: Bytes?
 
-  /// A step in the background was asked for.
+  /// Whether a background task has been requested and its result is not applied yet.
   var isStepping = false
-  /// The present batch has a change of the state, and one of the dropped keyspaces.
+  /// Whether the current batch changes this state, and whether it changes the dropped keyspaces.
   var isTouched = false
   var isDropChanged = false
 
-  /// The log is needed from there on by what is not applied.
+  /// The log position from which unapplied entries still need the log.
   var end: LogPosition?
-  /// Entries that wait for records in files, and those that came after them.
+  /// Requests that are waiting for records to be read from disk, followed by later requests.
   var waiting: [QuorumApplyRequest] = []
   var isParked: Bool { !waiting.isEmpty }
-  /// What was read for the first of them.
+  /// Records that were read from disk for the first waiting request.
   var records = LookedUpRecords()
 
-  /// Of a replica that has nothing yet.
+  /// Creates the state of an empty replica.
   init(_ partition: PartitionID) {
     self.partition = partition
     key = StateKey(partition)
@@ -43,7 +43,8 @@ struct QuorumState {
 
   var knowsRecentKeys: Bool { recent.unknownThrough <= progress.stable }
 
-  /// Nothing is held any more; what was promised stays.
+  /// Deletes all data. The apply position, the clock ceiling and the joined epoch are kept, because
+  /// they are guarantees that must outlive the data.
   mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
     batch.deleteRange(from: key.start(of: .record), to: key.end)
     var kept = QuorumProgress()
@@ -60,15 +61,16 @@ struct QuorumState {
     isTouched = true
   }
 
-  /// What the table of recent keys lacks, such as of a replica that was filled, is read from the
-  /// store, in the background.
+  /// Starts a background scan of the store if the table of recent keys is incomplete, as it can be
+  /// on a newly copied replica.
   mutating func findRecentKeys() {
     guard !knowsRecentKeys, scanned == nil else { return }
     recent.removeAll(latest: progress.latest)
     scanned = key.start(of: .record)
   }
 
-  /// The table is full: what it knew is to be read from the store again.
+  /// Empties the table of recent keys when it is full. Its contents must then be read from the
+  /// store again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
     scanned = nil
@@ -88,7 +90,7 @@ struct QuorumState {
     return status
   }
 
-  /// What is to be found in the background, where it is not being done.
+  /// Returns the next background task, or `nil` if one is already running or none is needed.
   mutating func nextStep() -> QuorumStep? {
     guard !isStepping, scanned != nil || due.isAnyDue(at: progress.stable) else { return nil }
     isStepping = true
@@ -96,7 +98,8 @@ struct QuorumState {
     return QuorumStep(self, asked: asked)
   }
 
-  /// Ends a batch: adds the rows that changed beside the data that they describe.
+  /// Finishes a batch by adding the changed metadata rows, so that they are written atomically with
+  /// the data that they describe.
   mutating func writeRows<Batch: StateBatch>(into batch: inout Batch, scratch: inout RowScratch) {
     isTouched = false
     scratch.value.removeAll()
@@ -112,20 +115,20 @@ struct QuorumState {
 
   // MARK: Loading
 
-  /// What a view of the store holds of a partition.
+  /// Loads a partition's state from a view of the store.
   static func load<View: StateView>(
     _ partition: PartitionID, from view: View
   ) throws(StorageError) -> QuorumState {
     var state = try loadHead(partition, from: view)
     state.due = try DueKeyspaces(of: state.key, from: view)
-    // Where nothing is later than the stable time there are no recent keys.
+    // A scan for recent keys is needed only if some version is above the stable time.
     state.recent = RecentKeys(unknownThrough: state.progress.latest)
     if !state.knowsRecentKeys { state.scanned = state.key.start(of: .record) }
     try state.loadHints(from: view)
     return state
   }
 
-  /// Progress and dropped keyspaces alone.
+  /// Loads only the progress and the dropped keyspaces.
   static func loadHead<View: StateView>(
     _ partition: PartitionID, from view: View
   ) throws(StorageError) -> QuorumState {

@@ -1,14 +1,15 @@
 package import KVBase
 package import KVQuorum
 
-/// Entries of a partition's ap replica that are durable in the node's log: by sequence, the first
-/// one directly after the last that was given before. What is applied already is passed over.
+/// Durable log entries for a partition's ap replica to apply. The batches are in sequence order,
+/// and continue directly after those of the previous request. Entries that are already applied are
+/// skipped.
 package struct QuorumApplyRequest: Sendable {
   package var partition: PartitionID
   package var batches: [QuorumEntries]
-  /// Who has processed all of them needs the node's log from there.
+  /// Once all batches are applied, the replica needs the node's log only from this position on.
   package var end: LogPosition
-  /// What was read for entries that were parked, which are applied before `batches`.
+  /// Records read from disk for parked entries, which are applied before `batches`.
   var records: LookedUpRecords?
 
   package init(partition: PartitionID, batches: [QuorumEntries], end: LogPosition) {
@@ -18,41 +19,40 @@ package struct QuorumApplyRequest: Sendable {
   }
 }
 
-/// What an ap replica's state says of itself.
+/// A summary of an ap replica's applied state.
 package struct QuorumStatus: Sendable, Hashable {
   package var partition: PartitionID
-  /// Of the last entries that are wholly applied.
+  /// Sequence number of the last data record that is fully applied.
   package var sequence: UInt64 = 0
   package var stable: HybridTime = .zero
   package var fence: HybridTime = .zero
   package var ceiling: HybridTime = .zero
-  /// No version merged so far is later.
+  /// Upper bound for the timestamps of all versions merged so far.
   package var latest: HybridTime = .zero
-  /// See `QuorumEntry.join`.
+  /// The latest replica set epoch that the replica has joined. See `APEntry.join`.
   package var joined = Epoch(0)
-  /// Deletions that are remembered.
+  /// Number of tombstones that have not been purged yet.
   package var deletions = 0
-  /// By replica; none is empty.
+  /// Pending hints, sorted by replica. Replicas without hints are omitted.
   package var hints: [HintBacklog] = []
-  /// Keyspaces of which there were records when the log had been carried out again, at the node's
-  /// start.
+  /// Keyspaces that had records after the log was replayed at node startup.
   package var keyspaces: [KeyspaceID] = []
-  /// Whether `QuorumQuery.sums` has an answer.
+  /// Whether the table of recent keys is complete, so that `APQuery.sums` can return sums.
   package var knowsRecentKeys = true
 
   package init(partition: PartitionID) { self.partition = partition }
 
-  /// It holds nothing, and has promised nothing of what it might hold.
+  /// Whether the replica has no data, no write fence and no stable time.
   package var isBlank: Bool { latest == .zero && fence == .zero && stable == .zero }
 }
 
-/// What a replica is owed.
+/// Totals of the hints stored for one replica.
 package struct HintBacklog: Sendable, Hashable {
   package var replica: ReplicaID
   package var keys: Int
-  /// Of the keys and their records, as these were when they were last noted.
+  /// Size of the hinted keys and their records, as of when each hint was last updated.
   package var bytes: Int
-  /// The latest version merged when it began to be owed anything.
+  /// The latest merged timestamp at the time when the replica's first pending hint was stored.
   package var since: HybridTime
 
   package init(replica: ReplicaID, keys: Int, bytes: Int, since: HybridTime) {
@@ -63,12 +63,14 @@ package struct HintBacklog: Sendable, Hashable {
   }
 }
 
-/// A partition whose next entry needs records that are not in memory. `QuorumStates` keeps the
-/// entry and all that comes after it. Any thread reads `keys` (`StateMachines.lookUp`, which may
-/// answer a part of them); then `resumed(with:)` is given to `QuorumStates.apply`.
+/// A partition whose next entry needs records that are not in memory. `APStates` holds back that
+/// entry and all later ones.
+///
+/// To resume, read `keys` on any thread with `StateMachines.lookUp`, which may return only some of
+/// them. Then pass the result of `resumed(with:)` to `APStates.apply`.
 package struct ParkedQuorumApply: Sendable {
   package let partition: PartitionID
-  /// Keys of the store; at most `Limits.applyLookups`, and at least one.
+  /// Store keys to read: at least one and at most `Limits.applyLookups`.
   package let keys: [Bytes]
 
   package func resumed(with records: LookedUpRecords) -> QuorumApplyRequest {
@@ -79,11 +81,11 @@ package struct ParkedQuorumApply: Sendable {
 }
 
 package struct QuorumApplyOutcome: Sendable {
-  /// Of each partition of which anything was applied, after that.
+  /// The new status of each partition that had anything applied.
   package var results: [QuorumStatus] = []
   package var parked: [ParkedQuorumApply] = []
-  /// Partitions that want a step in the background: on another thread, `QuorumStates.takeStep`,
-  /// and then `apply`, with or without requests. Each is named once until that was done, and only
-  /// to a caller that reads nothing but memory.
+  /// Partitions that need a background task. For each, call `APStates.runBackgroundTask` on another
+  /// thread, and then call `apply`, with or without requests. A partition is not listed again until
+  /// that is done. Tasks are returned only to callers that apply with the memory tier.
   package var steps: [PartitionID] = []
 }

@@ -2,9 +2,9 @@ package import KVBase
 package import KVQuorum
 
 extension QuorumStates {
-  /// Reads a replica's state as it is now. `nil` where the tier does not suffice; `.all` always
-  /// does. Sums and outlines are answered on the applying thread only, whatever the tier;
-  /// everything else on any thread.
+  /// Runs a query against a replica's current state. Returns `nil` if the data is not available in
+  /// `tier`, which never happens with `.all`. `.sums` and `.outlines` queries must run on the apply
+  /// thread, regardless of the tier. All other queries may run on any thread.
   package func read(
     _ partition: PartitionID, _ query: QuorumQuery, tier: ReadTier
   ) throws(StorageError) -> StateAnswer? {
@@ -19,8 +19,9 @@ extension QuorumStates {
     return try QuorumView(partition, store.makeView()).answer(query)
   }
 
-  /// Without a view, which costs more than the read: where the stable time was the same before and
-  /// after it, it is that of what was read.
+  /// Reads one record without creating a store view, which would cost more than the read. If the
+  /// published stable time is unchanged across the read, it is the record's stable time. Otherwise
+  /// returns `nil`.
   private func read(
     _ partition: PartitionID, _ name: KeyName, _ policy: ConflictPolicy, _ tier: ReadTier
   ) throws(StorageError) -> StateAnswer? {
@@ -43,7 +44,7 @@ extension QuorumStates {
   }
 }
 
-/// A replica's state in a view of the store: records and stable time are of one moment.
+/// Reads a replica's state from a store view, so that records and stable time are consistent.
 struct QuorumView<View: StateView> {
   private let key: StateKey
   private let view: View
@@ -79,7 +80,7 @@ struct QuorumView<View: StateView> {
     return .record(try find(name) ?? QuorumRecord(policy))
   }
 
-  /// `nil`: nothing is held of it.
+  /// Returns the key's trimmed record, or `nil` if it is absent or empty.
   private func find(_ name: KeyName) throws(StorageError) -> QuorumRecord? {
     guard let stored = try view.get(key.record(name.keyspace, name.key)) else { return nil }
     let record = try QuorumRecord(stored: stored, name).trimmed(through: stable)
@@ -134,7 +135,7 @@ struct QuorumView<View: StateView> {
     _ replica: ReplicaID, after: KeyName?, limit: Int
   ) throws(StorageError) -> QuorumAnswer {
     let all = key.hints(of: replica)
-    // The next key after another one is that with a zero byte behind it.
+    // Appending a zero byte gives the smallest key after `after`.
     let from = after.map { Bytes(key.hint(replica, $0.keyspace, $0.key).array + [0]) } ?? all.from
     var names: [KeyName] = []
     var more = false
@@ -161,12 +162,13 @@ struct QuorumView<View: StateView> {
 
   private func digests(_ range: ScrubRange) throws(StorageError) -> QuorumAnswer {
     let all = key.records(of: range.keyspace)
-    // Where others have dropped this one, nobody asks for the rest of it.
+    // Always report the next keyspace. If another replica has dropped this one, the scrub skips the
+    // rest of it.
     let nextKeyspace = try view.firstKeyspace(from: all.to, key)
     guard !dropped.contains(range.keyspace) else {
       return .digests(RangeSums([], next: nextKeyspace, isDropped: true))
     }
-    // The next key after another one is that with a zero byte behind it.
+    // Appending a zero byte gives the smallest key after `last`.
     func next(_ last: Bytes) -> Bytes { Bytes(key.record(range.keyspace, last).array + [0]) }
     var digests = QuorumDigests()
     var sums: [RangeSum] = []
@@ -184,7 +186,7 @@ struct QuorumView<View: StateView> {
       sum.last = name.key
       sum.sum.add(digests.digest(of: name, record, after: .zero))
       open = sum
-      // Keys may be chosen so that all of them are bounds.
+      // Limit the response size, because adversarial keys could all be range boundaries.
       guard digests.hash(of: name) % UInt64(range.recordsPerSum) == 0, bytes < Limits.pageBytes
       else { return }
       bytes += name.key.count
@@ -198,14 +200,14 @@ struct QuorumView<View: StateView> {
 }
 
 extension StateView {
-  /// The first keyspace of which a replica has records, from this row on. One look-up, however many
-  /// records there are.
+  /// Returns the first keyspace, from `row` on, in which the replica has records. Takes one seek,
+  /// regardless of the number of records.
   func firstKeyspace(from row: Bytes, _ key: StateKey) throws(StorageError) -> KeyspaceID? {
     let first = try firstRow(from: row, to: key.records(of: KeyspaceID(.max)).to)
     return try first.map { row throws(StorageError) in try StateKey.recordName(in: row).keyspace }
   }
 
-  /// The key of the first row of a range; with `descending`, of the last one.
+  /// Returns the key of the first row in the range, or of the last row if `descending` is set.
   func firstRow(
     from: Bytes, to: Bytes, descending: Bool = false
   ) throws(StorageError) -> Bytes? {

@@ -1,49 +1,49 @@
 package import KVBase
 internal import KVQuorum
 
-/// The state of a node's ap replicas, in the store that holds its cp groups too: the one
-/// implementation of apply and read, used by the server and by the simulator.
+/// The state machines of a node's ap replicas, kept in the same store as its Raft groups. The
+/// server and the simulator both use this implementation to apply entries and read records.
 ///
-/// **Who calls what, when.** One thread, the applying one (of a server the loop thread), calls
-/// `open` of each partition that the log knows, at a node's start, and waits for files there. Then
-/// it gives `apply` what the log has beyond the state, and from then on what has become durable. A
-/// partition that was not opened has nothing yet. `read` and `takeStep` may be called on any
-/// thread.
+/// **Threading.** At startup, the apply thread (in the server, the event loop thread) calls `open`
+/// for each partition in the log, which may block on disk reads. It then passes to `apply` the log
+/// entries that the state lacks, and from then on each entry as it becomes durable. A partition
+/// that was not opened is empty. `read` and `runBackgroundTask` may be called on any thread.
 ///
-/// **What is in one batch.** Everything that a call of `apply` changes, of all partitions: records,
-/// hints, what is due, and each partition's progress. So the store holds, after a crash too, each
-/// replica as of one entry, and the log is repeated from there.
+/// **Atomicity.** One call of `apply` writes all of its changes, for all partitions, in one batch:
+/// records, hints, purge index rows and each partition's progress. Even after a crash, the store
+/// therefore has each replica's state as of a single entry, and replay resumes from there.
 ///
-/// **What is forgotten.** When the stable time rises, whatever lies at or below it and is deleted,
-/// expired or superseded counts as gone at once, since every record is trimmed at that time when it
-/// is read. The store gets rid of it later: a step in the background (`QuorumApplyOutcome.steps`)
-/// finds at most `Limits.dueRows`, and the next `apply` removes them.
+/// **Purging.** When the stable time advances, deleted, expired and superseded data at or below it
+/// disappears immediately, because every record is trimmed when it is read. The rows are removed
+/// later: a background task (`APApplyOutcome.backgroundTasks`) finds up to `Limits.dueRows` of
+/// them, and the next `apply` deletes them.
 ///
-/// After a call that changes state threw, what is in memory may be ahead of the store: the node
-/// stops.
+/// If a mutating call throws, the in-memory state may be ahead of the store, and the node must
+/// stop.
 package final class QuorumStates<Store: StateStore> {
   package let store: Store
   private let recentKeyLimit: Int
   private var states = GroupSlots<QuorumState>()
   private var turn = QuorumTurn<Store>()
-  /// Partitions that may want a step, each once.
+  /// Partitions that may need a background task, without duplicates.
   private var unsettled: [PartitionID] = []
-  /// Those whose step was asked for and not taken over.
+  /// Partitions with a background task whose result has not been applied yet.
   private var stepping: [PartitionID] = []
   private let steps = Locked<[PartitionID: QuorumStep]>([:])
   let published = Locked<[PartitionID: PublishedQuorum]>([:])
   #if PlantedFaults
-    /// What is to be done wrong, so that the checks show that they see it.
+    /// The planted fault to enable, which verifies that the checks detect it.
     package var plantedFault: PlantedFault?
   #endif
 
-  /// `recentKeyLimit` is another than that of real nodes where tables are to overflow.
+  /// Pass a `recentKeyLimit` below the production value to make the tables of recent keys overflow.
   package init(store: Store, recentKeyLimit: Int = Limits.recentKeys) {
     self.store = store
     self.recentKeyLimit = recentKeyLimit
   }
 
-  /// What the store holds of a partition, at a node's start; zeros where that is nothing.
+  /// Loads a partition from the store at node startup. The status is all zeros if the store has no
+  /// data for it.
   package func open(_ partition: PartitionID) throws(StorageError) -> QuorumStatus {
     let state = try QuorumState.load(partition, from: store.makeView())
     states.set(GroupID(partition: partition), to: state)
@@ -53,7 +53,7 @@ package final class QuorumStates<Store: StateStore> {
     return state.status
   }
 
-  /// Those of which there are records.
+  /// Returns the keyspaces in which the partition has records.
   package func keyspaces(of partition: PartitionID) throws(StorageError) -> [KeyspaceID] {
     let key = StateKey(partition)
     let view = try store.makeView()
@@ -75,8 +75,8 @@ package final class QuorumStates<Store: StateStore> {
 
   // MARK: Applying
 
-  /// Applies entries of several partitions, as far as the tier allows. Throws `.misuse` where
-  /// entries are missing.
+  /// Applies entries of several partitions. An entry that needs a record outside `tier` is parked.
+  /// Throws `.misuse` if there is a gap in the sequence numbers.
   package func apply(
     _ requests: [QuorumApplyRequest], tier: ReadTier
   ) throws(StorageError) -> QuorumApplyOutcome {
@@ -97,7 +97,7 @@ package final class QuorumStates<Store: StateStore> {
       let partition = states[slot: slot].partition
       if !unsettled.contains(partition) { unsettled.append(partition) }
     }
-    // Who may wait for files is at a node's start, and hands on nothing but results.
+    // Only startup replay may block on disk reads, and it does not dispatch background tasks.
     if tier == .memory { orderSteps(&outcome) }
     return outcome
   }
@@ -109,7 +109,7 @@ package final class QuorumStates<Store: StateStore> {
       state.records.merge(records)
     } else {
       state.waiting.append(request)
-      // What comes before it is being looked up.
+      // An earlier request is still waiting for a disk read, so this one stays queued.
       guard state.waiting.count == 1 else { return nil }
     }
     let before = (state.progress.sequence, state.progress.entries)
@@ -118,7 +118,7 @@ package final class QuorumStates<Store: StateStore> {
       state.end = next.end
       state.waiting.removeFirst()
     }
-    // What was looked up is true until an entry is applied.
+    // Records read from disk are valid only until the next entry is applied.
     if before != (state.progress.sequence, state.progress.entries) || !state.isParked {
       state.records = LookedUpRecords()
     }
@@ -130,7 +130,7 @@ package final class QuorumStates<Store: StateStore> {
     return ParkedQuorumApply(partition: state.partition, keys: keys)
   }
 
-  /// False where an entry needs a record that is in files.
+  /// Returns false if an entry needs a record that must first be read from disk.
   private func apply(
     _ batches: [QuorumEntries], to state: inout QuorumState
   ) throws(StorageError) -> Bool {
@@ -152,8 +152,8 @@ package final class QuorumStates<Store: StateStore> {
     return true
   }
 
-  /// Readers must not take a record as of one stable time for one of another: so they are told
-  /// before the store changes, and again after it.
+  /// Writes the batch. Concurrent readers must not pair a record with the wrong stable time, so a
+  /// change of the stable time is published both before and after the store is written.
   private func write(_ slots: [Int]) throws(StorageError) {
     let touched = slots.filter { states[slot: $0].isTouched }
     guard !touched.isEmpty else { return turn.end() }
@@ -186,8 +186,9 @@ package final class QuorumStates<Store: StateStore> {
     }
   }
 
-  /// From where on the log is needed by what was not applied: captured before a flush of the store,
-  /// it is what the log may be released before after that. On the applying thread.
+  /// Returns, for each partition, the log position from which unapplied entries need the log.
+  /// Capture the positions before flushing the store; after the flush, the log before them can be
+  /// released. Call on the apply thread.
   package func releasePositions() -> [(PartitionID, LogPosition)] {
     states.groups.indices.compactMap { slot in
       let partition = states[slot: slot].partition
@@ -195,17 +196,17 @@ package final class QuorumStates<Store: StateStore> {
     }.sorted { $0.0 < $1.0 }
   }
 
-  // MARK: Steps
+  // MARK: Background tasks
 
-  /// Reads what a partition named in `QuorumApplyOutcome.steps` needs of files. On any thread; then
-  /// `apply` takes it over.
+  /// Performs the disk reads for a partition listed in `APApplyOutcome.backgroundTasks`. May be
+  /// called on any thread. The next `apply` uses the result.
   package func takeStep(_ partition: PartitionID) throws(StorageError) {
     guard var step = steps.withLock({ $0[partition] }), !step.isDone else { return }
     try step.find(in: store.makeView())
     steps.withLock { $0[partition] = step }
   }
 
-  /// Slots of the partitions whose steps are done, and taken over now.
+  /// Applies the results of finished background tasks, and returns the slots of their partitions.
   private func takeSteps() -> [Int] {
     guard !stepping.isEmpty else { return [] }
     let done = steps.withLock { steps in
@@ -235,15 +236,17 @@ package final class QuorumStates<Store: StateStore> {
 
   // MARK: Recent keys
 
-  /// On the applying thread. `nil`: not all are known, or they are too many to be told.
+  /// Returns the digest sums of recent keys, or `.sums(nil)` if the table of recent keys is
+  /// incomplete or the sums do not fit in one message. Call on the apply thread.
   func recentSums(_ partition: PartitionID, through: HybridTime) -> StateAnswer {
     let state = states[GroupID(partition: partition)] ?? QuorumState(partition)
     let sums = state.knowsRecentKeys ? state.recent.sums(through: through) : nil
     return StateAnswer(.sums(sums), stable: state.progress.stable)
   }
 
-  /// On the applying thread. `.sums(nil)`: there are too many to be told, or not all are known any
-  /// more, and the round that asks must not take forgotten keys for equal ones.
+  /// Returns the recent keys in `slots` with their digests. Returns `.sums(nil)` if they do not fit
+  /// in one message or the table has become incomplete, so that anti-entropy does not mistake
+  /// forgotten keys for equal ones. Call on the apply thread.
   func recentOutlines(_ partition: PartitionID, _ slots: [RecentSlot]) -> StateAnswer {
     let state = states[GroupID(partition: partition)] ?? QuorumState(partition)
     let known = state.knowsRecentKeys ? state.recent.outlines(slots) : nil
@@ -252,15 +255,15 @@ package final class QuorumStates<Store: StateStore> {
   }
 }
 
-/// What other threads than the applying one may know of a partition.
+/// The part of a partition's state that threads other than the apply thread may read.
 struct PublishedQuorum: Sendable {
   var stable: HybridTime
   var dropped: KeyspaceIDSet
-  /// The store may be as of the stable time before this one.
+  /// Whether a write is in progress, so that the store may still reflect the previous stable time.
   var isChanging: Bool
   var changes: UInt64
 }
 
-/// What other threads may call touches only the store, which may be shared, and what is locked; the
-/// rest belongs to the applying thread.
+/// Methods that other threads may call use only the store, which is thread-safe, and lock-protected
+/// properties. All other state is confined to the apply thread.
 extension QuorumStates: @unchecked Sendable where Store: Sendable {}

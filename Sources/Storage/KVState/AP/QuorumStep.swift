@@ -1,16 +1,16 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What a replica's state needs of files and the applying thread must not wait for: the rows that
-/// are due, and after a restart the recent keys. Another thread finds it (`find`), and the next
-/// call of `apply` takes it over.
+/// Disk reads for a replica's state that must not block the apply thread: finding the records that
+/// are due to be purged and, after a restart, rebuilding the table of recent keys. Another thread
+/// calls `find`, and the next `APStates.apply` uses the result.
 struct QuorumStep: Sendable {
-  /// A row that is due.
+  /// A purge index row that is due.
   struct Due: Sendable {
     var row: Bytes
     var name: KeyName
     var isDeletion: Bool
-    /// Nothing is shown of the record any more; otherwise a later one has taken its place.
+    /// Whether the record can be purged. False if a later write has replaced it.
     var isGone: Bool
   }
 
@@ -21,19 +21,19 @@ struct QuorumStep: Sendable {
 
   let partition: PartitionID
   private let key: StateKey
-  /// As of the order.
+  /// The replica's stable time when the task was created.
   let stable: HybridTime
   let emptied: Int
   let asked: [DueKeyspaces.Next]
-  /// Where the scan for recent keys goes on; `nil`: none is needed.
+  /// The store key at which the scan for recent keys continues, or `nil` if no scan is needed.
   let scanned: Bytes?
 
   private(set) var isDone = false
   private(set) var due: [Due] = []
-  /// Rows that are left of what was asked for, and what is due next.
+  /// For each requested keyspace that has purge index rows left, when the next row is due.
   private(set) var next: [DueKeyspaces.Next] = []
   private(set) var recent: [Recent] = []
-  /// `nil`: the scan has come to the end.
+  /// Where the next task continues the scan, or `nil` if the scan is complete.
   private(set) var nextScanned: Bytes?
 
   init(_ state: borrowing QuorumState, asked: [DueKeyspaces.Next]) {
@@ -105,7 +105,8 @@ struct QuorumStep: Sendable {
 }
 
 extension StateView {
-  /// Visits records as far as one step goes; where the next one goes on, `nil`: that was all.
+  /// Visits records until `limit` records or `Limits.scannedBytes` have been read. Returns the key
+  /// at which to continue, or `nil` if the range is exhausted.
   func scanRecords(
     from: Bytes, to: Bytes, limit: Int = Limits.scannedRecords,
     visit: (KeyName, QuorumRecord) -> Void

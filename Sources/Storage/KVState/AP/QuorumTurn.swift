@@ -1,17 +1,16 @@
 internal import KVBase
 internal import KVQuorum
 
-/// One call of `QuorumStates.apply`: entries become changes of replicas' states in memory and of
-/// one batch for the store.
+/// Does the work of one `APStates.apply` call: turns entries into changes to the replicas'
+/// in-memory state and into one batch for the store.
 ///
-/// **Reading little.** A record of `lastWriteWins` whose version is above the stable time replaces
-/// what is there unless that is later, and `RecentKeys` knows the version of all that is above the
-/// stable time. So a put finds its key in a table, or finds that it is not there, and is written
-/// without a read. Everything else is merged with the record that is there.
+/// **Blind writes.** A `lastWriteWins` version above the stable time replaces the stored record
+/// unless that record is newer, and `RecentKeys` has all versions above the stable time. Such a put
+/// needs only a table lookup and no read. All other records are merged with the stored record.
 struct QuorumTurn<Store: StateStore> {
-  /// Where records may be read: with `.memory`, an entry whose record is elsewhere is left.
+  /// Where records may be read from. With `.memory`, an entry that needs a disk read is parked.
   var tier = ReadTier.all
-  /// Recent keys that one replica may have.
+  /// Maximum number of keys in one replica's `RecentKeys`.
   var recentKeys = 0
   #if PlantedFaults
     var plantedFault: PlantedFault?
@@ -23,7 +22,7 @@ struct QuorumTurn<Store: StateStore> {
 
   mutating func write(to store: Store) throws(StorageError) { try store.write(&batch) }
 
-  /// Forgets the batch; what it held on to is released.
+  /// Resets the batch and releases the buffers that it references.
   mutating func end() {
     batch.removeAll()
     writes.removeAll()
@@ -35,7 +34,7 @@ struct QuorumTurn<Store: StateStore> {
 
   // MARK: Entries
 
-  /// False where it needs a record that is in no tier that may be read: it is applied again later.
+  /// Applies one entry. Returns false if it needs a record outside `tier` and must be retried.
   mutating func apply(
     _ entry: QuorumEntry, to state: inout QuorumState, _ store: Store
   ) throws(StorageError) -> Bool {
@@ -53,7 +52,7 @@ struct QuorumTurn<Store: StateStore> {
       }
       forgetTooManyRecentKeys(&state)
     case .merge(let records, let floor):
-      // So that one step in files serves them all.
+      // Check all records first, so that one trip to the disk can fetch every missing record.
       if tier == .memory, records.count > 1 {
         guard try areReady(records, floor: floor, &state, store) else { return false }
       }
@@ -98,8 +97,8 @@ struct QuorumTurn<Store: StateStore> {
     return true
   }
 
-  /// Not before the entry's end: what `areReady` has found to need no look-up would need one. Its
-  /// first records would then be written, and counted, again once that is done.
+  /// Call only at the end of an entry. Earlier, it would invalidate the check by `areReady`, and
+  /// the entry would be parked midway. Its first records would then be written and counted twice.
   private func forgetTooManyRecentKeys(_ state: inout QuorumState) {
     if state.recent.weight > recentKeys { state.forgetRecentKeys() }
   }
@@ -150,12 +149,12 @@ struct QuorumTurn<Store: StateStore> {
     for range in ranges { batch.deleteRange(from: range.from, to: range.to) }
   }
 
-  // MARK: Steps
+  // MARK: Background tasks
 
-  /// Takes over what a step has found. What was not removed is found again.
+  /// Applies the result of a background task. Rows that are not purged now are found again later.
   mutating func apply(_ step: QuorumStep, to state: inout QuorumState) {
-    // A record that was changed since then knows something above the stable time, unless that has
-    // risen.
+    // A record that changed since the task was created is in the table of recent keys, unless the
+    // stable time has advanced or the table was emptied.
     if step.stable == state.progress.stable, step.emptied == state.recent.emptied {
       for next in step.next where !state.isDropped(next.keyspace) {
         state.due.note(next.keyspace, next.time)
@@ -193,7 +192,7 @@ struct QuorumTurn<Store: StateStore> {
 
   // MARK: Records
 
-  /// A record that came, from its coordinator or from elsewhere.
+  /// A record to merge. `isFromCoordinator` is false for hints, read repair and anti-entropy.
   private struct Incoming {
     let name: KeyName
     let record: QuorumRecord
@@ -212,7 +211,7 @@ struct QuorumTurn<Store: StateStore> {
     }
   }
 
-  /// What can be said without the record that is there.
+  /// The outcome of a merge, if it can be determined without reading the stored record.
   private enum Shortcut {
     case replace
     case keep
@@ -233,7 +232,7 @@ struct QuorumTurn<Store: StateStore> {
     return version == known || known.time > incoming.floor ? .keep : .none
   }
 
-  /// False where the record that is there is in no tier that may be read.
+  /// Merges a record into the state. Returns false if the stored record is outside `tier`.
   private mutating func merge(
     _ incoming: Incoming, into state: inout QuorumState, _ store: Store
   ) throws(StorageError) -> Bool {
@@ -248,7 +247,7 @@ struct QuorumTurn<Store: StateStore> {
     case .none:
       let stable = state.progress.stable
       guard var own = try find(name, incoming.record.policy, state, store) else { return false }
-      // A row that is due is removed with its record, in the background.
+      // An index row that is already due is removed by the background purge, with its record.
       let due = DueTime(own).flatMap { $0.time > stable ? $0 : nil }
       own.trim(through: stable)
       let admitted =
@@ -260,12 +259,12 @@ struct QuorumTurn<Store: StateStore> {
     }
   }
 
-  /// The record as this batch has left it so far; `nil`: it is in files only.
+  /// Returns the key's record, including this batch's writes, or `nil` if it needs a disk read.
   private mutating func find(
     _ name: KeyName, _ policy: ConflictPolicy, _ state: borrowing QuorumState, _ store: Store
   ) throws(StorageError) -> QuorumRecord? {
     if let written = writes.lookup(state.partition, name) { return written }
-    // The store still has what was there before.
+    // The store still has the data from before the partition was cleared in this batch.
     if writes.isCleared(state.partition) { return QuorumRecord(policy) }
     scratch.key.removeAll()
     state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
@@ -280,7 +279,7 @@ struct QuorumTurn<Store: StateStore> {
     }
   }
 
-  /// Whether all records can be merged now. What is found is kept for that.
+  /// Returns whether all records can be merged without a disk read. Caches the records it finds.
   private mutating func areReady(
     _ records: [KeyedRecord], floor: HybridTime, _ state: inout QuorumState, _ store: Store
   ) throws(StorageError) -> Bool {
@@ -294,7 +293,7 @@ struct QuorumTurn<Store: StateStore> {
     return true
   }
 
-  /// Keys of the records that are needed, but for those that were looked up.
+  /// Returns the store keys that must be read to merge `records` and are not cached yet.
   private mutating func missing(
     of records: [KeyedRecord], floor: HybridTime, _ state: inout QuorumState
   ) -> [Bytes] {
@@ -310,8 +309,8 @@ struct QuorumTurn<Store: StateStore> {
     return keys
   }
 
-  /// Keys of records that the next entries need: at most `Limits.applyLookups`. None of `batches`
-  /// is wholly applied.
+  /// Returns up to `Limits.applyLookups` store keys that the next entries need to read. `batches`
+  /// must not contain a fully applied batch.
   mutating func missing(
     of batches: some Sequence<QuorumEntries>, _ state: inout QuorumState
   ) -> [Bytes] {
@@ -332,7 +331,7 @@ struct QuorumTurn<Store: StateStore> {
     return keys
   }
 
-  /// `before`: the row of what is due that the record has now, where that is known.
+  /// Writes a record. `before` is its current purge index row, if known.
   private mutating func write(
     _ record: QuorumRecord, _ incoming: Incoming, at position: Int?, before: DueTime?,
     _ state: inout QuorumState
@@ -375,7 +374,6 @@ struct QuorumTurn<Store: StateStore> {
 }
 
 extension QuorumRecord {
-  /// Bytes that make no sense are damage.
   init(stored: Bytes, _ name: KeyName) throws(StorageError) {
     do throws(WireError) {
       try self.init(decoding: stored)
@@ -384,7 +382,7 @@ extension QuorumRecord {
     }
   }
 
-  /// `stored`: `nil` where there is none.
+  /// Decodes a stored record and checks its policy. Creates an empty record if `stored` is `nil`.
   fileprivate init(
     stored: Bytes?, _ name: KeyName, _ policy: ConflictPolicy
   ) throws(StorageError) {

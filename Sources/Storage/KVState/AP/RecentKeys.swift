@@ -1,26 +1,26 @@
 internal import KVBase
 internal import KVQuorum
 
-/// The keys of a replica whose records know anything above its stable time, with a sum of their
-/// digests for each slot: only there can replicas differ, so a round compares sums and then few
-/// keys.
+/// In-memory table of a replica's keys that have versions above its stable time, with a digest sum
+/// for each slot. Replicas can differ only in these keys, so an anti-entropy round compares the
+/// sums and then only a few keys.
 ///
-/// **What may be missing.** The table has every key that was changed since it was last emptied.
-/// What a record knew before that is not later than `unknownThrough`. So the table is complete once
-/// the replica is stable through that time, or once a scan has added what was missing; and in any
-/// case a key that is not in it holds no version above both times.
+/// **Completeness.** The table has every key that changed since the table was last emptied. Earlier
+/// versions are at or below `unknownThrough`. The table is therefore complete once the stable time
+/// reaches `unknownThrough`, or once a scan has added the missing keys. In any case, a key that is
+/// not in the table has no version above both the stable time and `unknownThrough`.
 ///
-/// When it is full it is emptied, and what it knew is unknown.
+/// When the table is full, it is emptied and becomes incomplete.
 struct RecentKeys {
   private struct Element {
     var name: KeyName
     var hash: UInt64
     var record: RecentRecord
-    /// The others of the same slot; -1: none.
+    /// Links of the list of elements in the same slot, or -1 at either end.
     var previous: Int32 = -1
     var next: Int32 = -1
 
-    /// No key is empty: this stands where an element was removed.
+    /// An empty key marks a removed element, because real keys are never empty.
     var isFree: Bool { name.key.isEmpty }
   }
 
@@ -30,7 +30,7 @@ struct RecentKeys {
     var first: Int32 = -1
   }
 
-  /// An outline on the wire, but for its key; a sum of a slot.
+  /// Encoded sizes in bytes of a `KeyDigest` without its key, and of a `SlotSum`.
   private static let outlineBytes = 24
   private static let sumBytes = 33
 
@@ -38,19 +38,19 @@ struct RecentKeys {
   private var nameBytes = 0
   private var elements: [Element] = []
   private var free: [Int32] = []
-  /// By id; those that have become empty are removed when they are many.
+  /// Sorted by ID. Empty slots are removed once there are many of them.
   private var slots: [Slot] = []
   private var emptySlots = 0
 
-  /// No key that is missing knows anything later.
+  /// Keys that are missing from the table have no version later than this time.
   private(set) var unknownThrough: HybridTime
-  /// Rises when the table is emptied.
+  /// Number of times that the table has been emptied.
   private(set) var emptied = 0
 
   init(unknownThrough: HybridTime) { self.unknownThrough = unknownThrough }
 
   var count: Int { index.count }
-  /// What is held against the limit: a long key counts as several.
+  /// The size that is checked against the table's limit. A long key counts as several keys.
   var weight: Int { count + nameBytes / 128 }
 
   func position(of name: KeyName, hash: UInt64) -> Int? {
@@ -74,20 +74,20 @@ struct RecentKeys {
     }
   #endif
 
-  /// Everything is known from now on.
+  /// Marks the table as complete.
   mutating func complete() { unknownThrough = .zero }
 
-  /// Forgets all keys, none of which knows anything after `latest`.
+  /// Empties the table. `latest` is an upper bound for the versions of all removed keys.
   mutating func removeAll(latest: HybridTime) {
     let next = emptied + 1
     self = RecentKeys(unknownThrough: latest)
     emptied = next
   }
 
-  // MARK: Changes
+  // MARK: Updates
 
-  /// Notes what a record is now, `nil`: it knows nothing above the stable time. `position` is where
-  /// the key was found.
+  /// Sets the summary for a key, or removes the key if `record` is `nil` because nothing is left
+  /// above the stable time. `position` is the result of looking up the key.
   mutating func set(
     _ name: KeyName, hash: UInt64, at position: Int?, to record: RecentRecord?
   ) {
@@ -97,7 +97,7 @@ struct RecentKeys {
       elements[position].record = record
       link(position)
     } else if let record {
-      // The name outlives the buffer that it came in.
+      // Copy the key, because it outlives the message buffer that it was decoded from.
       let element = Element(name: name.detached(), hash: hash, record: record)
       let position: Int
       if let reused = free.popLast() {
@@ -144,7 +144,8 @@ struct RecentKeys {
 
   // MARK: Slots
 
-  /// Most changes are of the last second, so the search goes from the end.
+  /// Returns the index of the first slot at or after `id`. Searches from the end, because most
+  /// changes are in the latest second.
   private func firstSlot(from id: RecentSlot) -> Int {
     var high = slots.count
     var width = 16
@@ -160,7 +161,7 @@ struct RecentKeys {
     return low
   }
 
-  /// The slot's place; where there was none, it is added as an empty one.
+  /// Returns the index of the slot, inserting an empty slot if it does not exist.
   private mutating func slotForInsertion(_ id: RecentSlot) -> Int {
     var at = firstSlot(from: id)
     if at < slots.count, slots[at].id == id { return at }
@@ -174,8 +175,8 @@ struct RecentKeys {
     return at
   }
 
-  /// The replica is stable through `floor`: keys that know nothing later go, and those that do are
-  /// filed anew.
+  /// Advances the stable time to `floor`. Removes the keys that have no later version, and
+  /// reassigns the remaining affected keys to their new slots.
   mutating func raise(to floor: HybridTime, _ digests: inout QuorumDigests) {
     let after = RecentSlot(second: floor.seconds + 1, bucket: 0)
     var changed: [Int] = []
@@ -206,9 +207,10 @@ struct RecentKeys {
     }
   }
 
-  // MARK: Answers
+  // MARK: Queries
 
-  /// Of the slots up to that of `through`; `nil`: they are more than one message may have.
+  /// Returns the sums of the slots up to the second of `through`, or `nil` if they do not fit in
+  /// one message.
   func sums(through: HybridTime) -> [SlotSum]? {
     let sums = slots.prefix { $0.id.second <= through.seconds }.filter { $0.first >= 0 }.map {
       SlotSum($0.id, $0.sum)
@@ -216,7 +218,7 @@ struct RecentKeys {
     return sums.count * Self.sumBytes <= Limits.pageBytes ? sums : nil
   }
 
-  /// `nil`: they are more than one message may have.
+  /// Returns the keys and digests in these slots, or `nil` if they do not fit in one message.
   func outlines(_ ids: [RecentSlot]) -> [KeyOutline]? {
     var outlines: [KeyOutline] = []
     var bytes = 0

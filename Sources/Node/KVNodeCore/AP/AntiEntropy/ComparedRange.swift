@@ -1,18 +1,19 @@
 internal import KVBase
 internal import KVQuorum
 
-/// Records between two keys at which the sums of all replicas can be cut.
+/// The result of comparing one key range across replicas. The range's boundaries are keys at which
+/// the digest sums of all replicas can be split.
 struct ComparedRange: Hashable, Sendable {
-  /// `nil`: to the end.
+  /// The last key of the range, or `nil` for the end of the keyspace.
   var through: Bytes?
-  /// All replicas hold the same.
+  /// Whether all replicas have the same records in the range.
   var isEqual: Bool
-  /// Of the replica that has most.
+  /// The largest number of records that any replica has in the range.
   var records: UInt64
 
-  /// As far as all replicas have summed up: at least one. Keys that bound the ranges of a replica
-  /// are chosen by their hash, so nearly all of them are bounds of the others, too; where one is
-  /// not, ranges are taken together.
+  /// Aligns and compares the replicas' digest sums, up to the last key that all responses cover.
+  /// Returns at least one range. Boundary keys are chosen by hash, so replicas share nearly all of
+  /// them. If a boundary is not shared, the adjacent ranges are combined.
   static func all(_ answers: [RangeSums]) -> [ComparedRange] {
     let end = answers.compactMap(\.through).min()
     var bounds = answers.flatMap { $0.sums.map(\.last) }
@@ -38,9 +39,10 @@ struct ComparedRange: Hashable, Sendable {
       ranges.append(ComparedRange(through: bound, totals))
       totals = answers.map { _ in RecordSum() }
     }
-    // After the last key nobody has any more.
+    // No replica has any record after the last boundary.
     if end == nil { ranges.append(ComparedRange(through: nil, isEqual: true, records: 0)) }
-    // What can't be cut anywhere is looked at record by record.
+    // If the replicas share no boundary, report one unequal range, which is then compared per
+    // record.
     return ranges.isEmpty ? [ComparedRange(through: end, isEqual: false, records: 0)] : ranges
   }
 

@@ -1,19 +1,22 @@
 internal import KVBase
 internal import KVQuorum
 
-/// Records that are too long to be sent, and what a person is told of them. What writes are held to
-/// keeps records shorter. But a replica that has missed the writes which superseded siblings, and
-/// not those that added more, holds more for a while; and so may what another version has left.
+/// Raises an alarm for records that are too large to send to other replicas.
 ///
-/// Such a record stays where it is: in a frame it would close the connection between two nodes, and
-/// in the log it would stop a node, both again and again.
+/// The limits on writes normally prevent such records. However, a replica can temporarily exceed
+/// the limit if it missed the writes that superseded siblings but received the writes that added
+/// more. Data left by another software version can also exceed it.
+///
+/// An oversized record stays on its replica. In a frame it would close the connection between two
+/// nodes, and in the log it would stop a node, and both would happen repeatedly.
 struct LongRecords: Sendable {
-  /// A person is not told again for so long.
+  /// Minimum interval between two alarms.
   private static let pause = TimeAmount.seconds(60)
 
   private var toldAt: Instant?
 
-  /// How many alarms are to be counted.
+  /// Logs an error about the oversized record in `body`, unless one was logged recently. Returns
+  /// the number of alarms raised (0 or 1).
   mutating func report(
     _ body: QuorumMessage.Body, _ partition: PartitionID, now: Instant,
     _ events: inout [NodeEvent]
@@ -42,7 +45,7 @@ extension QuorumMessage.Body {
     }
   }
 
-  /// Of all records in it that may be long.
+  /// Total encoded size in bytes of the message's records that could be oversized.
   var recordBytes: Int {
     if case .readAnswer(_, let record) = self { return record?.encodedSize ?? 0 }
     return records.reduce(0) { $0 + $1.record.encodedSize }

@@ -1,9 +1,9 @@
 internal import KVBase
 
-/// Nodes that lack what other replicas hold from before the stable time, as reads have found them,
-/// and what a person is told of that.
+/// Raises an alarm when reads find that a node is missing a record from before the stable time that
+/// another replica has.
 struct LostRecords: Sendable {
-  /// The same nodes are not named again for so long.
+  /// Minimum interval between two alarms about the same nodes.
   private static let pause = TimeAmount.seconds(60)
 
   private var nodes: [NodeID] = []
@@ -14,7 +14,8 @@ struct LostRecords: Sendable {
     for node in nodes where !self.nodes.contains(node) { self.nodes.append(node) }
   }
 
-  /// How many alarms are to be counted: one where there is any news.
+  /// Logs an error about the nodes found since the last call, unless all of them were reported
+  /// recently. Returns the number of alarms raised (0 or 1).
   mutating func report(
     _ partition: PartitionID, now: Instant, _ events: inout [NodeEvent]
   ) -> UInt64 {

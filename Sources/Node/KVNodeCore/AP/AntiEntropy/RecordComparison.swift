@@ -2,11 +2,11 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// What replicas that are stable through the same time hold of a key.
+/// Compares the records of one key across replicas that have the same stable time.
 struct RecordComparison: Sendable {
   private let name: KeyName
   private let stable: HybridTime
-  /// By replica.
+  /// One record per replica.
   private let records: [QuorumRecord]
 
   init(_ name: KeyName, _ held: [HeldRecords], stable: HybridTime) {
@@ -19,8 +19,9 @@ struct RecordComparison: Sendable {
 
   var isEqual: Bool { records.allSatisfy { $0 == records[0] } }
 
-  /// A replica has lost a value, or has kept one that was deleted: see `ScrubDriver`. Or they hold
-  /// different things under one version.
+  /// Whether a merge cannot resolve the difference between unequal records. This is the case if a
+  /// replica has lost a value or kept a deleted one (see `ScrubDriver`), or if replicas store
+  /// different contents under the same version.
   var isUndecidable: Bool {
     !isMergeable
       || records.contains { record in
@@ -28,17 +29,18 @@ struct RecordComparison: Sendable {
       }
   }
 
-  /// Not all know the same of what came after the stable time.
+  /// Whether the replicas differ in versions above the stable time, which a merge can reconcile.
   var isMergeable: Bool { records.contains { later($0) != later(records[0]) } }
 
-  /// What the record knows of what came after the stable time.
+  /// Returns the record without its live versions at or below the stable time.
   private func later(_ record: QuorumRecord) -> QuorumRecord {
     var later = record
     later.live.removeAll { $0.version.time <= stable }
     return later
   }
 
-  /// For a person: the latest that is held from before the stable time, and by whom.
+  /// Builds the report for the operator: the newest data at or below the stable time, and which
+  /// nodes have it.
   func undecided(_ answers: Answers<HeldRecords>) -> UndecidedRecord {
     let earlier = records.map { $0.live.filter { $0.version.time <= stable } }
     var most = 0

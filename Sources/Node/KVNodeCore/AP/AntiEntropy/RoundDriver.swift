@@ -1,30 +1,34 @@
 internal import KVBase
 internal import KVQuorum
 
-/// Drives the rounds that raise a partition's stable time T, one after another; the first replica
-/// of the set does so, and only while all of them are reached.
+/// Drives the anti-entropy rounds that raise a partition's stable time T. The first replica of the
+/// set runs one round at a time, and only while all replicas are reachable.
 ///
-/// 1. *Prepare*: each names its mark. T is the least, rounded down to a whole second.
-/// 2. *Fence*: each takes nothing first-hand at or below T any more, and sums up what it holds up
-///    to T.
-/// 3. *Exchange*: where sums differ, the keys are compared; of those that differ the whole records
-///    are merged and given to whoever lacks any of it. Nothing is ever deleted by that.
-/// 4. *Commit*, once all have said that they hold it durably.
+/// 1. *Prepare*: Each replica reports its low-water mark, a time below all writes that it is still
+///    coordinating. T is the minimum, rounded down to a whole second.
+/// 2. *Fence*: Each replica stops accepting updates at or below T from coordinators, and returns
+///    digest sums of its records up to T.
+/// 3. *Exchange*: For slots whose sums differ, the driver compares the keys. For keys that differ,
+///    it merges the whole records and sends the result to each replica that lacks part of it. This
+///    step never deletes data.
+/// 4. *Commit*: When all replicas have confirmed that the records are durable, T becomes the stable
+///    time.
 ///
-/// After a commit of T every version at or below T that was or ever will be acknowledged is merged
-/// on all replicas, so that what it superseded can't come back, and deletions up to T may be
-/// forgotten.
+/// After T is committed, every version at or below T that was or ever will be acknowledged is
+/// merged on all replicas. The values that those versions superseded cannot reappear, so tombstones
+/// up to T can be purged.
 struct RoundDriver: Sendable {
-  /// What the replica is to do.
+  /// An action for the replica to execute.
   enum Order: Sendable {
     case ask(RoundMessage, [ReplicaID])
-    /// Send it records that it lacks, under this number: `given` follows.
+    /// Send a replica the records that it lacks, under this transfer ID. Call `acknowledged` when
+    /// the replica confirms them.
     case give(UInt64, [KeyedRecord], ReplicaID)
-    /// Nothing: the round is over.
+    /// The round is complete. Nothing needs to be sent.
     case committed(Cost)
   }
 
-  /// What is said of a round once it is over: see `NodeEvent.round`.
+  /// Statistics of a completed round. See `NodeEvent.round`.
   struct Cost: Sendable {
     fileprivate var keys = 0
     fileprivate var records = 0
@@ -44,43 +48,44 @@ struct RoundDriver: Sendable {
     case fencing(HybridTime, Answers<[SlotSum]?>)
     case listing(HybridTime, Answers<[KeyOutline]>)
     case fetching(HybridTime, Answers<HeldRecords>)
-    /// Replicas that have not yet said that they hold what they were given.
+    /// Waiting for these replicas to acknowledge the records that they were sent.
     case giving(HybridTime, [ReplicaID])
-    /// Somebody does not know all of its recent keys: all records are compared (`ScrubDriver`).
+    /// A replica cannot list all of its recent keys, so `ScrubDriver` compares all records instead.
     case scrubbing(HybridTime)
   }
 
   private static let mostSlotsAtOnce = 16
   private static let keysAtOnce = 64
-  /// A message that is lost is not sent again: the next round begins sooner.
+  /// A round is abandoned after this long without progress. Lost messages are not retransmitted,
+  /// because starting the next round is quicker.
   private static let timeout = TimeAmount.seconds(2)
 
   private var phase = Phase.idle
   private var round: UInt64 = 0
-  /// Of the last records given to anybody; no number is used twice.
+  /// ID of the last transfer of records to any replica. IDs are never reused.
   private var gift: UInt64 = 0
   private var replicas: [ReplicaID] = []
-  /// Slots whose sums differ and keys that differ, not yet compared.
+  /// Slots and keys that differ between replicas and have not been processed yet.
   private var slots: [RecentSlot] = []
   private var names: [KeyName] = []
-  /// Slots whose keys are being listed, and how many are asked for at once: fewer where somebody
-  /// has too many keys in them for one message.
+  /// The slots whose keys are being listed, and the number of slots per request. That number is
+  /// reduced if a replica's keys do not fit in one message.
   private var listed: [RecentSlot] = []
   private var slotsAtOnce = Self.mostSlotsAtOnce
   private var beganAt = Instant.zero
   private var progressedAt = Instant.zero
   private var cost = Cost()
-  /// When the last round began that came to its end.
+  /// The start time of the last round that committed.
   private(set) var committedSince = Instant.zero
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
-  /// `number`: the time.
+  /// Starts a round. `number` is the current hybrid time, from which the round ID is derived.
   mutating func begin(
     _ number: UInt64, _ replicas: [ReplicaID], now: Instant
   ) -> [Order] {
-    // Time may stand still. A late answer to the last round must not pass for one to this: whoever
-    // gave it has fenced a lower T, and summed up less.
+    // Always use a new ID, even if the clock has not advanced. A late response to the previous
+    // round must not match this round, because its sender fenced and summed up to a lower T.
     round = max(number, round + 1)
     gift = max(gift, round & Transfer.numberMask)
     self.replicas = replicas
@@ -94,22 +99,24 @@ struct RoundDriver: Sendable {
     return [.ask(.prepare(round: round), replicas)]
   }
 
-  /// The replicas are others now.
+  /// Abandons the current round. Called when the replica set changes.
   mutating func abandon() { phase = .idle }
 
-  /// Gives the round up where it makes no progress, or where a replica is gone.
+  /// Abandons the current round if it has timed out or a replica is unreachable.
   mutating func tick(isWhole: Bool, now: Instant) {
-    // A scrub says itself that it has failed, and may wait for those of other partitions.
+    // No timeout applies during a scrub. The scrub reports its own failure, and may have to wait
+    // for the scrubs of other partitions.
     let isLate = scrubbed == nil && now - progressedAt > Self.timeout
     guard !isIdle, !isWhole || isLate else { return }
     phase = .idle
   }
 
-  /// The round that waits until all records are compared.
+  /// The ID of the current round if it is waiting for a scrub, otherwise `nil`.
   var scrubbed: UInt64? { if case .scrubbing = phase { round } else { nil } }
 
-  /// They are, and whoever lacked anything that came before the fence holds it durably; or not.
-  /// A scrub that was begun for an earlier round has not seen what this one is about.
+  /// Handles the end of a scrub. If `isEqual` is true, every replica durably has all writes from
+  /// before the write fence, and the round commits. Otherwise the round is abandoned. A scrub that
+  /// was started for an earlier round is ignored, because it did not cover this round's writes.
   mutating func scrubEnded(_ round: UInt64, isEqual: Bool, now: Instant) -> [Order] {
     guard case .scrubbing(let through) = phase, round == self.round else { return [] }
     progressedAt = now
@@ -124,10 +131,13 @@ struct RoundDriver: Sendable {
     return [.ask(.commit(through: through), replicas), .committed(cost)]
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// `stable`: the sender's stable time. `floor`: that of the round's driver, below which T must
-  /// rise.
+  /// Handles a replica's response in the current round.
+  ///
+  /// - Parameter stable: The sender's stable time.
+  /// - Parameter floor: The driver's stable time. The round continues only if the new T is above
+  ///   it.
   mutating func receive(
     _ message: RoundMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
     now: Instant
@@ -154,7 +164,7 @@ struct RoundDriver: Sendable {
       guard lists.values.count == replicas.count else { return [] }
       names = Self.differing(lists.values.map(\.value))
       return proceed(through)
-    // Its keys are too many for one message.
+    // The replica's keys in the requested slots do not fit in one message.
     case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
     case (.fetching(let through, var held), .fetched(_, let records, let count)):
       held.add(HeldRecords(records: records, count: count, stable: stable), of: replica)
@@ -196,7 +206,7 @@ struct RoundDriver: Sendable {
     return proceed(through)
   }
 
-  /// The replica holds what it was given, durably.
+  /// Handles a replica's confirmation that the transferred records are durable.
   mutating func given(_ number: UInt64, to replica: ReplicaID, now: Instant) -> [Order] {
     guard case .giving(let through, var left) = phase, number == gift else { return [] }
     progressedAt = now
@@ -205,9 +215,9 @@ struct RoundDriver: Sendable {
     return left.isEmpty ? proceed(through) : []
   }
 
-  /// The next keys, the next slots, or the end.
+  /// Fetches the next keys or lists the next slots. Commits the round if none are left.
   private mutating func proceed(_ through: HybridTime) -> [Order] {
-    // Answers to the last question may still come, or come twice: to this one they say nothing.
+    // Use a new ID, so that late or duplicate responses to the previous request are ignored.
     round += 1
     if !names.isEmpty {
       phase = .fetching(through, Answers())
@@ -222,7 +232,8 @@ struct RoundDriver: Sendable {
     return commit(through)
   }
 
-  /// Merges the first keys that all have answered.
+  /// Merges the records of the keys that all responses cover, and sends each replica the merged
+  /// records that it lacks.
   private mutating func give(_ held: Answers<HeldRecords>, _ through: HybridTime) -> [Order] {
     let records = held.values.map(\.value)
     let answered = names.prefix(records.map(\.count).min() ?? 0)
@@ -248,9 +259,10 @@ struct RoundDriver: Sendable {
     return receivers.isEmpty ? proceed(through) : orders
   }
 
-  // MARK: Differences
+  // MARK: Finding differences
 
-  /// Slots that not all have with the same sum; each list is by slot.
+  /// Returns the slots that are missing on a replica or whose sums differ. Each input list is
+  /// sorted by slot.
   private static func differing(_ sums: [[SlotSum]]) -> [RecentSlot] {
     elementsThatDiffer(sums, by: { $0.slot < $1.slot }, isEqual: { $0.sum == $1.sum }).map(\.slot)
   }
@@ -262,7 +274,7 @@ struct RoundDriver: Sendable {
 }
 
 extension RoundMessage {
-  /// 0: it belongs to none.
+  /// The round ID in the message, or 0 if the message has none.
   var round: UInt64 {
     switch self {
     case .prepare(let round), .mark(let round, _), .fence(let round, _), .fenced(let round, _),

@@ -1,24 +1,27 @@
 internal import KVBase
 internal import KVQuorum
 
-/// A replica's part in rounds: the mark that it owes a driver, and the rounds that it drives
-/// itself.
+/// A replica's role in anti-entropy. It responds to the requests of the driver, and schedules
+/// rounds if this replica is the driver.
 struct RoundMember: Sendable {
+  /// A driver's request for this replica's low-water mark.
   struct Mark: Sendable {
     var round: UInt64
     var to: ReplicaID
-    /// The version of the replicas that the round is of: see `MoveMember`.
+    /// The replica set epoch that the round belongs to. See `MoveMember`.
     var epoch: Epoch
-    /// The clock when it was asked: the mark may not lie far below.
+    /// The hybrid clock when the request arrived. The response waits until `HybridClock.mark`
+    /// reaches this time, so that the reported mark is not far in the past.
     var asked: HybridTime
   }
 
-  /// From one round to the next.
+  /// Interval between rounds.
   private static let pause = TimeAmount.seconds(2)
   private static let shortPause = TimeAmount.milliseconds(250)
 
-  /// Without a write rounds still go on, rarely: values expire, and what another replica could not
-  /// bring here nobody has told.
+  /// Interval between rounds when there are no writes. Rounds are still needed because values
+  /// expire, and because this replica is not notified of writes that another replica failed to
+  /// deliver.
   private static let longestPause = TimeAmount.seconds(600)
 
   var owesMark: Mark?
@@ -26,7 +29,8 @@ struct RoundMember: Sendable {
   private var nextAt = Instant.zero
   private var wasWhole = false
 
-  /// What the driver of a round asks of this replica; what is to be kept for it at once.
+  /// Handles a request from the round's driver. Returns an action that the replica must run
+  /// immediately, if any.
   mutating func asked(
     _ message: RoundMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
     _ log: inout QuorumLog,
@@ -50,9 +54,11 @@ struct RoundMember: Sendable {
     }
   }
 
-  /// The mark that is owed, and to whom. It lies below every version that was given here and is not
-  /// settled, and no version below it will be given, whatever crashes: so it waits until the
-  /// clock's own has come so far, which follows a ceiling that says so.
+  /// Returns the pending low-water mark response and its recipient, or `nil` if none is ready.
+  ///
+  /// The mark is below every unfinished write that this replica coordinates, and no future version
+  /// will be below it, even after a crash. The response therefore waits until the clock's own mark,
+  /// which is bounded by the durable ceiling, has reached the time of the request.
   mutating func takeMark(
     _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
   ) -> (RoundMessage, ReplicaID)? {
@@ -64,8 +70,8 @@ struct RoundMember: Sendable {
     return (.mark(round: owed.round, lowest), owed.to)
   }
 
-  /// Something was written that is not stable; or this replica was cut off, and does not know of
-  /// what it has missed; or the last round is long ago.
+  /// Whether a round is needed: there are writes above the stable time, or a peer has reconnected
+  /// and this replica may have missed writes, or the last round was long ago.
   func isDue(
     _ latest: HybridTime, stable: HybridTime, _ peers: borrowing PeerTable, now: Instant
   ) -> Bool {
@@ -73,9 +79,13 @@ struct RoundMember: Sendable {
       || latest > .zero && now - driver.committedSince > Self.longestPause
   }
 
-  /// Whether to begin a round now. `isDue`: something was written that no round has covered.
-  /// `isWhole`: all replicas are reached. One that comes back is given a round at once.
-  /// `isUrgent`: somebody waits for it.
+  /// Returns whether to start a round now. If an unreachable replica has just returned, the round
+  /// starts without waiting for the interval.
+  ///
+  /// - Parameter isDue: A round is needed, for example because there are writes that no round has
+  ///   covered.
+  /// - Parameter isWhole: All replicas are reachable.
+  /// - Parameter isUrgent: A replica move is waiting for the round.
   mutating func begins(isDue: Bool, isWhole: Bool, isUrgent: Bool = false, now: Instant) -> Bool {
     defer { wasWhole = isWhole }
     driver.tick(isWhole: isWhole, now: now)
@@ -86,7 +96,7 @@ struct RoundMember: Sendable {
 }
 
 extension RoundDriver.Order {
-  /// What it is on the wire, and to whom.
+  /// The messages that this action sends, with their recipients.
   var messages: [(QuorumMessage.Body, ReplicaID)] {
     switch self {
     case .ask(let message, let replicas): replicas.map { (.round(message), $0) }

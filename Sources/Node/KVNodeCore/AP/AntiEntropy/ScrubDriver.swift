@@ -3,28 +3,30 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// Compares all that the replicas of a partition hold of a keyspace, below the stable time too,
-/// where rounds no longer look. A client asks for it step by step; nothing is kept between two
-/// steps.
+/// Scrubs one keyspace of a partition: compares all of its records across replicas, including those
+/// below the stable time, which anti-entropy rounds no longer examine. The caller requests the
+/// scrub step by step, and no state is kept between steps.
 ///
-/// 1. *Sum*: each replica sums up its next records, by ranges. Ranges of equal sums are done.
-/// 2. *List*: in a range that differs each sums up every record by itself.
-/// 3. *Fetch*: what replicas hold of the keys that differ.
-/// 4. *Give*: each is sent what it lacks of the merged records.
+/// 1. *Sum*: Each replica returns digest sums for its next records, by key range. Ranges with equal
+///    sums are finished.
+/// 2. *List*: For a range that differs, each replica returns one digest per record.
+/// 3. *Fetch*: Each replica returns its records for the keys that differ.
+/// 4. *Transfer*: Each replica is sent the merged records that it lacks.
 ///
-/// **What no merge may decide.** After a commit of T all replicas hold the same up to T, and what
-/// one lacks there counts as deleted. So where a replica has lost records at or below T, a merge
-/// would delete them everywhere. `QuorumRecord.lost` tells it from a deletion. Such values are left
-/// as they are everywhere and reported, for a person to write them again or to delete them.
+/// **Differences that a merge must not resolve.** After stable time T is committed, all replicas
+/// agree up to T, and a value that is missing below T counts as deleted. If a replica has lost
+/// records at or below T, a merge would therefore delete them everywhere. `APRecord.lost`
+/// distinguishes such a loss from a deletion. Lost values are left unchanged on all replicas and
+/// reported, so that an operator can rewrite or delete them.
 struct ScrubDriver: Sendable {
-  /// What the replica is to do. What is asked is answered under its number.
+  /// An action for the replica to execute. Responses carry the ID of their request.
   enum Order: Sendable {
     case sum(UInt64, ScrubRange, [ReplicaID])
     case fetch(UInt64, [KeyName], [ReplicaID])
-    /// The records are as of this stable time.
+    /// Send merged records to a replica. `stable` is the stable time at which they were read.
     case give(UInt64, [KeyedRecord], ReplicaID, stable: HybridTime)
     case done(RepairStep)
-    /// These have not answered in time.
+    /// The step failed because these replicas did not respond in time.
     case failed([ReplicaID])
   }
 
@@ -33,14 +35,14 @@ struct ScrubDriver: Sendable {
     case summing(Answers<RangeSums>)
     case listing(Answers<RangeSums>)
     case fetching(Answers<HeldRecords>)
-    /// Replicas that have not yet said that they hold what they were given.
+    /// Waiting for these replicas to acknowledge the records that they were sent.
     case giving([ReplicaID])
-    /// Until `dueAt`.
+    /// Waiting until `dueAt`.
     case pausing
   }
 
-  /// Keys of a range that differs, by key. They are done once `names` is empty, and until then
-  /// those up to `settled`.
+  /// The sorted keys of a range that differs. All of them are finished when `names` is empty. Until
+  /// then, the keys up to `finishedThrough` are finished.
   private struct Listed: Sendable {
     var keys: [Bytes]
     var through: Bytes?
@@ -51,9 +53,10 @@ struct ScrubDriver: Sendable {
   private static let listedAtOnce = 256
   private static let keysAtOnce = 64
   private static let timeout = TimeAmount.seconds(2)
-  /// A step ends after it, so that whoever waits for it sees it go on.
+  /// Target duration of a step. Short steps let the caller see progress.
   private static let stepLength = TimeAmount.milliseconds(500)
-  /// Replicas commit a stable time one shortly after another: then they are asked again.
+  /// How often a fetch is repeated if the responses have different stable times. This happens
+  /// because replicas commit a new stable time at slightly different moments.
   private static let attempts = 5
   private static let retryPause = TimeAmount.milliseconds(20)
 
@@ -67,17 +70,19 @@ struct ScrubDriver: Sendable {
   private var names: [KeyName] = []
   private var attempt = 0
   private var step = RepairStep()
-  /// After the last step of a keyspace: the next one of which any replica holds records.
+  /// After the last step of a keyspace, the next keyspace in which any replica has records.
   private(set) var nextKeyspace: KeyspaceID?
   private var beganAt = Instant.zero
   private var progressedAt = Instant.zero
-  /// What was done so far is within the rate from then on.
+  /// The earliest time at which the scrub may continue without exceeding its rate limit.
   private var dueAt = Instant.zero
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
-  /// `number`: above those of all steps before. `replicas`: those that are reached, `own` among
-  /// them.
+  /// Starts a step.
+  ///
+  /// - Parameter number: A request ID higher than those of all previous steps.
+  /// - Parameter replicas: The reachable replicas, including `own`.
   mutating func begin(
     _ number: UInt64, _ command: RepairCommand, own: ReplicaID, _ replicas: [ReplicaID],
     now: Instant
@@ -100,7 +105,8 @@ struct ScrubDriver: Sendable {
     return [.sum(self.number, ScrubRange(command.keyspace, after: command.after), replicas)]
   }
 
-  /// Goes on where the rate allows it, and gives up where somebody does not answer.
+  /// Resumes a paused step when the rate limit allows, and fails the step if a replica has not
+  /// responded in time.
   mutating func tick(now: Instant) -> [Order] {
     let answered: [ReplicaID]
     switch phase {
@@ -115,7 +121,7 @@ struct ScrubDriver: Sendable {
     return [.failed(replicas.filter { !answered.contains($0) })]
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
   mutating func summed(
     _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, now: Instant
@@ -123,7 +129,7 @@ struct ScrubDriver: Sendable {
     guard number == self.number, replicas.contains(replica) else { return [] }
     progressedAt = now
     count(sums.sums, of: replica)
-    // One that does not come after this one would be compared for ever.
+    // Accept only a higher keyspace ID as the next keyspace. Otherwise the scrub would never end.
     if let next = sums.next, next > command.keyspace {
       nextKeyspace = min(nextKeyspace ?? next, next)
     }
@@ -159,7 +165,7 @@ struct ScrubDriver: Sendable {
     return merge(answers, now: now)
   }
 
-  /// The replica holds what it was given, durably.
+  /// Handles a replica's confirmation that the transferred records are durable.
   mutating func given(_ number: UInt64, to replica: ReplicaID, now: Instant) -> [Order] {
     guard number == self.number, case .giving(var left) = phase else { return [] }
     progressedAt = now
@@ -197,7 +203,7 @@ struct ScrubDriver: Sendable {
     }
     while let range = ranges.first {
       guard range.isEqual else {
-        // Something has been done in any case.
+        // End an overdue step only after it has made some progress.
         if isOver, step.next != command.after { break }
         number += 1
         phase = .listing(Answers())
@@ -213,7 +219,8 @@ struct ScrubDriver: Sendable {
     return end()
   }
 
-  /// It was dropped, and not all have done so yet: that they differ is no damage.
+  /// Skips the rest of a keyspace that some replica has dropped. The others will drop it too, so
+  /// the differences do not indicate damage.
   private mutating func endKeyspace() -> [Order] {
     step.next = nil
     return end()
@@ -260,7 +267,8 @@ struct ScrubDriver: Sendable {
       step.differing += 1
       let isUndecidable = comparison.isUndecidable
       if isUndecidable { step.add(comparison.undecided(answers)) }
-      // What came later is brought to all in any case: a round commits a time beyond it.
+      // Replicate versions above the stable time even if older data is in dispute, because an
+      // anti-entropy round will commit a stable time beyond them.
       guard comparison.isMergeable, let record else { continue }
       merged.append(record.record)
       if !isUndecidable { repaired += 1 }
@@ -290,9 +298,9 @@ struct ScrubDriver: Sendable {
     return receivers.isEmpty ? proceed(now: now) : orders
   }
 
-  // MARK: Cost
+  // MARK: Rate limiting
 
-  /// What another replica sends, or is sent.
+  /// Charges the bytes sent to or received from another replica to the step and its rate limit.
   private mutating func count<Element: ListElement>(_ list: [Element], of replica: ReplicaID) {
     guard replica != own else { return }
     let bytes = UInt64(list.encodedSize)
@@ -302,7 +310,7 @@ struct ScrubDriver: Sendable {
   }
 
   private mutating func spend(records: UInt64, now: Instant) {
-    // Time that went by unused is not saved up.
+    // Idle time does not accumulate as credit.
     dueAt =
       max(dueAt, now)
       + TimeAmount(nanoseconds: records * 1_000_000_000 / Limits.scrubRecordsPerSecond)

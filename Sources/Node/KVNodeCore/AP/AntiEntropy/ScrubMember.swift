@@ -2,25 +2,25 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// The scrubs that a replica drives, one step at a time: for a client, or in a round. What it wants
-/// done is appended as orders.
+/// Runs the scrubs that a replica drives, one step at a time, either for a client's repair request
+/// or for an anti-entropy round. Side effects are returned as `ReplicaAction`s.
 struct ScrubMember: Sendable {
   private enum Purpose: Sendable {
     case client(Caller, absent: [NodeID])
     case round
   }
 
-  /// How far a round's scrub has come. It goes over all keyspaces of which any replica holds
-  /// records, by id: this node may not have heard of all of them, and after the round what a
-  /// replica lacks of one counts as deleted.
+  /// Progress of a scrub for an anti-entropy round. The scrub visits, in ID order, every keyspace
+  /// in which any replica has records. This node may not know all of those keyspaces, and after the
+  /// round any record that a replica still lacks counts as deleted.
   private struct RoundScrub: Sendable {
     var round: UInt64
-    /// No records are in the first: it leads to the next.
+    /// Starts at the system keyspace, which has no records, to discover the first real keyspace.
     var keyspace = KeyspaceID.system
     var after: Bytes?
   }
 
-  /// The same finding is not reported again for so long.
+  /// Minimum interval between two alarms about the same nodes.
   private static let alarmPause = TimeAmount.seconds(60)
 
   private let partition: PartitionID
@@ -36,7 +36,7 @@ struct ScrubMember: Sendable {
 
   // MARK: Steps
 
-  /// A step for a client, over the replicas that are reached.
+  /// Starts one step of a client's repair request, comparing the replicas that are reachable.
   mutating func begin(
     _ command: RepairCommand, caller: Caller, _ set: QuorumSet, now: Now,
     _ node: inout QuorumNode, _ context: borrowing ShardContext, _ orders: inout [ReplicaOrder]
@@ -56,7 +56,8 @@ struct ScrubMember: Sendable {
     begin(command, set, reached, now: now, &node, &orders)
   }
 
-  /// `round`: the one that waits until all records are compared.
+  /// Advances the current step, or starts the next step for `round`, the anti-entropy round that is
+  /// waiting for a scrub.
   mutating func tick(
     round: UInt64?, _ set: QuorumSet, now: Now, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -68,7 +69,7 @@ struct ScrubMember: Sendable {
     }
   }
 
-  /// The next step of a round's scrub.
+  /// Starts the next step of an anti-entropy round's scrub.
   private mutating func `continue`(
     _ round: UInt64, _ set: QuorumSet, now: Now, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -84,13 +85,13 @@ struct ScrubMember: Sendable {
     _ command: RepairCommand, _ set: QuorumSet, _ reached: [ReplicaID], now: Now,
     _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
   ) {
-    // The node's clock, so that numbers rise over restarts too.
+    // Derive the request ID from the hybrid clock, so that IDs keep increasing across restarts.
     let number = node.clock.read(physical: now.wallMilliseconds).rawValue & Transfer.numberMask
     let asked = driver.begin(number, command, own: set.own, reached, now: now.instant)
     carryOut(asked, now: now, &node, &orders)
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
   mutating func summed(
     _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, now: Now,
@@ -133,7 +134,7 @@ struct ScrubMember: Sendable {
     }
   }
 
-  // MARK: Ends
+  // MARK: Completion
 
   private mutating func end(
     _ step: RepairStep, now: Now, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
@@ -147,7 +148,8 @@ struct ScrubMember: Sendable {
       step.clock = node.clock.read(physical: now.wallMilliseconds)
       return orders.append(.reply(caller, .repair(step)))
     }
-    // What no merge may decide lies below the stable time, and the round is for what came after it.
+    // Undecided records do not block the round. They are below the stable time, and the round only
+    // covers later writes.
     guard step.repaired + step.undecided == step.differing else {
       return endRound(isEqual: false, &orders)
     }
@@ -169,12 +171,13 @@ struct ScrubMember: Sendable {
   }
 
   private mutating func endRound(isEqual: Bool, _ orders: inout [ReplicaOrder]) {
-    // It may have been begun for a round that was given up since: its driver knows.
+    // The round may have been abandoned since the scrub started. Its driver checks the round ID.
     if let scrub { orders.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }
     scrub = nil
   }
 
-  /// A sentence for a person, where a step has found what no merge may decide, and that is news.
+  /// Returns an alarm message if the step found differences that a merge must not resolve, unless
+  /// the same nodes were reported recently.
   private mutating func alarm(_ step: RepairStep, now: Instant) -> String? {
     guard let first = step.records.first else { return nil }
     var nodes: [NodeID] = []
@@ -191,7 +194,7 @@ struct ScrubMember: Sendable {
 }
 
 extension ScrubDriver.Order {
-  /// What it asks replicas, and whom.
+  /// The requests that this action sends, with their recipients.
   fileprivate var questions: [(QuorumMessage.Body, ReplicaID)] {
     switch self {
     case .sum(let number, let range, let replicas):

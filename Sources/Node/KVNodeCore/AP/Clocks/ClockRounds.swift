@@ -1,20 +1,22 @@
 internal import KVBase
 
-/// Rounds in which a node asks the others for their clocks, one for all writes of a turn.
+/// Tracks the rounds in which a node queries the other nodes' clocks. All writes of one event loop
+/// iteration share one round.
 ///
-/// A write at `quorum` gets a version above the clocks of a quorum that were read after it came: so
-/// it is later than every write that was acknowledged before (Attiya, Bar-Noy, Dolev, "Sharing
-/// Memory Robustly in Message-Passing Systems", 1995, with many writers). What answers a round
-/// answers every earlier one.
+/// A write at `quorum` gets a timestamp above the clocks of a quorum, read after the write arrived.
+/// The write is therefore ordered after every write that was acknowledged before it. This is the
+/// multi-writer variant of Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing
+/// Systems", 1995. A response to one round also counts for all earlier rounds.
 struct ClockRounds: Sendable {
   private struct Answer: Sendable {
     var node: NodeID
-    /// The last round that the node has answered.
+    /// The latest round that the node has responded to.
     var round: UInt64
   }
 
-  /// The last round that was begun, and when. The first number is random: an answer to an earlier
-  /// life of this node, from a clock that was read too early, must not pass for one to this.
+  /// The number and start time of the latest round. Numbering starts at a random value, so that a
+  /// response to a query from before a restart, with an outdated clock reading, does not match a
+  /// current round.
   private var begun: UInt64
   private var begunAt = Instant.zero
   private var isWanted = false
@@ -22,13 +24,13 @@ struct ClockRounds: Sendable {
 
   init(_ random: inout SeededRandom) { begun = random.next() >> 16 }
 
-  /// The round to wait for: one that has not begun.
+  /// Requests a new round and returns its number. The round starts after this call.
   mutating func join() -> UInt64 {
     isWanted = true
     return begun + 1
   }
 
-  /// The number of the round to begin now; `nil`: nobody waits for one.
+  /// Starts a round and returns its number, or returns `nil` if no round was requested.
   mutating func next(now: Instant) -> UInt64? {
     guard isWanted else { return nil }
     isWanted = false
@@ -37,10 +39,11 @@ struct ClockRounds: Sendable {
     return begun
   }
 
-  /// When the round was begun, where it is the last one: for the offset between two clocks.
+  /// Returns the start time of `round` if it is the latest round. Used to measure clock offsets.
   func start(of round: UInt64) -> Instant? { round == begun ? begunAt : nil }
 
-  /// False where that is no news.
+  /// Records a node's response. Returns false if the response is outdated, a duplicate, or for a
+  /// round that has not started.
   mutating func answered(_ round: UInt64, by node: NodeID) -> Bool {
     guard round <= begun else { return false }
     guard let at = answers.firstIndex(where: { $0.node == node }) else {

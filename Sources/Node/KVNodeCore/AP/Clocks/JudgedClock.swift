@@ -1,43 +1,50 @@
 internal import KVBase
 internal import KVQuorum
 
-/// What a node takes its own wall clock for. A `HybridClock` never falls: one that followed a wall
-/// clock which is set ahead for a moment would carry the versions, the ceiling and the clients of
-/// this node with it, and nobody else takes what is so far ahead until the true time has come.
+/// Decides whether the node can trust its wall clock, and corrects readings that are too far ahead.
 ///
-/// Once the wall clock was compared with those of others, `ClockOffsets` says how far it is ahead.
-/// Before that a node that has started goes by what it found on its disk: a wall clock that is near
-/// is taken at once, and one that is far ahead (the node was down for long, or the clock is wrong)
-/// waits for the comparison, or until this node seems to be cut off. A clock that is set far ahead
-/// while the node runs is judged like that of one that has started.
+/// A `HybridClock` never decreases. If it followed a brief forward jump of the wall clock, this
+/// node's versions, its clock ceiling and its clients would all move ahead with it. Other nodes
+/// would reject their timestamps until real time caught up.
+///
+/// After the wall clock has been compared with other nodes' clocks, `ClockOffsets` provides the
+/// correction. Before that, a starting node checks the wall clock against the time found on its
+/// disk. A wall clock close to that time is trusted immediately. One that is far ahead (the node
+/// was down for long, or the clock is wrong) is not trusted until the comparison completes or the
+/// node appears to be isolated. A large forward jump at run time triggers the same validation as a
+/// start.
 struct JudgedClock: Sendable {
-  /// As long as a finding is kept where the clock goes on as it did, so that it is not compared
-  /// with the others' for each message.
+  /// How long a correction is cached while the wall clock advances normally, so that it is not
+  /// recomputed for every message.
   private static let life = TimeAmount.milliseconds(100)
-  /// In milliseconds: a clock that moved by more was set.
+  /// A wall clock that shifts by more than this many milliseconds against the monotonic clock is
+  /// considered to have been set.
   private static let slack: UInt64 = 2
   private static let farthestStep = Int64(Limits.clockOffset.milliseconds)
-  /// How long others are waited for.
+  /// How long to wait for other nodes' clocks before assuming that this node is isolated.
   private static let patience = TimeAmount.seconds(2)
 
-  /// Milliseconds of the hybrid clock that the node began with, and when that was.
+  /// The reference time in milliseconds, and the instant at which validation started. At startup
+  /// the reference is the initial hybrid clock. After a jump it is the wall clock without the jump.
   private var begun: UInt64
   private var begunAt: Instant?
-  /// It was compared, or there is nobody to compare it with.
+  /// Whether the wall clock has been compared with other nodes' clocks, or no other node is
+  /// available for comparison.
   private var isSettled = false
 
-  /// The wall clock when the monotonic one was zero.
+  /// The wall clock at the zero point of the monotonic clock, in milliseconds.
   private var origin: Int64 = 0
   private var until = Instant.zero
-  /// Milliseconds that the wall clock is ahead of the others, where that is too far.
+  /// Milliseconds by which the wall clock is ahead of the other nodes' clocks, or 0 if it is within
+  /// the limit.
   private var ahead: UInt64 = 0
 
-  /// Whether the time to go by may raise the hybrid clock.
+  /// Whether the corrected time may advance the hybrid clock.
   private(set) var isBelieved = true
 
   init(begun: HybridTime) { self.begun = begun.milliseconds }
 
-  /// The time to go by.
+  /// Returns `now` with the wall clock corrected, and updates `isTrusted`.
   mutating func judge(_ now: Now, _ offsets: borrowing ClockOffsets, isAlone: Bool) -> Now {
     let uptime = Int64(now.instant.nanoseconds / 1_000_000)
     let origin = Int64(clamping: now.wallMilliseconds) - uptime

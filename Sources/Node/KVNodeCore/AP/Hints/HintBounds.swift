@@ -1,14 +1,15 @@
 internal import KVBase
 internal import KVState
 
-/// What other replicas may be owed: so many bytes, and for so long. Beyond that all that one of
-/// them is owed of a partition is forgotten, and left to a round.
+/// Size and age limits for the hints stored for another node. When a limit is exceeded, all of a
+/// partition's hints for that node are dropped, and anti-entropy repairs the replica instead.
 struct HintBounds: Sendable {
   struct Excess: Hashable, Sendable {
     var partition: PartitionID
     var backlog: HintBacklog
 
-    /// Bytes that it takes: beside the record a hint has a row, and a place in memory.
+    /// Bytes charged against the limit: the records, plus an estimate for each hint's row in the
+    /// store and its entry in memory.
     fileprivate var cost: Int { backlog.bytes + backlog.keys * 128 }
 
     var sentence: String {
@@ -20,7 +21,8 @@ struct HintBounds: Sendable {
   var bytes = Limits.hintBytes
   var ageMilliseconds = Limits.hintAgeMilliseconds
 
-  /// What is to be forgotten: of a node that is owed too much, the largest first.
+  /// Returns the hint backlogs to drop: those that are too old, and, for each node over the size
+  /// limit, the largest backlogs until the rest fit.
   func excess(_ owed: [Excess], now: HybridTime) -> [Excess] {
     var excess = owed.filter { $0.backlog.since.adding(milliseconds: ageMilliseconds) < now }
     var left = owed.filter { !excess.contains($0) }

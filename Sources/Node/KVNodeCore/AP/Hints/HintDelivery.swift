@@ -2,12 +2,13 @@ internal import KVBase
 internal import KVQuorum
 internal import KVState
 
-/// Hands replicas that are back what they are owed: a batch of keys at a time, each as it is held
-/// by then. A key is owed no longer once the replica has it as it still is here.
+/// Hinted handoff: sends a replica that is reachable again the current record of each hinted key,
+/// one batch at a time. A hint is removed when the target has acknowledged the record and the key
+/// has not changed locally in the meantime.
 struct HintDelivery: Sendable {
   private enum Phase: Sendable {
     case idle
-    /// The keys, or their records, are being looked up.
+    /// The hinted keys or their records are being read from the state.
     case lookingUp
     case sent(transfer: UInt64, [KeyName], [KeyedRecord])
   }
@@ -16,9 +17,11 @@ struct HintDelivery: Sendable {
     let replica: ReplicaID
     var phase = Phase.idle
     var since = Instant.zero
-    /// Of the keys on their way, those that were written meanwhile.
+    /// Keys that were written locally while the current batch was in progress. Their hints are
+    /// kept.
     var changed: Set<KeyName> = []
-    /// The record of this key is too long to be sent; those after it need not wait for that.
+    /// The next lookup starts after this key. Set when a record is too large to send, so that it
+    /// does not block the keys after it.
     var after: KeyName?
 
     mutating func note(_ record: KeyedRecord) {
@@ -36,14 +39,15 @@ struct HintDelivery: Sendable {
   static let keysAtOnce = 64
 
   private var targets: [Target] = []
-  /// Of the last records that were sent.
+  /// ID of the last transfer that was sent.
   private var transfer: UInt64
-  /// Any key is on its way.
+  /// Whether a batch is in progress for any target.
   private(set) var isDelivering = false
 
   init(_ random: inout SeededRandom) { transfer = random.next() & (1 << 55 - 1) }
 
-  /// The replicas whose next keys are to be looked up, and after which one.
+  /// Starts a new batch for each reachable target that is ready for one. Returns those targets,
+  /// each with the key after which to look up hints.
   mutating func begin(
     _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, now: Instant
   ) -> [(ReplicaID, after: KeyName?)] {
@@ -52,7 +56,8 @@ struct HintDelivery: Sendable {
       let at = position(of: backlog.replica)
       switch targets[at].phase {
       case .idle: break
-      // What is written meanwhile is not in what it finds: it has to end first.
+      // Let the current lookup finish. Its result misses concurrent writes, so `changed` must not
+      // be reset.
       case .lookingUp: continue
       case .sent: guard now - targets[at].since > Self.timeout else { continue }
       }
@@ -71,7 +76,7 @@ struct HintDelivery: Sendable {
     return targets.count - 1
   }
 
-  /// The number under which they are sent.
+  /// Records that a batch is being sent, and returns its transfer ID.
   mutating func send(
     _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID, now: Instant
   ) -> UInt64 {
@@ -86,15 +91,17 @@ struct HintDelivery: Sendable {
     return transfer
   }
 
-  /// This is merged into the record of a key here. Replicas that owe each other the same key send
-  /// it to each other at the same time: what is equal by then changes nothing, else each would go
-  /// on for the others' sake.
+  /// Notes that `record` is being merged into the local state.
+  ///
+  /// A record equal to the one that was sent does not count as a change. Replicas that have hints
+  /// for each other send the same key at the same time, and would otherwise keep each other's hints
+  /// alive indefinitely.
   mutating func changed(_ record: KeyedRecord) {
     guard isDelivering else { return }
     for at in targets.indices { targets[at].note(record) }
   }
 
-  /// The replica has what it was sent; the keys that it is owed no longer.
+  /// Handles the target's acknowledgement of a batch. Returns the keys whose hints can be removed.
   mutating func delivered(_ transfer: UInt64, to replica: ReplicaID) -> [KeyName] {
     let at = position(of: replica)
     guard case .sent(transfer, let names, _) = targets[at].phase else { return [] }
@@ -102,16 +109,16 @@ struct HintDelivery: Sendable {
     return names.filter { !targets[at].changed.contains($0) }
   }
 
-  /// The look-up has found nothing.
+  /// Ends a lookup that found no hints or could not be issued.
   mutating func gaveUp(_ replica: ReplicaID) {
     let at = position(of: replica)
     guard targets[at].after != nil else { return end(at) }
-    // It begins anew with what could not be sent, and not at once.
+    // Start over with the skipped oversized records, but only after the timeout.
     targets[at].after = nil
     targets[at].phase = .sent(transfer: 0, [], [])
   }
 
-  /// The replica is owed nothing any more. A look-up that is under way ends by itself.
+  /// Ends delivery to a replica whose hints were dropped. A lookup in progress finishes on its own.
   mutating func forget(_ replica: ReplicaID) {
     let at = position(of: replica)
     if case .sent = targets[at].phase { end(at) }

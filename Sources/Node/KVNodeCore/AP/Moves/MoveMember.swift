@@ -2,14 +2,16 @@ internal import KVBase
 internal import KVCommand
 internal import KVState
 
-/// A replica's part in a move of its partition: it *joins* a version of the replicas, durably, and
-/// from then on heeds no coordinator that knows of less.
+/// A replica's role in a move of its partition. The replica durably *joins* an epoch of the replica
+/// set, and from then on ignores coordinators with an older epoch.
 ///
-/// It also joins the version that ends a move, before it takes part in a round of that version.
-/// Replicas that have left may lack records below that round's stable time, and must never take it
-/// over. Whoever has joined talks to them no more, even with an older map after a crash.
+/// The replica also joins the epoch that ends a move, before it takes part in an anti-entropy round
+/// of that epoch. Replicas that have left may lack records below that round's stable time, so they
+/// must never adopt it. A replica that has joined no longer communicates with them, even if it
+/// restarts with an older cluster map.
 struct MoveMember: Sendable {
-  /// So long others may take to hear of the map: what they have begun by then is not disturbed.
+  /// Delay before joining a new epoch. It gives other nodes time to receive the cluster map, so
+  /// that their operations in progress are not disrupted.
   private static let grace = TimeAmount.milliseconds(200)
 
   private var epoch = Epoch(0)
@@ -17,7 +19,7 @@ struct MoveMember: Sendable {
   private var isAsked = false
   private var joined: (epoch: Epoch, since: HybridTime)?
 
-  /// The version to be joined now.
+  /// Returns the epoch to join now, if any.
   mutating func join(_ set: QuorumSet, joined: Epoch, now: Instant) -> Epoch? {
     guard Self.isDue(set, joined: joined) else { return nil }
     if epoch != set.epoch {
@@ -36,13 +38,14 @@ struct MoveMember: Sendable {
       || !takesPart(in: set.epoch, joined: joined)
   }
 
-  /// Whether a replica may take part in rounds of this version. One that has never joined any was
-  /// never in a joint phase.
+  /// Whether a replica may take part in anti-entropy rounds of `epoch`. A replica that has never
+  /// joined an epoch may, because it has never been in a joint phase.
   static func takesPart(in epoch: Epoch, joined: Epoch) -> Bool {
     joined >= epoch || joined == Epoch(0)
   }
 
-  /// `clock`: of this node, and above every version that it has taken.
+  /// Returns the replica's progress in the move. `clock` is the node's hybrid clock, which is above
+  /// every version that the replica has accepted.
   mutating func standing(_ status: QuorumStatus, clock: HybridTime) -> QuorumStanding {
     let since = joined.flatMap { $0.epoch == status.joined ? $0.since : nil } ?? clock
     joined = (status.joined, since)

@@ -3,33 +3,35 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// Fills a new replica with what others have, page by page, mostly of one of them.
+/// Copies a partition's data to a new replica page by page, normally from a single source replica.
 ///
-/// Their stable time T stands still meanwhile (`QuorumSet.raisesStable`), so every page
-/// is whole up to T, whenever it was read. What came later, and not to that replica, is brought by
-/// the rounds of the joint phase. Where T has risen all the same, the copy begins anew.
+/// The sources' stable time T is frozen during the copy (`QuorumSet.canAdvanceStable`), so every
+/// page is complete up to T, regardless of when it was read. Later writes that the source lacks are
+/// delivered by the anti-entropy rounds of the joint phase. If T advances anyway, the copy
+/// restarts.
 struct ReplicaCopy: Sendable {
   private struct Source: Sendable {
     var replica: ReplicaID
     var stable: HybridTime?
     var fence = HybridTime.zero
-    /// The range that was asked for last, or the one to be asked for next.
+    /// The range that was requested last, or the range to request next.
     var range: RecordRange
-    /// `nil`: a page has come, and is being written.
+    /// When the page was requested. `nil` while a received page is being written.
     var askedAt: Instant?
-    /// A question may be lost, or take long.
+    /// How long to wait before repeating a request, which may be lost or slow.
     var patience = TimeAmount.seconds(1)
     var more = false
   }
 
-  /// A page goes through the log and is applied in one piece, while clients' writes wait behind it:
-  /// so it is kept about as small as a chunk of a snapshot, by the size of the records before it.
+  /// Page size limits, in records. A page goes through the log and is applied as a unit while
+  /// client writes wait behind it. Pages are therefore kept to about the size of a snapshot chunk,
+  /// estimated from the records of the previous page.
   private static let firstPageRecords = 16
   private static let mostPageRecords = 256
 
   private var source: Source?
   private var operation: UInt64
-  /// Of the replicas that are to be.
+  /// The epoch of the new replica set, which the replica joins when the copy is complete.
   private let epoch: Epoch
   private var isDone = false
 
@@ -38,28 +40,32 @@ struct ReplicaCopy: Sendable {
     operation = random.next() >> 1
   }
 
-  /// `keyspaces`: those with records, by id. `reached`: replicas that have all, and can be asked.
+  /// Starts the copy, or repeats a request that timed out or whose source is unreachable.
+  ///
+  /// - Parameter keyspaces: The keyspaces to copy, sorted by ID.
+  /// - Parameter reached: The reachable replicas that have all of the data.
   mutating func tick(
     _ keyspaces: [KeyspaceID], _ reached: [ReplicaID], now: Instant
   ) -> [ReplicaOrder] {
     guard !isDone, let first = reached.first else { return [] }
     guard var source else {
-      // No record is in the first keyspace: it says how far the other one is.
+      // Start with the system keyspace. It has no records, but the response reveals the source's
+      // stable time.
       source = Source(replica: first, range: Self.range(of: .system))
-      // What is here may be of an earlier copy, and superseded since.
+      // Clear any data from an earlier copy, because it may have been superseded since.
       return [.append(.clear, then: nil)] + ask(now: now)
     }
     let position = reached.firstIndex(of: source.replica)
     guard let askedAt = source.askedAt, position == nil || now - askedAt >= source.patience else {
       return []
     }
-    // Of one that was dropped there is no answer.
+    // Skip a keyspace that was dropped, because requests for it get no response.
     if source.range.keyspace != .system, !keyspaces.contains(source.range.keyspace) {
       source.more = false
       self.source = source
       return proceed(keyspaces, now: now)
     }
-    // One that is stable through the same time has the same, as far as this copy is to have it.
+    // Try the next replica. Any replica with the same stable time has the data that the copy needs.
     source.replica = position.map { reached[($0 + 1) % reached.count] } ?? first
     source.askedAt = now
     source.patience = min(source.patience * 2, .seconds(8))
@@ -86,7 +92,8 @@ struct ReplicaCopy: Sendable {
     operation == self.operation && source?.askedAt != nil
   }
 
-  /// A page has come. `clock`: that of the other replica, which has fenced nothing later.
+  /// Handles a received page. `clock` is the source's hybrid clock, which is an upper bound for the
+  /// source's write fence.
   mutating func answered(
     _ records: [KeyedRecord], more: Bool, stable: HybridTime, clock: HybridTime
   ) -> [ReplicaOrder] {
@@ -108,7 +115,7 @@ struct ReplicaCopy: Sendable {
     return [.append(.merge(records, floor: stable), then: .copied)]
   }
 
-  /// The page is durable here.
+  /// Continues the copy after the last received page has become durable.
   mutating func took(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaOrder] {
     guard source != nil, source?.askedAt == nil else { return [] }
     return proceed(keyspaces, now: now)
@@ -122,7 +129,8 @@ struct ReplicaCopy: Sendable {
       return ask(now: now)
     }
     isDone = true
-    // It has everything that the other one is stable through, which has fenced nothing later.
+    // The replica now has all data up to the source's stable time, and `source.fence` is at least
+    // as late as the source's write fence.
     return [
       .append(.fence(source.fence), then: nil),
       .append(.commit(source.stable ?? .zero), then: nil), .append(.join(epoch), then: nil),

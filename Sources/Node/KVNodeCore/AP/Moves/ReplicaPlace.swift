@@ -4,15 +4,17 @@ internal import KVQuorum
 internal import KVState
 internal import KVWire
 
-/// A replica's place in its partition: who else replicates that, by which version of the map, and
-/// what the replica has to do where it changes.
+/// A replica's membership in its partition. Tracks the current replica set and its epoch, and
+/// performs this replica's steps in a replica move.
 struct ReplicaPlace: Sendable {
   private(set) var set: QuorumSet
-  /// The partition has moved away: what was begun ends, and then all that is here goes.
+  /// Whether the partition has moved off this node. Operations in progress finish, and then the
+  /// local data is deleted.
   private(set) var hasLeft = false
   private var member = MoveMember()
   private var copy: ReplicaCopy
-  /// Of the last page that came, and whether the request for the next one is delayed.
+  /// The rate limit ticket of the last received page, and whether the request for the next page is
+  /// being delayed.
   private var ticket = ReceiveBudget.Ticket()
   private var isCopyDelayed = false
 
@@ -21,7 +23,8 @@ struct ReplicaPlace: Sendable {
     copy = ReplicaCopy(for: set.epoch, &random)
   }
 
-  /// Whether the replicas are others than before, or will be.
+  /// Installs a new replica set. Returns true if the set has changed or a change has been
+  /// announced.
   mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) -> Bool {
     defer {
       self.set = set
@@ -34,14 +37,14 @@ struct ReplicaPlace: Sendable {
 
   mutating func leave() { hasLeft = true }
 
-  // MARK: Whom it serves
+  // MARK: Accepting requests
 
-  /// The node has an older map than it had before a crash.
+  /// Whether the node's cluster map is older than the epoch that the replica joined before a crash.
   private func isOld(_ status: QuorumStatus) -> Bool { status.joined > set.epoch }
 
   func serves(_ status: QuorumStatus) -> Bool { !hasLeft && !set.isFilling && !isOld(status) }
 
-  /// Whether a message counts for the replica as it is now.
+  /// Whether the replica should process `message`, given its current state and joined epoch.
   func hears(
     _ message: QuorumMessage, _ status: QuorumStatus, _ node: borrowing QuorumNode
   ) -> Bool {
@@ -49,15 +52,16 @@ struct ReplicaPlace: Sendable {
     return serves(status) && message.epoch >= node.heeded(status.joined)
   }
 
-  /// The sender is stable through a time that this replica was never asked for. While replicas move
-  /// they may have gone on without this one, which has not heard of it.
+  /// Whether a replica move can explain why the sender's stable time is above this replica's write
+  /// fence. During a move, the other replicas may have run an anti-entropy round without this
+  /// replica before it learned of the change.
   func isExplained(_ message: QuorumMessage) -> Bool {
     message.epoch > set.epoch || set.isJoint || hasLeft
   }
 
   // MARK: Moves
 
-  /// Replicas are moving, and this one has something to do for that.
+  /// Whether this replica has to copy data or join an epoch for a replica move.
   func hasWork(_ status: QuorumStatus) -> Bool {
     set.isFilling || MoveMember.isDue(set, joined: status.joined)
   }
@@ -70,28 +74,31 @@ struct ReplicaPlace: Sendable {
       let epoch = member.join(set, joined: status.joined, now: now)
       return epoch.map { [.append(.join($0), then: nil)] } ?? []
     }
-    // It may have been filled before a restart.
+    // Skip the copy if it was completed before a restart, and pause it under storage pressure.
     guard status.joined < set.epoch, !context.isUnderPressure, !context.isLogFull else { return [] }
     if isCopyDelayed { return took(keyspaces, context, now: now) }
     let reached = set.others.filter { context.peers.connection(to: $0.node) != nil }
     return copy.tick(keyspaces, reached, now: now)
   }
 
-  /// What follows a page of the copy; `nil`: the message is none.
+  /// Handles a page of the copy and returns the resulting actions. Returns `nil` if `message` is
+  /// not the awaited page.
   mutating func copied(
     _ message: QuorumMessage, now: Now, _ node: inout QuorumNode, _ budget: inout ReceiveBudget
   ) -> [ReplicaOrder]? {
     guard case .pageAnswer(let operation, let records, let more) = message.body,
       copy.awaits(operation)
     else { return nil }
-    // It is asked for again where a clock is far ahead of the one here.
+    // Drop the page if any of its timestamps is too far ahead of the local clock. It will be
+    // requested again.
     for time in [message.clock] + records.map(\.record.latest)
     where !node.clock.observe(time, physical: now.wallMilliseconds) { return [] }
     ticket = budget.received(records.reduce(0) { $0 + $1.size })
     return copy.answered(records, more: more, stable: message.stable, clock: message.clock)
   }
 
-  /// The last page is written.
+  /// Continues the copy after a page has been written, unless storage pressure or the rate limit
+  /// requires a delay.
   mutating func took(_ keyspaces: [KeyspaceID], _ context: borrowing ShardContext, now: Instant)
     -> [ReplicaOrder]
   {
@@ -100,7 +107,8 @@ struct ReplicaPlace: Sendable {
     return isCopyDelayed ? [] : copy.took(keyspaces, now: now)
   }
 
-  /// What the leader of the meta group is told of it; `nil`: the replica has no part in a move.
+  /// Returns the progress to report to the meta group's leader, or `nil` if the replica is not
+  /// taking part in a move.
   mutating func standing(
     _ status: QuorumStatus, clock: HybridTime
   ) -> (ReplicaID, QuorumStanding)? {

@@ -1,18 +1,19 @@
 internal import KVBase
 
-/// The other replicas that were sent the question of a read or a scan.
+/// Tracks which other replicas were sent the request of a read or scan, and when to retransmit it.
 struct AskedReplicas: Sendable {
   private var replicas: [ReplicaID] = []
-  /// How long a question may be without an answer before it counts as lost with its connection;
-  /// twice as long each time.
+  /// Time after which a request without a response is presumed lost with its connection. Doubles
+  /// with each retransmission.
   private var patience: TimeAmount
-  /// `nil`: nobody was asked that could have answered by the last tick.
+  /// When to retransmit. `nil` until the first tick after a request was sent.
   private var repeatAt: Instant?
 
   init(patience: TimeAmount) { self.patience = patience }
 
-  /// So many more of those that are reached, in the order of the set, from `start` on and round.
-  /// Those that the failure detector suspects come last: their links may be silent for seconds yet.
+  /// Selects up to `count` more reachable replicas, in set order from index `start`, wrapping
+  /// around. Replicas that the failure detector suspects come last, because their connections may
+  /// stay silent for seconds before they close.
   mutating func next(
     _ count: Int, of set: QuorumSet, startingAt start: Int = 0, _ peers: borrowing PeerTable
   ) -> [ReplicaID] {
@@ -29,7 +30,7 @@ struct AskedReplicas: Sendable {
     return next
   }
 
-  /// Those that are to be asked once more, since they are none of the `answered`.
+  /// Returns the queried replicas that are not in `answered` if a retransmission is due.
   mutating func again(_ answered: [ReplicaID], now: Instant) -> [ReplicaID] {
     guard !replicas.isEmpty else { return [] }
     guard let due = repeatAt else {

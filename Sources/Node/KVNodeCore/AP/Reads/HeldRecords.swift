@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVQuorum
 
-/// An answer of each replica, for rounds and scrubs.
+/// Collects one response per replica for an anti-entropy round or a scrub.
 struct Answers<Value: Sendable>: Sendable {
   private(set) var values: [(replica: ReplicaID, value: Value)] = []
 
@@ -11,8 +11,8 @@ struct Answers<Value: Sendable>: Sendable {
   }
 }
 
-/// What a replica that is stable through `stable` holds of the first `count` keys that it was asked
-/// for.
+/// A replica's response to a fetch: its records for the first `count` requested keys, and its
+/// stable time.
 struct HeldRecords: Sendable {
   var records: [KeyedRecord]
   var count: Int
@@ -25,12 +25,12 @@ struct HeldRecords: Sendable {
     return own.isEqual(to: wanted.record, floor: self.stable, otherFloor: stable)
   }
 
-  /// A merged record, and the latest stable time of those that it was merged from.
+  /// A merged record, and the highest stable time among the replicas that it was merged from.
   typealias Merged = (record: KeyedRecord, stable: HybridTime)
 
-  /// What all of them hold of the first of these keys, merged; `nil` for a key of which nobody has
-  /// anything. No more than a page: each replica answers with one at most, but may lack what the
-  /// others hold.
+  /// Merges the replicas' records for a prefix of `names`. An element is `nil` if no replica has
+  /// the key. The result is limited to one page: each response is at most a page, but their union
+  /// can be larger.
   static func mergedPage(
     _ names: some Collection<KeyName>, _ held: [HeldRecords]
   ) -> [Merged?] {
@@ -49,7 +49,7 @@ struct HeldRecords: Sendable {
     guard let policy = held.compactMap({ $0.record(of: name) }).first?.policy else { return nil }
     var merged = QuorumRecord(policy)
     var stable: HybridTime?
-    // Those that hold nothing have a say too: what they forgot is at or below their stable time.
+    // Include replicas that have no record, because their stable time covers purged tombstones.
     for held in held {
       let record = held.record(of: name) ?? QuorumRecord(policy)
       merged =
@@ -60,8 +60,8 @@ struct HeldRecords: Sendable {
   }
 }
 
-/// Of lists of several replicas: the first element for each thing that not all of them have, or not
-/// all with equal elements.
+/// Compares lists from several replicas. Returns one element for each sort key that is missing from
+/// a list or whose elements are not all equal.
 func elementsThatDiffer<Element>(
   _ lists: [[Element]], by isBefore: (Element, Element) -> Bool,
   isEqual: (Element, Element) -> Bool

@@ -3,15 +3,16 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// The reads that a replica coordinates.
+/// Coordinates the gets, multi-gets and scans of one ap replica. Each read queries the local state
+/// first, and then as many other replicas as its consistency level requires.
 struct QuorumReads: Sendable {
   private var keys: OpenTable<ReadOperation>
   private var groups: OpenTable<ReadGroup>
   private var scans: OpenTable<ScanOperation>
-  /// What reads have found that a person should know.
+  /// Lost records that reads have detected, to be reported to the operator.
   var losses = LostRecords()
-  /// Of the present set: what others have answered before may lack what is on the present ones
-  /// alone, so such reads begin anew.
+  /// The current `QuorumSet.quorumEpoch`. Reads from an earlier epoch fail and must be retried,
+  /// because their responses may miss writes that only the current replicas have.
   var era = Epoch(0)
 
   init(_ random: inout SeededRandom) {
@@ -21,12 +22,12 @@ struct QuorumReads: Sendable {
   }
 
   var isEmpty: Bool { keys.isEmpty && scans.isEmpty }
-  /// Room is left for the keys of one more multi-get.
+  /// Whether the tables lack room for one more request, assuming a multi-get of maximum size.
   var isFull: Bool {
     keys.count + Limits.multiGetKeys >= Limits.quorumOperations || groups.isFull || scans.isFull
   }
 
-  /// Its part of the node's.
+  /// This replica's share of the node's `ReadUsage`.
   var room: ReadRoom {
     ReadRoom(
       unaskedKeys: groups.numbers.reduce(0) { $0 + (groups[$1]?.unasked ?? 0) },
@@ -34,8 +35,8 @@ struct QuorumReads: Sendable {
         + scans.numbers.reduce(0) { $0 + (scans[$1]?.heldBytes ?? 0) })
   }
 
-  /// The questions for `own`, the state of this replica, which is asked first. `room`: the node's,
-  /// here and below.
+  /// Starts a read and returns the queries for the local replica `own`, which is always read first.
+  /// `room` is the node-wide resource usage, in this method and all others.
   mutating func begin(
     _ request: QuorumRequest, _ own: ReplicaID, caller: Caller, needed: Int, now: Instant,
     _ room: inout ReadRoom
@@ -64,7 +65,8 @@ struct QuorumReads: Sendable {
     }
   }
 
-  /// The question for the next key of several; `nil`: there is none, or they are answered.
+  /// Returns the query for the next key of a multi-get, or `nil` if no key is left or the multi-get
+  /// has already finished.
   private mutating func askNext(
     of number: UInt64, _ own: ReplicaID, now: Instant, _ room: inout ReadRoom
   ) -> (QuorumQuery, QueryPurpose)? {
@@ -85,9 +87,10 @@ struct QuorumReads: Sendable {
     return (query, .read(operation: number, to: own, known: .zero))
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// What to send next. `record`: `nil` where the replica holds what this one does.
+  /// Handles a replica's response to a read and returns the messages to send next. `record` is
+  /// `nil` if the replica has the same record as the coordinator.
   mutating func answered(
     _ number: UInt64, _ record: QuorumRecord?, by replica: ReplicaID, stable: HybridTime,
     clock: HybridTime, _ set: QuorumSet, _ peers: borrowing PeerTable, _ room: inout ReadRoom
@@ -97,13 +100,13 @@ struct QuorumReads: Sendable {
     let held = keys[number]?.heldBytes ?? 0
     guard let lacking = keys[number]?.add(answer, set) else { return [] }
     room.heldBytes += (keys[number]?.heldBytes ?? 0) - held
-    // Nearly always; the rest copies the operation.
+    // Fast path for the common case. The code below copies the operation.
     if lacking.isEmpty, keys[number]?.isMergedAndWhole ?? false { return [] }
     guard let read = keys[number] else { return [] }
     if !read.damaged.isEmpty { losses.found(read.damaged.map(\.node)) }
     guard lacking.isEmpty else { return Self.writeBack(read, number, to: lacking) }
     guard replica == set.own, read.merged == nil else { return [] }
-    // A session that has seen more than is here asks everybody.
+    // A session read queries all replicas if the local record is older than the session's version.
     let asksAll = read.request.level == .session || set.isJoint
     let count = asksAll ? set.count : read.needed - 1
     return (keys[number]?.ask(count, number, set, peers) ?? []).map { .send($0, to: $1) }
@@ -115,14 +118,14 @@ struct QuorumReads: Sendable {
     guard let merged = read.merged else { return [] }
     let records = [KeyedRecord(read.name, merged.record)]
     let transfer = Transfer.read(operation: number).number
-    // As of the answers, and not of the stable time that there is by now: what came in between is
-    // not in them, and would count as superseded.
+    // Send the stable time of the responses, not the current one. Versions that arrived in between
+    // are not in the merged record and would count as superseded.
     return replicas.map { replica in
       .send(.merge(transfer: transfer, records), to: replica, stable: merged.stable)
     }
   }
 
-  /// The same of a page.
+  /// Handles a replica's page of a scan and returns the requests to send next.
   mutating func answered(
     _ number: UInt64, _ page: ScanOperation.Page, _ set: QuorumSet, _ peers: borrowing PeerTable,
     _ room: inout ReadRoom
@@ -138,15 +141,17 @@ struct QuorumReads: Sendable {
 
   mutating func holds(_ number: UInt64, _ replica: ReplicaID) { keys[number]?.holds(replica) }
 
-  // MARK: Ends
+  // MARK: Completion
 
   enum End {
     case reply(Caller, Reply)
-    /// It was one of several keys, and the next one is asked for, for this client.
+    /// One key of a multi-get has finished. Run this query for the next key on behalf of the
+    /// client.
     case ask(QuorumQuery, QueryPurpose, ConnectionID)
   }
 
-  /// What follows where the read is done: whom to answer, and what; or the next question.
+  /// Finishes the read if it is complete. Returns the client's reply, or the query for the next key
+  /// of a multi-get. Returns `nil` if there is nothing to do yet.
   mutating func finish(
     _ number: UInt64, _ partition: PartitionID, _ set: QuorumSet, clock: HybridTime, now: Instant,
     _ room: inout ReadRoom
@@ -193,7 +198,8 @@ struct QuorumReads: Sendable {
     return group.caller
   }
 
-  /// What to send further, and callers who are told that they wait for nothing.
+  /// Handles timeouts. Returns further requests, retransmissions, and the errors for reads that
+  /// have passed their deadline or belong to an earlier epoch.
   mutating func tick(
     _ partition: PartitionID, _ set: QuorumSet, _ peers: borrowing PeerTable, _ state: String,
     now: Instant, _ room: inout ReadRoom
@@ -217,7 +223,8 @@ struct QuorumReads: Sendable {
         questions += read.ask(set.count, number, set, peers)
         keys[number] = read
       }
-      // By then the commit that they had not heard of has come to them, or is with the question.
+      // Query lagging replicas again. By now they have received the commit that they were missing,
+      // or this request carries it.
       questions += read.askAgain(number)
       let unconfirmed = keys[number]?.repeatWriteBack(now: now) ?? []
       orders += Self.writeBack(read, number, to: unconfirmed)
@@ -246,9 +253,10 @@ struct QuorumReads: Sendable {
   }
 }
 
-/// Reads of several keys that are answered as one.
+/// A multi-get: the reads of several keys that produce a single reply.
 struct ReadGroup: Sendable {
-  /// Each may have a value of a megabyte, and be held until other replicas have answered.
+  /// Maximum number of keys that are read concurrently. Each value can be a megabyte, and is held
+  /// in memory until other replicas have responded.
   static let keysAtOnce = 32
 
   let caller: Caller
@@ -270,7 +278,7 @@ struct ReadGroup: Sendable {
 
   var unasked: Int { names.count - asked }
 
-  /// The position of the key to be asked for next.
+  /// Returns the index of the next key to read, or `nil` if all keys have been requested.
   mutating func next() -> Int? {
     guard asked < names.count else { return nil }
     defer { asked += 1 }

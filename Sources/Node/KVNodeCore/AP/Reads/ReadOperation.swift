@@ -2,13 +2,13 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// What one replica answered to a read.
+/// One replica's response to a read.
 struct ReadAnswer: Sendable {
   var replica: ReplicaID
   var record: QuorumRecord
-  /// The replica was stable through this time.
+  /// The replica's stable time when it read the record.
   var stable: HybridTime
-  /// Its clock, which never falls.
+  /// The replica's hybrid clock, which never decreases.
   var clock = HybridTime.zero
 
   fileprivate mutating func merge(_ other: ReadAnswer) {
@@ -17,20 +17,20 @@ struct ReadAnswer: Sendable {
     record.trim(through: stable)
   }
 
-  /// All of them, of which there is one at least, merged.
+  /// Merges the responses. `answers` must not be empty.
   static func merged(_ answers: [ReadAnswer]) -> ReadAnswer {
     var all = answers[0]
     for answer in answers.dropFirst() { all.merge(answer) }
     return all
   }
 
-  /// What this replica has that the other one must have lost.
+  /// Returns the versions in this response that the other replica must have lost.
   fileprivate func lost(by other: ReadAnswer) -> [Version] {
     record.lost(by: other.record, floor: stable, otherFloor: other.stable)
   }
 
-  /// It has a value that `merged`, of a higher stable time, lacks: as of this answer nobody can say
-  /// whether that was deleted or lost.
+  /// Whether this response has a value that is missing from `merged`, which has a higher stable
+  /// time. From such a response it is impossible to tell whether the value was deleted or lost.
   fileprivate func isBehind(_ merged: ReadAnswer) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
@@ -44,7 +44,7 @@ struct ReadAnswer: Sendable {
     }
   }
 
-  /// A write of this version, or one that superseded it, is in it.
+  /// Whether the response reflects the write with this version, or a write that superseded it.
   fileprivate func covers(_ version: Version) -> Bool {
     if version.time <= stable || record.live.contains(where: { $0.version == version }) {
       return true
@@ -55,21 +55,21 @@ struct ReadAnswer: Sendable {
     }
   }
 
-  /// The latest version that it has; where it has none, the latest that was superseded; and of a
-  /// key of which nothing is known, the stable time.
+  /// The version to report to the client: the latest live version, otherwise the latest superseded
+  /// version, otherwise the stable time.
   var version: Version {
     record.live.last?.version ?? record.seen.latestVersion
       ?? Version(time: stable, replica: ReplicaID(rawValue: 0))
   }
 
-  /// What a client is shown. Where the last write wins there is nothing for a context to say.
+  /// Returns the values and context for the client. `lastWriteWins` records need no context.
   func found(of name: KeyName, at time: HybridTime) -> FoundValues {
     guard record.encodedSize <= Limits.recordBytes else { return foundFirst(of: name, at: time) }
     return foundAll(of: name, at: time)
   }
 
-  /// The oldest siblings of a record that is too long for an answer. The context speaks of these
-  /// alone, so that a write with it leaves the others.
+  /// Returns the oldest siblings of a record that is too large for a reply. The context covers only
+  /// those siblings, so a write with that context leaves the others in place.
   private func foundFirst(of name: KeyName, at time: HybridTime) -> FoundValues {
     var bytes = 0
     let first = record.shown(at: time).prefix { value in
@@ -88,37 +88,40 @@ struct ReadAnswer: Sendable {
   }
 }
 
-/// A read of one key that this replica coordinates: an accumulator of answers that is asked whether
-/// they are enough.
+/// A read of one key that this replica coordinates. It accumulates responses until they satisfy the
+/// consistency level.
 ///
-/// Once `needed` replicas have answered, the answers are merged. Those that hold less than that are
-/// sent what was merged, and the read is answered when `needed` replicas hold it: so no later read
-/// can find less (the write-back of Attiya, Bar-Noy and Dolev).
+/// **Read repair.** When `needed` replicas have responded, their records are merged. Replicas that
+/// lack part of the merged record are sent it, and the client gets a reply once `needed` replicas
+/// have it. No later read can then return older data. This is the write-back phase of the Attiya,
+/// Bar-Noy and Dolev algorithm.
 ///
-/// **What was lost.** A replica that has lost a record (damage, or a hand) answers as one that has
-/// forgotten a deletion does. `QuorumRecord.lost` tells the two apart where the answers are stable
-/// through the same time, and the value is what is read. It is written back to nobody: the replicas
-/// without it are named to a person (`damaged`), who alone can say which side is right. An answer
-/// from before the other's stable time can't be judged, and its replica is asked once more.
+/// **Lost records.** A replica that lost a record through damage or manual intervention responds
+/// like one that has purged a tombstone. `APRecord.lost` distinguishes the two cases if the
+/// responses have the same stable time, and the read then returns the value. The value is not
+/// written back. Instead, the replicas without it are reported (`damaged`), because only an
+/// operator can decide which side is right. A response with a lower stable time cannot be
+/// evaluated, so its replica is queried again.
 ///
-/// **Values that end.** A value has ended for this reader when `needed` replicas have clocks beyond
-/// its end: each later read asks one of them, and so it has ended for that one too. Where clocks
-/// differ about it, those that are behind are asked once more, and told the time by that.
+/// **Expiry.** A value counts as expired only when the clocks of `needed` replicas are past its
+/// expiry time. Every later read queries one of those replicas, and so also sees the value as
+/// expired. Replicas whose clocks are behind are queried again, and that request advances their
+/// clocks.
 struct ReadOperation: Sendable {
-  /// Who waits for it.
+  /// The consumer of the read's result.
   enum ReadCaller: Sendable {
     case client(Caller)
-    /// One key of several.
+    /// One key of a multi-get.
     case part(of: UInt64, position: Int)
   }
 
-  /// Without an answer for so long, others are asked, or the same ones again.
+  /// Time without a response after which more replicas are queried or requests are retransmitted.
   static let patience = TimeAmount.milliseconds(20)
 
   let request: QuorumRequest
   let name: KeyName
   let needed: Int
-  /// Of the set that it asks.
+  /// The `QuorumSet.quorumEpoch` in which the read started.
   let era: Epoch
   let caller: ReadCaller
   let began: Instant
@@ -126,16 +129,17 @@ struct ReadOperation: Sendable {
   private var asked = AskedReplicas(patience: .milliseconds(300))
   private(set) var merged: ReadAnswer?
   private var holders: [ReplicaID] = []
-  /// Those that were sent what was merged.
+  /// Replicas that were sent the merged record for read repair.
   private(set) var repaired: [ReplicaID] = []
   private var repeatAt: Instant
-  /// Those that lack what another one holds from before the stable time.
+  /// Replicas that lack a value from before the stable time that another replica has.
   private(set) var damaged: [ReplicaID] = []
-  /// Those whose answers are too old to be merged with the others.
+  /// Replicas that must be queried again because their stable time or clock was too far behind.
   private(set) var behind: [ReplicaID] = []
-  /// What this replica answered first: others say only that they hold the same.
+  /// The coordinator's initial record. Replicas with the same record confirm that instead of
+  /// sending it.
   private(set) var known: QuorumRecord?
-  /// Bytes of values that wait here for the answers of others.
+  /// Bytes of values held in memory while the read waits for other replicas.
   private(set) var heldBytes = 0
 
   init(
@@ -151,24 +155,26 @@ struct ReadOperation: Sendable {
     repeatAt = now + Self.patience
   }
 
-  /// The coordinator's own answer, which comes first.
+  /// The coordinator's own response, which is always the first.
   var own: ReadAnswer? { answers.first }
   var answered: [ReplicaID] { answers.map(\.replica) }
-  /// It has the coordinator's own answer, and needs more than that: a session may.
+  /// Whether the local response has arrived and responses from other replicas are needed. A session
+  /// read needs them if the local record is too old.
   var waitsForOthers: Bool { own != nil && (needed > 1 || merged == nil) }
-  /// Enough have answered, and none of them lacks anything from before the stable time.
+  /// Whether enough replicas have responded and none of them has lost data from before the stable
+  /// time.
   var isMergedAndWhole: Bool { merged != nil && damaged.isEmpty }
 
-  /// Questions for so many others as can be reached and have not been asked.
+  /// Returns requests for up to `count` reachable replicas that have not been queried yet.
   mutating func ask(
     _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
   ) -> [(QuorumMessage.Body, ReplicaID)] {
-    // Not always the same one.
+    // Vary the first replica between reads to spread the load.
     let start = Int(truncatingIfNeeded: number & 0xFFFF)
     return questions(number, to: asked.next(count, of: set, startingAt: start, peers))
   }
 
-  /// The same ones for those that have not answered: they may have been lost.
+  /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
   mutating func repeatQuestions(_ number: UInt64, now: Instant) -> [(QuorumMessage.Body, ReplicaID)]
   {
     merged == nil ? questions(number, to: asked.again(answered, now: now)) : []
@@ -178,21 +184,21 @@ struct ReadOperation: Sendable {
     _ number: UInt64, to replicas: [ReplicaID]
   ) -> [(QuorumMessage.Body, ReplicaID)] {
     guard let own, !replicas.isEmpty else { return [] }
-    // What "the same" will be taken for.
+    // Send the coordinator's version, so that a replica with the same version can omit the record.
     let known = own.record.policy == .lastWriteWins ? self.known?.live.last?.version : nil
     return replicas.map {
       (.read(operation: number, name, own.record.policy, known: known ?? .zero), $0)
     }
   }
 
-  /// Questions for those whose answers are too old.
+  /// Returns new requests for the replicas in `behind`.
   func askAgain(_ number: UInt64) -> [(QuorumMessage.Body, ReplicaID)] {
     behind.map {
       (.read(operation: number, name, request.settings.conflict, known: .zero), $0)
     }
   }
 
-  /// Takes an answer; the replicas that are to be sent what was merged.
+  /// Adds a response. Returns the replicas that need read repair.
   mutating func add(_ answer: ReadAnswer, _ set: QuorumSet) -> [ReplicaID] {
     if known == nil {
       known = answer.record
@@ -205,7 +211,7 @@ struct ReadOperation: Sendable {
     } else {
       answers.append(answer)
     }
-    // One answer has nothing to be merged or compared with.
+    // A single response needs no merging or comparison.
     if needed == 1, merged == nil, answers.count == 1 {
       guard isAsNewAsSeen(answers) else {
         heldBytes = answer.record.valueBytes
@@ -220,7 +226,7 @@ struct ReadOperation: Sendable {
     guard isMet(by: answers.map(\.replica), set) else { return [] }
     let all = ReadAnswer.merged(answers)
     behind = answers.filter { $0.isBehind(all) }.map(\.replica)
-    // Others may be enough: a replica that is behind for long holds up no read.
+    // Use the remaining responses if they suffice, so that a lagging replica does not block reads.
     let fit = answers.filter { !behind.contains($0.replica) }
     guard isMet(by: fit.map(\.replica), set), isAsNewAsSeen(fit) else { return [] }
     merged = behind.isEmpty ? all : ReadAnswer.merged(fit)
@@ -243,7 +249,7 @@ struct ReadOperation: Sendable {
     }
   }
 
-  /// Whether any answer is as new as what the client's session has seen.
+  /// Whether any response is at least as recent as the version that the client's session has seen.
   private func isAsNewAsSeen(_ answers: [ReadAnswer]) -> Bool {
     guard request.level == .session, let seen = request.terms.seen else { return true }
     return answers.contains { $0.covers(seen) }
@@ -253,7 +259,8 @@ struct ReadOperation: Sendable {
     guard let merged else { return [] }
     var lacking: [ReplicaID] = []
     for answer in answers {
-      // What an answer has beyond what was merged is for the next read.
+      // Only check that the response contains the merged record. Anything newer in the response is
+      // left for the next read.
       var both = answer
       both.merge(merged)
       if damaged.contains(answer.replica) {
@@ -268,9 +275,9 @@ struct ReadOperation: Sendable {
     return lacking
   }
 
-  /// Those that are to be sent what was merged again, since they have not said that they hold it:
-  /// whoever had no room for it says nothing. Each time after twice as long: one whose disk can't
-  /// keep up writes every copy to its log.
+  /// Returns the replicas that have not acknowledged read repair and are due for a retransmission.
+  /// An overloaded replica drops the repair without responding. The interval doubles each time,
+  /// because a replica with a slow disk would write every duplicate to its log.
   mutating func repeatWriteBack(now: Instant) -> [ReplicaID] {
     let unconfirmed = repaired.filter { !holders.contains($0) }
     guard !unconfirmed.isEmpty, now >= repeatAt else { return [] }
@@ -282,8 +289,8 @@ struct ReadOperation: Sendable {
     if !holders.contains(replica) { holders.append(replica) }
   }
 
-  /// The answer, once enough replicas hold it. `time`: this replica's clock, which is above those
-  /// of all that have answered.
+  /// Returns the merged result once enough replicas have it. `time` is the coordinator's clock,
+  /// which is ahead of the clocks in all responses.
   mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadAnswer? {
     guard let merged, request.level == .session || isMet(by: holders, set) else { return nil }
     let end = merged.record.live.map(\.expiry).filter { $0 > .zero && $0 <= time }.max()

@@ -1,7 +1,7 @@
-/// What the reads of a node's ap replicas hold while they wait for other replicas.
+/// Resources held by the pending reads of a node's ap replicas.
 struct ReadRoom: Sendable {
-  /// Keys of multi-gets that are not asked for yet.
+  /// Number of multi-get keys that have not been requested yet.
   var unaskedKeys = 0
-  /// Bytes of values.
+  /// Bytes of values held while waiting for other replicas.
   var heldBytes = 0
 }

@@ -2,13 +2,13 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// A page of a scan that this replica coordinates: pages of several replicas, merged key by key as
-/// far as all of them reach.
+/// One page of a scan that this replica coordinates. The pages returned by several replicas are
+/// merged key by key, up to the last key that all of them cover.
 struct ScanOperation: Sendable {
   struct Page: Sendable {
     var replica: ReplicaID
     var records: [KeyedRecord]
-    /// There are records after the last one.
+    /// Whether the replica has more records after this page.
     var more: Bool
     var stable: HybridTime
   }
@@ -17,14 +17,14 @@ struct ScanOperation: Sendable {
   let range: RecordRange
   let keysOnly: Bool
   let needed: Int
-  /// Of the set that it asks.
+  /// The `QuorumSet.quorumEpoch` in which the scan started.
   let era: Epoch
   let caller: Caller
   let began: Instant
   private var pages: [Page] = []
-  /// A page takes longer than a record.
+  /// Uses a longer timeout than a single-key read, because a page takes longer to read.
   private var asked = AskedReplicas(patience: .seconds(1))
-  /// Bytes of records that wait here for the pages of others.
+  /// Bytes of records held in memory while the scan waits for other replicas' pages.
   private(set) var heldBytes = 0
 
   init(
@@ -48,7 +48,7 @@ struct ScanOperation: Sendable {
     if needed > 1 { heldBytes += page.records.reduce(0) { $0 + $1.size } }
   }
 
-  /// Those that have to answer beside this replica.
+  /// Returns the requests for the other replicas that the consistency level requires.
   mutating func askOthers(
     _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
   ) -> [(QuorumMessage.Body, ReplicaID)] {
@@ -62,14 +62,15 @@ struct ScanOperation: Sendable {
     return asked.next(count, of: set, peers).map { (.page(operation: number, range), $0) }
   }
 
-  /// The same question for those that have not answered: it may have been lost.
+  /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
   mutating func repeatQuestions(_ number: UInt64, now: Instant) -> [(QuorumMessage.Body, ReplicaID)]
   {
     asked.again(answered, now: now).map { (.page(operation: number, range), $0) }
   }
 
-  /// The page, once enough replicas have answered. Where more follows and its last key has no value
-  /// to show, that key stands at the end without any: the next page begins after it.
+  /// Returns the merged page once enough replicas have responded. If more records follow and the
+  /// last merged key has no visible value, that key is appended without values, so that the next
+  /// page starts after it.
   func result(at time: HybridTime, _ set: QuorumSet) -> (found: [FoundKey], more: Bool)? {
     guard needed == 1 ? !pages.isEmpty : set.isMet(request.level, by: answered) else { return nil }
     let bound = pages.filter(\.more).compactMap { $0.records.last?.name }.min(by: isBefore)
@@ -79,7 +80,7 @@ struct ScanOperation: Sendable {
     var last: KeyName?
     var more = bound != nil
     var bytes = 0
-    // By page: its first record that has not been merged.
+    // For each page, the index of its first record that has not been merged.
     var next = Array(repeating: 0, count: pages.count)
     for name in names where name != last {
       guard found.count < range.limit else {
@@ -91,7 +92,7 @@ struct ScanOperation: Sendable {
         values.values = values.values.map { VersionedValue($0.version, Bytes(), expiry: $0.expiry) }
         values.context = Bytes()
       }
-      // Each replica answers with a page at most, and may lack what the others hold.
+      // Enforce the page size again, because the union of the replicas' pages can exceed it.
       bytes += name.key.count + values.values.reduce(0) { $0 + ($1.value?.count ?? 0) }
       guard last == nil || bytes <= Limits.pageBytes else {
         more = true

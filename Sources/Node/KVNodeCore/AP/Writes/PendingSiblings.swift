@@ -1,26 +1,28 @@
 internal import KVBase
 internal import KVQuorum
 
-/// Values that this replica has let in to keys of `siblings` keyspaces and that an answer of the
-/// state may lack, since they are not applied, or were not when it was asked. Each write asks how
-/// many siblings there are, and many may do so at once.
+/// Tracks the values that this coordinator has admitted to keys of `siblings` keyspaces and that a
+/// state query may not show yet, because they were not applied when the query was issued.
+///
+/// Each put queries the number of existing siblings to enforce the sibling limits. Many puts to one
+/// key can do so concurrently, so the pending values must be added to the count.
 struct PendingSiblings: Sendable {
   private struct Value: Sendable {
     let write: UInt64
     let bytes: Int
-    /// Zero: it has none yet.
+    /// Zero until a version is assigned.
     var version = Version.zero
     var appliedAt: UInt64?
   }
 
   private struct Key: Sendable {
-    /// Writes whose question has no answer, by time.
+    /// Writes whose sibling query is still pending, oldest first.
     var questions: [(write: UInt64, askedAt: UInt64)] = []
     var values: [Value] = []
   }
 
   private var keys: [KeyName: Key] = [:]
-  /// Rises with each question and each value that is applied.
+  /// A logical clock that advances with each query and each applied value.
   private var time: UInt64 = 0
 
   var isEmpty: Bool { keys.isEmpty }
@@ -30,8 +32,8 @@ struct PendingSiblings: Sendable {
     keys[name, default: Key()].questions.append((write, time))
   }
 
-  /// What is to be added to `record`, which the state has answered to a question. What lies at or
-  /// below `floor` is in it, or superseded.
+  /// Returns the count and size of the pending values that `record`, a query result, does not
+  /// include. Versions at or below `floor` are already in the record or superseded.
   func missing(
     from record: QuorumRecord, floor: HybridTime, of name: KeyName
   ) -> (count: Int, bytes: Int) {
@@ -46,7 +48,7 @@ struct PendingSiblings: Sendable {
     return missing
   }
 
-  /// The write's question is answered, and its value will be one more.
+  /// Records that the write passed the sibling limits and will add a value.
   mutating func letIn(_ write: UInt64, _ name: KeyName, bytes: Int) {
     keys[name]?.values.append(Value(write: write, bytes: bytes))
     end(write, name)
@@ -64,7 +66,7 @@ struct PendingSiblings: Sendable {
     tidy(name)
   }
 
-  /// It was refused, or given up before it had a version.
+  /// Forgets a write that was rejected or abandoned before it got a version.
   mutating func ended(_ write: UInt64, _ name: KeyName) {
     keys[name]?.values.removeAll { $0.write == write }
     end(write, name)
@@ -79,7 +81,7 @@ struct PendingSiblings: Sendable {
     tidy(name)
   }
 
-  /// Forgets what every answer has found that is still to come.
+  /// Removes the values that every pending query will see in the state.
   private mutating func tidy(_ name: KeyName) {
     let oldest = keys[name]?.questions.first?.askedAt ?? .max
     keys[name]?.values.removeAll { value in value.appliedAt.map { $0 < oldest } ?? false }

@@ -2,26 +2,29 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// The writes that a replica coordinates, from the request until every replica has them or is owed
-/// them. What it wants done is appended as orders.
+/// Coordinates the ap writes of one partition. Side effects are returned as `ReplicaAction`s.
+///
+/// After `begin`, a write waits for its sibling count and a quorum of clocks, if it needs them.
+/// `sendReadyWrites` then assigns its version and sends it to all replicas. The client gets a reply
+/// when the consistency level is met. The write is tracked until every replica has acknowledged it
+/// or has a hint for it.
 struct QuorumWrites: Sendable {
-  /// How long a replica that was sent a write may take to store it; then it is owed the record.
+  /// A replica that has not acknowledged a write within this time gets a hint.
   private static let settlingTime = TimeAmount.seconds(1)
-  /// How long a write waits for clocks. A node that is cut off is not told so: connections end
-  /// after seconds of silence. Nothing is done yet, so that the client may ask another node.
+  /// Maximum wait for other nodes' clocks. An isolated node notices only after seconds of silence
+  /// that its connections are dead. Failing earlier lets the client safely try another node.
   private static let clockPatience = TimeAmount.milliseconds(500)
-  /// After so long a replica that had no room is sent a write again.
+  /// Delay before a write is sent again to a replica that was overloaded.
   private static let overloadPause = TimeAmount.milliseconds(150)
 
   private let partition: PartitionID
   private var open: OpenTable<WriteOperation>
-  /// Those that have no version yet.
   private var waiting: [UInt64] = []
   private var given: GivenVersions
   private var siblings = PendingSiblings()
   private var reserved = ReservedVersions()
 
-  /// `since`: the node's clock when the replica began.
+  /// `since` is the node's clock when the replica was opened.
   init(_ partition: PartitionID, since: HybridTime, _ random: inout SeededRandom) {
     self.partition = partition
     open = OpenTable(&random)
@@ -29,15 +32,16 @@ struct QuorumWrites: Sendable {
   }
 
   var isEmpty: Bool { open.isEmpty }
-  /// Values are counted as siblings of which no write is in progress.
+  /// Whether `siblings` still tracks values although no write is in progress, which is a leak.
   var countsEndedSiblings: Bool { open.isEmpty && !siblings.isEmpty }
   var isFull: Bool { open.count >= Limits.quorumOperations }
-  /// Some wait for clocks, for a time, or for replicas that have room.
+  /// Whether any write waits for clocks, for a timestamp, or for replicas with spare capacity.
   var isAnyWaiting: Bool { !waiting.isEmpty }
-  /// Of those: see `QuorumNode.waitingBytes`.
+  /// Bytes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
   var waitingBytes: Int { waiting.reduce(0) { $0 + (open[$1]?.requestBytes ?? 0) } }
 
-  /// The earliest version that is given and not settled; `nil`: there is none. Marks lie below it.
+  /// Returns the earliest timestamp of any write in flight or reserved version, or `nil` if there
+  /// is none. The replica's low-water mark must stay below it.
   mutating func earliestUnsettled(now: Instant) -> HybridTime? {
     let sent = open.numbers.compactMap { number in
       open[number].flatMap { $0.wasSent ? $0.version.time : nil }
@@ -45,13 +49,14 @@ struct QuorumWrites: Sendable {
     return [sent, reserved.earliest(now: now)].compactMap { $0 }.min()
   }
 
-  /// A write has come. Whether it can begin is yet to be seen; behind the fence it is too late.
+  /// Extends the reservation when a write with a reserved version arrives, because the write may
+  /// not be able to start yet. A version at or below the write fence can no longer be renewed.
   mutating func renew(_ versioning: QuorumRequest.Versioning, fence: HybridTime, now: Instant) {
     guard case .given(let version) = versioning, version.time > fence else { return }
     reserved.renew(version, now: now)
   }
 
-  // MARK: Before the version
+  // MARK: Admission
 
   mutating func begin(
     _ name: KeyName, _ value: Bytes?, _ request: QuorumRequest, seen context: VersionContext?,
@@ -71,8 +76,8 @@ struct QuorumWrites: Sendable {
     orders.append(.ask(.record(name, .siblings), .siblings(operation: number)))
   }
 
-  /// What the state holds of the key of a write that may add a sibling; what it does not have yet
-  /// counts too.
+  /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
+  /// not in the record yet count too.
   mutating func counted(
     _ number: UInt64, _ record: QuorumRecord, stable: HybridTime, now: Instant, _ set: QuorumSet,
     _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
@@ -91,7 +96,7 @@ struct QuorumWrites: Sendable {
     let count = left.live.count + pending.count
     let bytes = left.valueBytes + pending.bytes + added
     let limit = Limits.siblingBytes(ofReplicas: set.count)
-    // Of one that is too long clients see a part, and supersede that.
+    // Always allow shrinking an oversized record, which clients can only resolve piece by piece.
     let isRemedy = record.encodedSize > Limits.recordBytes && bytes < record.valueBytes
     guard isRemedy || count < Limits.siblings && bytes <= limit else {
       remove(waiting: number, &node)
@@ -106,7 +111,7 @@ struct QuorumWrites: Sendable {
 
   // MARK: Sending
 
-  /// Gives versions to the writes that need not wait any longer, and sends them.
+  /// Assigns versions to the writes that are ready, and sends them to the replicas.
   mutating func giveVersions(
     stable: HybridTime, fence: HybridTime, now: Now, _ set: QuorumSet,
     _ peers: borrowing PeerTable, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
@@ -116,7 +121,7 @@ struct QuorumWrites: Sendable {
     waiting = []
     for number in numbers {
       guard let operation = open[number] else { continue }
-      // Of one that was reserved long ago nobody may take anything first-hand any more.
+      // The reserved version is too old: replicas reject updates at or below the write fence.
       if case .given(let version) = operation.request.versioning, version.time <= fence {
         if let caller = operation.caller {
           orders.append(.reply(caller, .failed(QuorumRefusals.notBegun(partition))))
@@ -124,14 +129,14 @@ struct QuorumWrites: Sendable {
         remove(waiting: number, &node)
         continue
       }
-      // Others have to be asked for their clocks: a later write may be on them alone.
+      // The replica set changed. Query clocks again: a later write may be only on new replicas.
       if operation.era != set.era, !operation.isCounting {
         open[number]?.era = set.era
         open[number]?.phase = WriteReadiness.firstPhase(operation.request, set, &node)
         waiting.append(number)
         continue
       }
-      // One that too few replicas could be sent would be left half done.
+      // Wait for clocks, and then for enough available replicas, to avoid a partial write.
       guard WriteReadiness.isReady(operation.phase, set, node.rounds) else {
         waiting.append(number)
         continue
@@ -209,7 +214,7 @@ struct QuorumWrites: Sendable {
     settle(number, now: now, set, &node, &orders)
   }
 
-  /// What the write leaves of its key where nothing else was written.
+  /// Builds the record that represents this write alone, before it is merged with existing data.
   private mutating func record(of operation: WriteOperation, stable: HybridTime) -> QuorumRecord {
     let version = operation.version
     let life = operation.request.terms.timeToLive
@@ -223,13 +228,13 @@ struct QuorumWrites: Sendable {
     return QuorumRecord(policy, live: operation.value == nil ? [] : [value], seen: seen)
   }
 
-  // MARK: Answers
+  // MARK: Acknowledgements
 
   mutating func answered(
     _ number: UInt64, _ answer: QuorumMessage.UpdateAnswer, by replica: ReplicaID, now: Now,
     _ set: QuorumSet, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
   ) {
-    // A message may come twice, and be answered twice.
+    // Ignore duplicate responses, which a duplicated update can cause.
     guard let bytes = open[number]?.bytes, open[number]?.hasAnswered(replica) == false else {
       return
     }
@@ -237,8 +242,8 @@ struct QuorumWrites: Sendable {
     case .stored: open[number]?.stored.append(replica)
     case .refused: open[number]?.missing.append(replica)
     case .overloaded:
-      // A client can't retry a write that is half done, so the coordinator does. Its bytes stay
-      // counted meanwhile, which holds further writes back before they have a version.
+      // The coordinator retries, because a client cannot safely retry a partial write. The bytes
+      // stay counted as in flight, which holds back new writes before they get a version.
       guard open[number]?.overloaded.contains(replica) == false else { return }
       open[number]?.overloaded.append(replica)
       open[number]?.retryAt = now.instant + Self.overloadPause
@@ -247,7 +252,7 @@ struct QuorumWrites: Sendable {
     settle(number, now: now, set, &node, &orders)
   }
 
-  /// The coordinator's own copy is durable.
+  /// Called when the coordinator's own copy of the write is durable.
   mutating func storedHere(
     _ number: UInt64, now: Now, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -263,8 +268,8 @@ struct QuorumWrites: Sendable {
     settle(number, now: now, set, &node, &orders)
   }
 
-  /// Answers the client where its level is met, or can't be any more, and ends what all replicas
-  /// have or are owed.
+  /// Replies to the client if the consistency level is met or can no longer be met. Closes the
+  /// write once it is durable locally and no further response is expected.
   private mutating func settle(
     _ number: UInt64, now: Now, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -298,7 +303,7 @@ struct QuorumWrites: Sendable {
       isSynced: !operation.request.settings.isPeriodic)
   }
 
-  /// Replicas that do not have the write are owed the record.
+  /// Stops tracking the write, and stores a hint for each replica that does not have it.
   private mutating func close(
     _ number: UInt64, _ set: QuorumSet, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
   ) {
@@ -312,15 +317,15 @@ struct QuorumWrites: Sendable {
     }
   }
 
-  /// It has no version and will have none.
+  /// Removes a write that was abandoned before it got a version.
   private mutating func remove(waiting number: UInt64, _ node: inout QuorumNode) {
     guard let operation = open.remove(number) else { return }
     node.waitingBytes -= operation.requestBytes
   }
 
-  // MARK: Time
+  // MARK: Retries and timeouts
 
-  /// Only to those that had no room: the others would write it twice.
+  /// Resends the update only to overloaded replicas, because the others would log it twice.
   private mutating func retry(_ number: UInt64, _ orders: inout [ReplicaOrder]) {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
@@ -331,8 +336,8 @@ struct QuorumWrites: Sendable {
     }
   }
 
-  /// An update may have been lost with its connection. While a client waits for it, replicas that
-  /// have not answered are sent it again, each time after twice as long.
+  /// Retransmits an update that may have been lost with its connection. While the client waits, it
+  /// is resent to every replica that has not responded, with exponential backoff.
   private mutating func sendAgain(
     _ number: UInt64, now: Instant, _ set: QuorumSet, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]
@@ -340,7 +345,7 @@ struct QuorumWrites: Sendable {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     open[number]?.repeatAt = now + (now - operation.sentAt)
-    // Also one that has no room for more: this is among what it is counted for.
+    // Resend even to a node at its in-flight limit, because this update is part of that total.
     for replica in set.others where !operation.hasAnswered(replica) {
       if !operation.asked.contains(replica) {
         node.sent(operation.bytes, to: replica.node)
@@ -350,8 +355,8 @@ struct QuorumWrites: Sendable {
     }
   }
 
-  /// Tells callers whose time is over, or who wait for replicas that are gone, and gives up waiting
-  /// for silent ones.
+  /// Fails writes that passed their deadline or cannot reach enough replicas, retransmits updates,
+  /// and stores hints for replicas that have not responded in time.
   mutating func tick(
     now: Now, _ set: QuorumSet, _ peers: borrowing PeerTable, _ node: inout QuorumNode,
     _ orders: inout [ReplicaOrder]

@@ -1,30 +1,33 @@
 internal import KVBase
 
-/// Versions that were given to writes which are yet to come: whoever was told of one writes it down
-/// before anything is sent. So long marks lie below it, as if the write were on its way; one that
-/// comes later may find that no replica takes it any more.
+/// Versions that were reserved for future writes. The caller (a saga) durably records the version
+/// before it sends the write.
+///
+/// While a reservation lasts, the replica's low-water mark stays below the version, as if the write
+/// were in flight. A write that arrives after its reservation has expired may be rejected by all
+/// replicas.
 struct ReservedVersions: Sendable {
   private static let longest = TimeAmount.seconds(3)
 
-  /// By the time at which it is given up.
+  /// Sorted by expiry time.
   private var all: [(version: Version, until: Instant)] = []
 
-  /// Beyond a bound the first is given up.
+  /// Reserves a version. Evicts the oldest reservation if `Limits.sagaWrites` is reached.
   mutating func add(_ version: Version, now: Instant) {
     if all.count >= Limits.sagaWrites { all.removeFirst() }
     all.append((version, now + Self.longest))
   }
 
-  /// The write has come, and could not be begun yet.
+  /// Extends the reservation of a write that has arrived but may not be able to start yet.
   mutating func renew(_ version: Version, now: Instant) {
     remove(version)
     add(version, now: now)
   }
 
-  /// The write has begun.
+  /// Releases the reservation when the write is sent.
   mutating func remove(_ version: Version) { all.removeAll { $0.version == version } }
 
-  /// `nil`: there is none.
+  /// Discards expired reservations and returns the earliest reserved timestamp, if any.
   mutating func earliest(now: Instant) -> HybridTime? {
     all.removeAll { $0.until < now }
     return all.map(\.version.time).min()

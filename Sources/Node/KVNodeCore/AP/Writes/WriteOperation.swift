@@ -2,55 +2,56 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// A write that this replica coordinates.
+/// The state of one write that this replica coordinates.
 struct WriteOperation: Sendable {
   enum Phase: Sendable {
-    /// `siblings` only: how many there are already is being looked up.
+    /// Counting the key's existing siblings. Only used in `siblings` keyspaces.
     case counting
-    /// For a quorum of clocks that were read after the write came.
+    /// Waiting for a quorum of clock readings taken after the write arrived.
     case awaitsClocks(round: UInt64)
-    /// For a time that the clock may give.
+    /// Waiting for the local clock to assign a timestamp, or for enough replicas to have capacity.
     case awaitsTime
     case sent
   }
 
   let request: QuorumRequest
   let name: KeyName
-  /// `nil`: a deletion.
+  /// The value to write, or `nil` for a delete.
   let value: Bytes?
   let context: VersionContext?
   let needed: Int
-  /// Of the set whose clocks it waits for.
+  /// The `QuorumSet.quorumEpoch` of the replicas whose clocks the write waits for.
   var era: Epoch
-  /// When it began to wait for clocks.
+  /// When the write started waiting for clocks.
   var began: Instant
-  /// `nil`: it has been answered.
+  /// The waiting client, or `nil` once the reply has been sent.
   var caller: Caller?
   var phase: Phase
   var version = Version.zero
   var sentAt = Instant.zero
-  /// When those that have not answered are sent `update` again.
+  /// When to retransmit `update` to the replicas that have not responded.
   var repeatAt = Instant.distantFuture
   var update: QuorumMessage.Body?
-  /// Replicas that were sent it, and are counted as having it on its way until they answer.
+  /// Replicas that were sent the update. It counts as in flight to each of them until they respond.
   var asked: [ReplicaID] = []
-  /// Replicas that have it durably.
+  /// Replicas that have stored the write durably.
   var stored: [ReplicaID] = []
-  /// Replicas that were not sent it, or refused it.
+  /// Replicas that were not sent the update or rejected it.
   var missing: [ReplicaID] = []
-  /// Of those, the ones that are owed the record by the entry that wrote it here.
+  /// The subset of `missing` whose hints are part of the coordinator's own log entry for the write.
   var owed: [ReplicaID] = []
-  /// Replicas that had no room for it, and when these are sent it again if the caller still waits.
+  /// Replicas that were overloaded. They are sent the update again at `retryAt` if the client is
+  /// still waiting.
   var overloaded: [ReplicaID] = []
   var retryAt = Instant.distantFuture
-  /// It is durable here: a crash of this node can no longer make it one that was never given.
+  /// Whether the write is durable on the coordinator, so that a crash of this node cannot erase it.
   var isDurable = false
   var bytes = 0
 
   var wasSent: Bool { version > .zero }
   var isCounting: Bool { if case .counting = phase { true } else { false } }
   var awaitsClocks: Bool { if case .awaitsClocks = phase { true } else { false } }
-  /// What it takes while it waits for its version.
+  /// Approximate memory used while the write waits for its version, in bytes.
   var requestBytes: Int { 256 + name.key.count + (value?.count ?? 0) }
   var addsSibling: Bool { Self.addsSibling(request, value) }
 
@@ -58,7 +59,7 @@ struct WriteOperation: Sendable {
     request.settings.conflict == .siblings && value != nil
   }
 
-  /// Nothing more is expected of this replica.
+  /// Whether no further response is expected from `replica`.
   func isDone(with replica: ReplicaID) -> Bool {
     hasAnswered(replica) || caller == nil && overloaded.contains(replica)
   }
@@ -68,16 +69,18 @@ struct WriteOperation: Sendable {
   }
 }
 
-/// What a part of a replica asks the replica to do.
+/// A side effect that a component of `APReplica` returns for the replica to execute.
 enum ReplicaOrder: Sendable {
-  /// `stable`: that of the state which the message speaks of, where it is not the present one.
+  /// Send a message. `stable` is set if the body was read from a state with a stable time other
+  /// than the current one.
   case send(QuorumMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
-  /// `isEarly`: it is acknowledged before it is durable.
+  /// Append a log entry. `isEarly` means that it is acknowledged before it is durable.
   case append(QuorumEntry, then: QuorumLog.Promise?, isEarly: Bool = false)
   case ask(QuorumQuery, QueryPurpose)
   case reply(Caller, Reply)
-  /// Tell a person.
+  /// Log an error that needs an operator's attention.
   case alarm(String)
-  /// All records were compared for a round, and are equal as far as it needs that; or not.
+  /// A scrub for an anti-entropy round has ended. `isEqual` is true if the replicas now agree on
+  /// everything that the round needs.
   case scrubEnded(round: UInt64, isEqual: Bool)
 }

@@ -2,10 +2,11 @@ internal import KVBase
 internal import KVQuorum
 internal import KVWire
 
-/// What a write waits for before it gets its version and is sent: the clocks of a quorum, a time,
-/// and replicas that have room for it.
+/// The conditions that a write must meet before it gets its version and is sent: clock readings
+/// from a quorum, an available timestamp, and enough replicas with spare capacity.
 enum WriteReadiness {
-  /// One replica alone is a quorum of its own clock.
+  /// Returns the phase in which a write starts. It needs no clock query at level `one`, with a
+  /// reserved version, or if this replica is the only one and so forms a quorum by itself.
   static func firstPhase(
     _ request: QuorumRequest, _ set: QuorumSet, _ node: inout QuorumNode
   ) -> WriteOperation.Phase {
@@ -14,7 +15,7 @@ enum WriteReadiness {
       ? .awaitsTime : .awaitsClocks(round: node.rounds.join())
   }
 
-  /// `nil`: the clock has none yet.
+  /// Returns the version for the write, or `nil` if the clock cannot provide it yet.
   static func version(
     for request: QuorumRequest, now: Now, _ set: QuorumSet, _ node: inout QuorumNode
   ) -> Version? {
@@ -26,7 +27,7 @@ enum WriteReadiness {
     }
   }
 
-  /// Replicas that an update would be sent to now, this one among them.
+  /// Returns the replicas that can be sent an update now, including this one.
   static func takers(
     in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing QuorumNode
   ) -> [ReplicaID] {
@@ -56,9 +57,10 @@ enum WriteReadiness {
     }
   }
 
-  // MARK: What a client asks
+  // MARK: Request validation
 
-  /// Of a write that adds a sibling: it is too long, or the others can't be counted now.
+  /// Returns an error if the write adds a sibling and either the value is too large or the node has
+  /// no capacity to count the existing siblings.
   static func refusal(
     ofSibling value: Bytes?, _ request: QuorumRequest, _ set: QuorumSet,
     _ node: borrowing QuorumNode, _ context: borrowing ShardContext
@@ -70,7 +72,7 @@ enum WriteReadiness {
     return node.hasRoomForReads ? nil : context.overloaded("reads")
   }
 
-  /// What the client had seen when it wrote.
+  /// Decodes and validates the client's causal context. Returns `nil` if the request has none.
   static func context(
     of request: QuorumRequest, _ name: KeyName, now: Now, _ node: inout QuorumNode
   ) throws(Failure) -> VersionContext? {
