@@ -1,7 +1,7 @@
 internal import KVBase
 
 extension ClusterMap {
-  /// Carries out a command of the meta group. The epoch goes up by one where something changed.
+  /// Applies a meta group command. Increments the epoch if the command changed the map.
   package mutating func apply(_ command: MetaCommand) -> CommandResult {
     switch command {
     case .createKeyspace(let name, let mode, let quorum): createKeyspace(name, mode, quorum)
@@ -39,7 +39,8 @@ extension ClusterMap {
     }
     let descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, quorum: quorum)
-    // Ids are never reused: an entry in flight for a dropped keyspace must not reach its successor.
+    // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
+    // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
     keyspaces.append(descriptor)
     if mode == .ap { hasHadQuorums = true }
@@ -47,7 +48,8 @@ extension ClusterMap {
     return .keyspace(descriptor)
   }
 
-  /// Answers the keyspace that is now gone, whose records every group has yet to delete.
+  /// Removes the keyspace from the map and returns its descriptor. Each group still has to delete
+  /// the keyspace's records.
   private mutating func dropKeyspace(_ name: String) -> CommandResult {
     guard let index = keyspaces.firstIndex(where: { $0.name == name }) else {
       return .noSuchKeyspace
@@ -58,7 +60,8 @@ extension ClusterMap {
     return .keyspace(descriptor)
   }
 
-  /// A node that is not a member is refused as if its incarnation, 0, were another's.
+  /// Records a member's data directory ID and address. A node that is not a member is rejected as a
+  /// data directory ID conflict, with a recorded ID of 0.
   private mutating func register(_ member: MemberRecord) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == member.node }) else {
       return .incarnationConflict(recorded: 0)

@@ -1,8 +1,8 @@
 package import KVBase
 
-/// Nodes that join, leave, and are replaced.
+/// Adding, removing and replacing members.
 extension ClusterMap {
-  /// Replicas are on their way, or will be.
+  /// Whether replicas are moving, or a membership change still requires them to move.
   package var isChangingMembers: Bool {
     members.contains(where: \.isLeaving) || replicaSets.contains { $0.move != nil }
       || members.contains { member in
@@ -14,7 +14,7 @@ extension ClusterMap {
 
   mutating func add(_ member: MemberRecord) -> CommandResult {
     if let known = self.member(member.node) {
-      // Asked twice, or by a node that was replaced.
+      // The request is a duplicate, or comes from a node that was replaced.
       return known.incarnation == 0 && known.address == member.address
         ? .done : .memberRefused(.exists)
     }
@@ -45,7 +45,8 @@ extension ClusterMap {
     return .done
   }
 
-  /// Asked twice, it does not give up the disk that came after the lost one.
+  /// Declares the given data directory lost. Repeating the command has no effect on the data
+  /// directory that replaced the lost one.
   mutating func replace(_ node: NodeID, _ incarnation: UInt64) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == node }) else {
       return .memberRefused(.unknown)
@@ -63,8 +64,9 @@ extension ClusterMap {
     return .done
   }
 
-  /// It leaves, and no group can need its vote any more: a forgotten node is fenced. A replica
-  /// that a move has added may vote until the group's last move is concluded, aborted or not.
+  /// Whether the member can be deleted from the map: it is leaving, and no group can still need its
+  /// vote. This matters because a deleted member is fenced. A replica that a move added may vote
+  /// until the group's last move has completed, even if the move that added it was aborted.
   package func canForget(_ member: MemberRecord) -> Bool {
     guard member.isLeaving, !holdsPartition(member.node), let meta = replicaSets.first else {
       return false
@@ -81,7 +83,7 @@ extension ClusterMap {
 }
 
 extension ReplicaSet {
-  /// One of its replicas went with a disk of the member.
+  /// Whether one of the replicas was on a disk of `member` that was declared lost.
   package func holdsLost(_ member: MemberRecord) -> Bool {
     (voters + learners).contains { member.hasLost($0) }
   }

@@ -1,9 +1,9 @@
 internal import KVBase
 
-/// Moves of replicas: how they begin, advance and end, and what an operator says about them.
+/// Replica moves: starting, advancing, completing and aborting them, and the operator's controls.
 extension ClusterMap {
-  /// Replicas that stay keep their ids; others get new ones. Takes the place of a move that is not
-  /// done.
+  /// Starts moving the group to the given nodes, superseding any unfinished move. Replicas that
+  /// stay keep their IDs; added replicas get new IDs.
   mutating func move(
     _ group: GroupID, _ voters: [NodeID], _ learners: [NodeID]
   ) -> CommandResult {
@@ -14,7 +14,7 @@ extension ClusterMap {
     lastMove += 1
     let set = replicaSets[at]
     func replica(_ node: NodeID) -> ReplicaID {
-      // One that an earlier move has added, and another one has given up, may still be there.
+      // The node may still hold a replica that an earlier move added and a later move dropped.
       let present =
         set.move?.replica(on: node) ?? set.replica(on: node)
         ?? set.move?.leaving.last { $0.node == node }
@@ -62,16 +62,18 @@ extension ClusterMap {
     return .done
   }
 
-  /// Whether the group is moving, and has all its replicas to go back to.
+  /// Whether the group has a move in progress that can be reverted, which requires that none of its
+  /// current voters is lost.
   package func canAbortMove(of set: ReplicaSet) -> Bool {
     set.move != nil && !set.isMovingBack && members.live(of: set.voters) == set.voters
   }
 
-  /// A move back to the present replicas takes the place of this one, since the group's
-  /// configuration may name the new ones already.
+  /// Aborts a move by superseding it with a move back to the current replicas. A reverse move is
+  /// needed because the group's Raft configuration may already contain the new replicas.
   ///
-  /// It needs none of the ap stages, and so waits for no node: in every stage of the aborted move,
-  /// reads and writes needed their quorum of the present replicas, and rounds needed all of them.
+  /// The reverse move skips the ap stages and therefore waits for no node. This is safe because, in
+  /// every stage of the aborted move, reads and writes needed a quorum of the current replicas, and
+  /// anti-entropy rounds needed all of them.
   mutating func abort(_ group: GroupID, _ number: UInt32) -> CommandResult {
     guard let set = replicaSet(of: group), let aborted = set.move, aborted.number == number,
       canAbortMove(of: set)

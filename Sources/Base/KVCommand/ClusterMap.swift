@@ -1,41 +1,44 @@
 package import KVBase
 
-/// The cluster map: who is in the cluster, who replicates what, and which keyspaces there are.
+/// The cluster map: the members of the cluster, the replica set of each group, and the keyspaces.
 ///
-/// It is the replicated state of the meta group and is changed by its entries only. Its first
-/// version is one of them (`MetaCommand.form`); nodes and clients get every version as an input,
-/// and route by nothing else. Until then it is `unformed`, with epoch 0.
+/// The map is the replicated state of the meta group, and only that group's log entries change it.
+/// The first version is also installed by an entry (`MetaCommand.bootstrap`). Nodes and clients
+/// receive each version as an input and route requests by the map alone. Before bootstrap the map
+/// is `empty` and has epoch 0.
 package struct ClusterMap: Hashable, Sendable {
-  /// Goes up by one with every change; 0: the cluster is not formed.
+  /// Incremented on every change. 0 means that the cluster is not bootstrapped.
   package var epoch: Epoch
-  /// Random; 0 while unformed.
+  /// Chosen at random during bootstrap; 0 before that.
   package var clusterID: UInt64
-  /// By node.
+  /// Sorted by node ID.
   package var members: [MemberRecord]
-  /// By group: the meta group, then one for each partition.
+  /// Indexed by group ID: the meta group first, then one group per partition.
   package var replicaSets: [ReplicaSet]
-  /// Copies that each partition should have, where there are as many nodes.
+  /// Target number of replicas per partition, provided that the cluster has that many nodes.
   package var replication: UInt8 = 3
-  /// Moves are numbered from 1; what was planned last.
+  /// Number of the most recently planned replica move. Moves are numbered from 1.
   package var lastMove: UInt32 = 0
-  /// There is an ap keyspace, or was one: replicas have promised things that a new one has to know.
+  /// Whether an ap keyspace exists or has ever existed. If so, the ap replicas have made
+  /// commitments that a new replica must learn, so moves go through every `MoveStage`.
   package var hasHadQuorums = false
   package var movePolicy = MovePolicy()
   package var leaderChoices = LeaderChoices()
   package var nextKeyspace: KeyspaceID
-  /// By id.
+  /// Sorted by keyspace ID.
   package var keyspaces: [KeyspaceDescriptor]
-  /// Keyspaces that were dropped.
+  /// IDs of the dropped keyspaces.
   package var dropped: KeyspaceIDSet
 
-  /// What the meta group begins with.
+  /// The initial state of the meta group, before bootstrap.
   package static var unformed: ClusterMap {
     ClusterMap(
       epoch: Epoch(0), clusterID: 0, members: [], replicaSets: [],
       nextKeyspace: .default, keyspaces: [], dropped: [])
   }
 
-  /// The first version of a new cluster's map, whose keyspace `default` has `mode`.
+  /// Creates the first version of a new cluster's map. The keyspace `default` gets the given
+  /// `mode`.
   package init(
     forming clusterID: UInt64, members: [MemberRecord], replicaSets: [ReplicaSet],
     defaultMode mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings(),
@@ -77,16 +80,17 @@ package struct ClusterMap: Hashable, Sendable {
 
   package func member(_ node: NodeID) -> MemberRecord? { members.first { $0.node == node } }
 
-  /// `nil`: there is no such group.
+  /// Returns `nil` if the group does not exist.
   package func replicaSet(of group: GroupID) -> ReplicaSet? {
     let at = Int(group.rawValue)
     return at < replicaSets.count ? replicaSets[at] : nil
   }
 
-  /// u8 version 5, u64 epoch, u64 cluster id, members (u32 count; record), replica sets (u32 count;
-  /// set), u8 replication, u32 last move, u8 whether there was an ap keyspace, u32 next keyspace,
-  /// keyspaces (u32 count; u32 id, short name, u8 mode), dropped (`KeyspaceIDSet`), `MovePolicy`,
-  /// `LeaderChoices`. Version 4, which is still read, ends before the last two.
+  /// Encoding: u8 version 5, u64 epoch, u64 cluster id, members (u32 count; `MemberRecord`),
+  /// replica sets (u32 count; `ReplicaSet`), u8 replication, u32 last move, u8 whether an ap
+  /// keyspace has ever existed, u32 next keyspace, keyspaces (u32 count; `KeyspaceDescriptor`: u32
+  /// id, short name, u8 mode, and `APSettings` in mode ap), dropped (`KeyspaceIDSet`),
+  /// `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it lacks the last two fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(Self.formatVersion)
     writer.append(epoch.rawValue)

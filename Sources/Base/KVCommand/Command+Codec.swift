@@ -1,13 +1,13 @@
 package import KVBase
 
-/// The bytes of a command: u8 version 1, u8 kind, session (u64 client created, u64 client random,
-/// u64 sequence, u64 lowest unacknowledged), then what the kind needs: for a mutation of a key, u32
-/// keyspace, short key and the mutation's fields. PROTOCOL.md has the table; golden bytes are in
-/// the tests.
+/// Command encoding: u8 version 1, u8 kind, session (u64 client created, u64 client random, u64
+/// sequence, u64 lowest unacknowledged), then the fields of the kind. For a key mutation these are
+/// u32 keyspace, short key and the mutation's fields. docs/reference/protocol.md lists all kinds;
+/// the tests contain golden encodings.
 extension Command {
   package static let formatVersion: UInt8 = 1
 
-  /// Below 16 the kind is that of a `KeyMutation`, from 32 on that of a `MetaCommand`.
+  /// Kinds below 16 belong to `KeyMutation`, and kinds from 32 up belong to `MetaCommand`.
   private enum Kind: UInt8 {
     case dropKeyspaceRecords = 16
     case expireSessions = 17
@@ -47,7 +47,7 @@ extension Command {
     writer.append(session.lowestUnacknowledged)
   }
 
-  /// The whole of `bytes` as a command.
+  /// Decodes a command that occupies all of `bytes`.
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     try self.init(from: &reader)
@@ -91,17 +91,18 @@ extension Command {
     }
   }
 
-  /// Version, kind and session.
+  /// Encoded size of the version, kind and session, in bytes.
   private static let headSize = 34
 
-  /// When the client of an encoded command, which decodes, was created: a leader asks before it
-  /// proposes the bytes.
+  /// Returns the client's creation time from a valid encoded command. The leader checks this time
+  /// before it proposes the command.
   package static func createdMilliseconds(inEncoded bytes: Bytes) -> UInt64 {
     bytes.load(UInt64.self, at: 2)
   }
 
-  /// Of what an encoded command, which decodes, does: XXH3-64 of what follows the session, xor its
-  /// kind. A retry has the same, though it acknowledges more.
+  /// Returns a fingerprint of the operation in a valid encoded command: the XXH3-64 of the bytes
+  /// after the session, XORed with the kind. A retry has the same fingerprint even if its session
+  /// stamp acknowledges more results.
   package static func fingerprint(ofEncoded bytes: Bytes) -> UInt64 {
     XXH3.hash(bytes[headSize..<bytes.count]) ^ UInt64(bytes.load(UInt8.self, at: 1))
   }

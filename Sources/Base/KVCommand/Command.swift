@@ -1,12 +1,14 @@
 package import KVBase
 
-/// What makes a retry take effect once: who sends, which of its mutations this is, and which of
-/// them it still waits for (ARCHITECTURE.md, "Exactly once").
+/// Lets a group deduplicate retries, so that a mutation takes effect once. Identifies the client,
+/// the mutation, and the oldest mutation whose result the client still awaits. See
+/// docs/internals/client-sessions.md.
 package struct SessionStamp: Hashable, Sendable {
   package var client: ClientID
-  /// 1, 2, 3, … over all that this client sends, to whatever group.
+  /// Counts the client's mutations from 1, across all groups.
   package var sequence: UInt64
-  /// Results below this are no longer wanted; sequences below it are refused without effect.
+  /// The client no longer needs the results of lower sequence numbers. A command with a lower
+  /// sequence number is rejected and has no effect.
   package var lowestUnacknowledged: UInt64
 
   package init(client: ClientID, sequence: UInt64, lowestUnacknowledged: UInt64) {
@@ -15,30 +17,31 @@ package struct SessionStamp: Hashable, Sendable {
     self.lowestUnacknowledged = lowestUnacknowledged
   }
 
-  /// For what the system itself proposes, which is harmless to repeat.
+  /// The stamp of commands that the system proposes internally, which are safe to repeat.
   package static var none: SessionStamp {
     SessionStamp(client: .none, sequence: 0, lowestUnacknowledged: 0)
   }
 }
 
-/// What an entry of a group's log does to its state.
+/// The operation that a log entry performs on its group's state.
 package enum CommandBody: Hashable, Sendable {
   case mutate(keyspace: KeyspaceID, key: Bytes, KeyMutation)
-  /// Deletes a keyspace's records in this group and refuses later commands on it; idempotent.
+  /// Deletes a keyspace's records in this group and rejects later commands on the keyspace.
+  /// Idempotent.
   case dropKeyspaceRecords(KeyspaceID)
-  /// Forgets the sessions of clients created at or before this time, or log time where that is
-  /// less, and raises the floor to it.
+  /// Evicts the sessions of clients created at or before this time, and raises the session floor to
+  /// it. The time is capped at the group's log time.
   case expireSessions(createdThroughMilliseconds: UInt64)
-  /// The client of the command's session has left the group: it wants no result any more, and what
-  /// still comes of it is refused. Its sequence is not looked at; idempotent.
+  /// Ends the client's session in this group. The client needs no more results, and its later
+  /// commands are rejected. The sequence number is ignored. Idempotent.
   case endSession
-  /// What the homes of sagas and the groups of their keys tell each other: a `SagaEntry`.
+  /// An encoded `SagaEntry`: a message between a saga's coordinator partition and a participant.
   case saga(Bytes)
   /// Meta group only.
   case meta(MetaCommand)
 }
 
-/// A command as a log entry carries it.
+/// The payload of a Raft log entry: an operation and the client session that issued it.
 package struct Command: Hashable, Sendable {
   package var session: SessionStamp
   package var body: CommandBody
@@ -48,7 +51,7 @@ package struct Command: Hashable, Sendable {
     self.body = body
   }
 
-  /// The keyspace and the key of a mutation of one key; `nil` for other commands.
+  /// The keyspace and key of a single-key mutation; `nil` for other commands.
   package var target: (keyspace: KeyspaceID, key: Bytes)? {
     guard case .mutate(let keyspace, let key, _) = body else { return nil }
     return (keyspace, key)

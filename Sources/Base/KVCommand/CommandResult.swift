@@ -1,59 +1,63 @@
 package import KVBase
 
-/// What applying a command answered: a function of the entry and the group's state only. Kept in
-/// the session, so that a retry is answered as the first try was.
+/// The result of applying a command. It depends only on the log entry and the group's state. The
+/// result is stored in the client session, so that a retry gets the same result as the first
+/// attempt.
 package enum CommandResult: Hashable, Sendable {
   /// A put took effect; the record's new version is the entry's index.
   case written(version: LogIndex)
   /// A delete took effect, or there was nothing to delete.
   case deleted(existed: Bool, version: LogIndex)
   case added(value: Int64, version: LogIndex)
-  /// An append took effect; the value has this many bytes now.
+  /// An append took effect. `length` is the new size of the value, in bytes.
   case appended(length: UInt32, version: LogIndex)
-  /// The condition did not hold; nothing changed. The version is that of the record that was
-  /// there, 0 where there was none.
+  /// The condition did not hold; nothing changed. `current` is the record's version, or 0 if the
+  /// record does not exist.
   case conditionFailed(current: LogIndex)
-  /// The sum would leave the bounds; nothing changed.
+  /// The sum would be outside the bounds; nothing changed.
   case outOfBounds(current: Int64)
-  /// The record's value is not a decimal integer of 64 bits; nothing changed.
+  /// The record's value is not a 64-bit decimal integer; nothing changed.
   case notAnInteger
-  /// The value, of this many bytes, would become longer than a value may be; nothing changed.
+  /// The value would exceed the size limit; nothing changed. `current` is its size in bytes.
   case valueTooLong(current: UInt32)
   case keyspaceDropped
-  /// This client is unknown and was created at or before the partition's floor: whether an
-  /// earlier try took effect can't be told any more, and this one did not. A new client id with
-  /// that creation time, in ms since 1970, is admitted.
+  /// The client is unknown and was created at or before the partition's session floor. This attempt
+  /// had no effect, and the outcome of earlier attempts can no longer be determined. The partition
+  /// accepts a new client ID with the creation time `renewAt` (milliseconds since 1970).
   case sessionExpired(renewAt: UInt64)
-  /// The sequence is below what the client said it still waits for; refused without effect.
+  /// The sequence number is below the client's lowest unacknowledged one; rejected without effect.
   case sequenceTooLow
-  /// More results than `Limits.resultsPerSession` are waiting; refused without effect.
+  /// The session would exceed `Limits.resultsPerSession` unacknowledged results; rejected without
+  /// effect.
   case tooManyUnacknowledged
-  /// What the system itself proposed was done.
+  /// A command that the system proposed internally was applied.
   case done
-  /// This client is unknown, its creation time is ahead of log time, and of such sessions there are
-  /// as many as there may be; refused without effect. A new client id with that creation time is
-  /// admitted.
+  /// The client is unknown, its creation time is ahead of log time, and the limit on such sessions
+  /// is reached; rejected without effect. The partition accepts a new client ID with the creation
+  /// time `renewAt`.
   case createdAhead(renewAt: UInt64)
-  /// The sequence was used for another command: refused without effect, now and later.
+  /// The sequence number was already used for a different command. Rejected without effect, as is
+  /// every retry.
   case sequenceReused
   case keyspace(KeyspaceDescriptor)
   case keyspaceExists(KeyspaceDescriptor)
   case noSuchKeyspace
   case tooManyKeyspaces
   case invalidName
-  /// Another incarnation of that node is recorded.
+  /// The cluster map records a different data directory ID for the node.
   case incarnationConflict(recorded: UInt64)
   /// A saga has locked the key; nothing changed.
   case locked(saga: Bytes)
-  /// A saga, or a step of one, was not accepted; nothing changed.
+  /// A saga or a saga step was rejected; nothing changed.
   case sagaRefused(SagaRefusal)
-  /// The members stay as they are.
+  /// A membership change was rejected; nothing changed.
   case memberRefused(MemberRefusal)
-  /// Nothing was started: the creation time is later than the home's log time, which is this.
+  /// The saga was not started because its creation time is ahead of the coordinator partition's log
+  /// time. `milliseconds` is that log time.
   case sagaAhead(milliseconds: UInt64)
 }
 
-/// Why a node can't join, leave, or be replaced.
+/// The reason why a membership change or a related cluster map change was rejected.
 package enum MemberRefusal: UInt8, Sendable {
   case unknown = 1
   case exists = 2
@@ -78,7 +82,8 @@ package enum MemberRefusal: UInt8, Sendable {
   }
 }
 
-/// Why a home does not start a saga or carry out an order about one, or a group a step.
+/// The reason why a coordinator partition rejected a saga or an operator command for a saga, or why
+/// a participant rejected a step.
 package enum SagaRefusal: UInt8, Sendable {
   case otherBody = 1
   case expired = 2
@@ -110,28 +115,32 @@ package enum SagaRefusal: UInt8, Sendable {
   }
 }
 
-/// What a client may conclude from a result.
+/// The category of a `CommandResult`, which tells a client whether its command took effect.
 package enum Conclusion: Hashable, Sendable {
-  /// The mutation took effect, or there was nothing to do; the version is its entry's index.
+  /// The mutation took effect, or there was nothing to do. `version` is the index of its log entry.
   case effective(version: LogIndex)
-  /// Its condition did not hold; nothing changed. The version is that of the record that was there.
+  /// The mutation's condition did not hold; nothing changed. `current` is the record's version.
   case conditionFailed(current: LogIndex)
-  /// The record that was there does not admit it; nothing changed. A sentence says why.
+  /// The mutation cannot be applied to the record's current value; nothing changed. The string
+  /// gives the reason.
   case outOfRange(String)
-  /// This try had no effect; of an earlier one the group can no longer tell.
+  /// This attempt had no effect, and the group can no longer determine whether an earlier attempt
+  /// did.
   case sessionRefused
-  /// Nothing changed: the client has used the number of another command.
+  /// The client reused the sequence number of a different command; nothing changed.
   case misuse
-  /// Nothing changed, since the keyspace is gone.
+  /// The keyspace was dropped; nothing changed.
   case keyspaceDropped
-  /// Something stands in the way that others have done; nothing changed. A sentence says what.
+  /// The command conflicts with the current state, such as a saga's lock; nothing changed. The
+  /// string gives the reason.
   case refused(String)
-  /// Not about one key: an answer of the meta group, or to what the system itself proposed.
+  /// The result of a meta group command or an internal command, rather than of a key mutation.
   case other
 }
 
 extension CommandResult {
-  /// The one place that sorts results: what carries a mutation asks for this, and not for the case.
+  /// Classifies the result. Code that handles mutations uses this instead of matching on individual
+  /// cases, so that results are classified in one place.
   package var conclusion: Conclusion {
     switch self {
     case .written(let version), .deleted(_, let version), .added(_, let version),
@@ -161,7 +170,7 @@ extension CommandResult {
 }
 
 extension CommandResult {
-  /// u8 kind, then what the kind has.
+  /// Encoding: u8 kind, then the fields of that kind.
   package func encode(into writer: inout ByteWriter) {
     switch self {
     case .written(let version):

@@ -1,20 +1,20 @@
 package import KVBase
 
-/// When a put or a delete takes effect, judged where it is applied.
+/// The precondition of a put or a delete. It is evaluated when the log entry is applied.
 package enum Condition: Hashable, Sendable {
   case always
   case ifAbsent
   case ifPresent
-  /// The record's version is this.
+  /// The record has the given version.
   case ifVersion(LogIndex)
-  /// The record's value is this.
+  /// The record has the given value.
   case ifValue(Bytes)
 
   var isAlways: Bool {
     if case .always = self { true } else { false }
   }
 
-  /// Version 0 is that of a record that is not there.
+  /// Evaluates the condition against the current record. An absent record has version 0.
   package func holds(for current: Record?) -> Bool {
     switch self {
     case .always: true
@@ -25,13 +25,13 @@ package enum Condition: Hashable, Sendable {
     }
   }
 
-  /// Why no node would accept it: a sentence, or `nil`.
+  /// A message that explains why the condition is invalid, or `nil` if it is valid.
   var problem: String? {
     guard case .ifValue(let expected) = self else { return nil }
     return Record.problem(withValue: expected)
   }
 
-  /// u8 kind, then a u64 version or a sized value where the kind has one.
+  /// Encoding: u8 kind, followed by a u64 version for `ifVersion` or a sized value for `ifValue`.
   package func encode(into writer: inout ByteWriter) {
     switch self {
     case .always: writer.append(UInt8(0))

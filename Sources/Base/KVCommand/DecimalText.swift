@@ -1,7 +1,7 @@
 package import KVBase
 
-/// A counter's value: the shortest decimal text of a 64-bit integer, as Redis keeps one. Neither a
-/// plus sign nor spaces nor leading zeros are accepted.
+/// The stored form of a counter: the shortest decimal representation of a 64-bit integer, as in
+/// Redis. A plus sign, spaces and leading zeros are rejected.
 package enum DecimalText {
   package static func parse(_ text: Bytes) -> Int64? {
     guard !text.isEmpty, text.count <= 20 else { return nil }
@@ -13,7 +13,7 @@ package enum DecimalText {
     for i in start..<text.count {
       let digit = Int64(text[i]) - 48
       guard digit >= 0, digit <= 9 else { return nil }
-      // Downwards, since the lowest integer has no positive counterpart.
+      // Accumulate as a negative number, because `Int64.min` has no positive counterpart.
       let (product, tooLarge) = value.multipliedReportingOverflow(by: 10)
       let (difference, tooLow) = product.subtractingReportingOverflow(digit)
       guard !tooLarge, !tooLow else { return nil }

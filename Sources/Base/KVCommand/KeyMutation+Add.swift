@@ -1,8 +1,8 @@
 internal import KVBase
 
 extension KeyMutation {
-  /// Adds to a counter, kept as decimal text (`DecimalText`); an absent one counts as 0. The sum
-  /// must lie within the bounds, else nothing changes. Fields: `i64` delta, minimum, maximum.
+  /// Adds to a counter that is stored as decimal text (`DecimalText`). An absent counter counts as
+  /// 0. Nothing changes if the sum is outside the bounds. Fields: `i64` delta, minimum, maximum.
   package struct Add: KeyMutationKind {
     package var delta: Int64
     package var minimum: Int64

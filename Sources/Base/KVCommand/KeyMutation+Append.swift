@@ -1,9 +1,9 @@
 package import KVBase
 
 extension KeyMutation {
-  /// Puts bytes after the end of the value; an absent one counts as empty. The new value must be
-  /// within `Limits.valueBytes`, else nothing changes; so that limit is the same on all replicas.
-  /// Fields: `sized` suffix.
+  /// Appends bytes to the value. An absent value counts as empty. Nothing changes if the new value
+  /// would exceed `Limits.valueBytes`, so that limit must be the same on all replicas. Fields:
+  /// `sized` suffix.
   package struct Append: KeyMutationKind {
     package var suffix: Bytes
 

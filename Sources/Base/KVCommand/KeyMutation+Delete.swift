@@ -1,7 +1,7 @@
 internal import KVBase
 
 extension KeyMutation {
-  /// Deletes the record where the condition holds. Fields: condition.
+  /// Deletes the record if the condition holds. Fields: condition.
   package struct Delete: KeyMutationKind {
     package var condition: Condition
 
@@ -22,7 +22,8 @@ extension KeyMutation.Delete {
 
   var problem: String? { condition.problem }
 
-  /// Also without a condition: it answers whether there was a record.
+  /// Even an unconditional delete reads the record, because its result reports whether the record
+  /// existed.
   var needsRecord: Bool { true }
 
   var needsConsensus: Bool { !condition.isAlways }

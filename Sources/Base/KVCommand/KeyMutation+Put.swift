@@ -1,7 +1,7 @@
 package import KVBase
 
 extension KeyMutation {
-  /// Sets the value where the condition holds. Fields: condition, `sized` value.
+  /// Sets the value if the condition holds. Fields: condition, `sized` value.
   package struct Put: KeyMutationKind {
     package var value: Bytes
     package var condition: Condition

@@ -1,24 +1,24 @@
 package import KVBase
 
-/// A change of one key's record: the one home of what a mutation is.
+/// A change to the record of a single key.
 ///
-/// Everything that a kind of mutation is stands in a file of its own (`KeyMutation+Put.swift`, …):
-/// its fields, their bytes, its limits, what it needs, and its effect. This file says which kinds
-/// there are and sends each question to the kind's own answer. The layers above carry a
-/// `KeyMutation` without asking which it is: `ClientOperation.mutate`, `CommandBody.mutate`, the
-/// router of a node (`Command.target`), and `StateMachines.apply`, which reads the record where
-/// `needsRecord` says so, asks for the `effect`, and writes it. What a mutation answers is a case
-/// of `CommandResult`, and what a client may conclude from that is its `conclusion`.
+/// Each kind of mutation is defined in its own file (`KeyMutation+Put.swift`, …), which contains
+/// its fields, encoding, limits, requirements and effect. This file lists the kinds and dispatches
+/// to them. The higher layers treat a `KeyMutation` as opaque: `ClientOperation.mutate`,
+/// `CommandBody.mutate`, the node's router (`Command.target`) and `StateMachines.apply`.
+/// `StateMachines.apply` reads the record if `needsRecord` is true, computes the `effect` and
+/// writes it. The mutation's result is a case of `CommandResult`, and the result's `conclusion`
+/// classifies it for the client.
 ///
-/// ARCHITECTURE.md, "Adding a mutation", lists the files that a new kind changes.
+/// docs/internals/adding-a-mutation.md lists the files to change for a new kind.
 package enum KeyMutation: Hashable, Sendable {
   case put(Put)
   case delete(Delete)
   case add(Add)
   case append(Append)
 
-  /// The byte that says which kind follows, in a command's bytes; 16 and above are commands that
-  /// are not about one key. The name stands in sentences.
+  /// The kind byte in an encoded command. Values from 16 up are used by commands that are not key
+  /// mutations. The case names appear in messages.
   package enum Kind: UInt8, Sendable, CaseIterable {
     case put = 1
     case delete = 2
@@ -37,7 +37,7 @@ package enum KeyMutation: Hashable, Sendable {
 
   package var name: String { "\(kind)" }
 
-  /// u8 kind and the fields, for a mutation that stands by itself.
+  /// Encodes a u8 kind followed by the fields, for a mutation that is stored outside a `Command`.
   package func encodeWithKind(into writer: inout ByteWriter) {
     writer.append(kind.rawValue)
     encode(into: &writer)
@@ -69,7 +69,7 @@ package enum KeyMutation: Hashable, Sendable {
     }
   }
 
-  /// Why no node would accept it: a sentence, or `nil`.
+  /// A message that explains why the mutation is invalid, or `nil` if it is valid.
   package var problem: String? {
     switch self {
     case .put(let put): put.problem
@@ -79,7 +79,7 @@ package enum KeyMutation: Hashable, Sendable {
     }
   }
 
-  /// Whether the effect depends on the record that is there. An unconditional put reads nothing.
+  /// Whether the effect depends on the current record. An unconditional put needs no read.
   package var needsRecord: Bool {
     switch self {
     case .put(let put): put.needsRecord
@@ -89,8 +89,8 @@ package enum KeyMutation: Hashable, Sendable {
     }
   }
 
-  /// Whether it has a meaning only where all replicas apply the same mutations in the same order. A
-  /// keyspace of mode `ap` has no such order, and refuses it.
+  /// Whether the mutation is only meaningful if all replicas apply the same mutations in the same
+  /// order. An ap keyspace has no such order and rejects these mutations.
   package var needsConsensus: Bool {
     switch self {
     case .put(let put): put.needsConsensus
@@ -100,7 +100,8 @@ package enum KeyMutation: Hashable, Sendable {
     }
   }
 
-  /// Why a keyspace of mode `ap` does not have it, and what to do instead: a sentence, or `nil`.
+  /// A message that explains why ap keyspaces do not support this mutation and suggests an
+  /// alternative; `nil` if they support it.
   package var problemWithoutConsensus: String? {
     guard needsConsensus else { return nil }
     let advice =
@@ -119,8 +120,9 @@ package enum KeyMutation: Hashable, Sendable {
     return "an ap keyspace has no \(what): \(advice), or use a cp keyspace"
   }
 
-  /// What it does to `current`, the key's record (`nil`: absent; also where `needsRecord` is
-  /// false), as the entry at `index`. Pure: equal on all replicas.
+  /// Computes the effect of applying the mutation as the log entry at `index`. `current` is the
+  /// key's record; it is `nil` if the record is absent or `needsRecord` is false. The function is
+  /// pure, so all replicas compute the same effect.
   package func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     switch self {
     case .put(let put): put.effect(on: current, at: index)
@@ -131,24 +133,25 @@ package enum KeyMutation: Hashable, Sendable {
   }
 }
 
-/// What every kind of mutation says of itself; `KeyMutation` says what each member means.
+/// The interface that each kind of mutation implements. The members are documented on
+/// `KeyMutation`.
 protocol KeyMutationKind: Hashable, Sendable {
-  /// The fields, after the keyspace and the key.
+  /// Encodes the mutation's fields, which follow the keyspace and the key.
   func encode(into writer: inout ByteWriter)
   init(from reader: inout ByteReader) throws(WireError)
   var problem: String? { get }
   var needsRecord: Bool { get }
   var needsConsensus: Bool { get }
-  /// What to do instead of one that needs consensus, where there is none.
+  /// The alternative to suggest when an ap keyspace rejects the mutation for needing consensus.
   var adviceWithoutConsensus: String { get }
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect
 }
 
-/// What a mutation does to its key's record, and what it answers.
+/// The change that a mutation makes to its key's record, and the result that it returns.
 package struct MutationEffect: Hashable, Sendable {
   package enum Change: Hashable, Sendable {
     case none
-    /// The record has this value from now on, and the entry's index as its version.
+    /// Stores this value, with the log entry's index as the record's version.
     case put(value: Bytes)
     case delete
   }

@@ -1,10 +1,10 @@
 package import KVBase
 
-/// Which answer to the CAP question a keyspace gives.
+/// How a keyspace is replicated, which determines its side of the CAP trade-off.
 package enum KeyspaceMode: UInt8, Sendable, CaseIterable {
-  /// Raft groups: linearizable.
+  /// Replicated by Raft groups; linearizable.
   case cp = 1
-  /// Quorums: always on.
+  /// Replicated with Dynamo-style quorums; favors availability.
   case ap = 2
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -16,12 +16,12 @@ package enum KeyspaceMode: UInt8, Sendable, CaseIterable {
   }
 }
 
-/// A keyspace as the map has it; immutable once created.
+/// A keyspace's entry in the cluster map. Immutable once created.
 package struct KeyspaceDescriptor: Hashable, Sendable {
   package var id: KeyspaceID
   package var name: String
   package var mode: KeyspaceMode
-  /// Of a keyspace in mode `ap`; the standard ones, and without a meaning, in mode `cp`.
+  /// The settings of an ap keyspace. A cp keyspace has the default values and ignores them.
   package var quorum: QuorumSettings
 
   package init(
@@ -33,13 +33,14 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     self.quorum = quorum
   }
 
-  /// Of every cluster, and in no map: a saga is started, and looked at, under its id. No keyspace
-  /// of a user can have the name.
+  /// The built-in keyspace through which sagas are started and inspected, keyed by saga ID. It
+  /// exists in every cluster but is not listed in the cluster map. Its name is not valid for a user
+  /// keyspace.
   package static var sagas: KeyspaceDescriptor {
     KeyspaceDescriptor(id: .sagas, name: "$sagas", mode: .cp)
   }
 
-  /// u32 id, short name, u8 mode; with mode `ap`, `QuorumSettings`.
+  /// Encoding: u32 id, short name, u8 mode; in mode `ap`, followed by `APSettings`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(id.rawValue)
     writer.append(short: name)
@@ -54,7 +55,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     quorum = mode == .ap ? try QuorumSettings(from: &reader) : QuorumSettings()
   }
 
-  /// Why `name` can't be a keyspace's: a sentence, or `nil` where it can.
+  /// Returns a message that explains why `name` is not a valid keyspace name, or `nil` if it is
+  /// valid.
   package static func problem(withName name: String) -> String? {
     let allowed = name.utf8.allSatisfy {
       ($0 >= 97 && $0 <= 122) || ($0 >= 65 && $0 <= 90) || ($0 >= 48 && $0 <= 57) || $0 == 45

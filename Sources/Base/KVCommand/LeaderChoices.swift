@@ -1,6 +1,6 @@
 package import KVBase
 
-/// The node that is to lead a group.
+/// The preferred leader of one group.
 package struct LeaderChoice: Hashable, Sendable {
   package var group: GroupID
   package var node: NodeID
@@ -10,7 +10,7 @@ package struct LeaderChoice: Hashable, Sendable {
     self.node = node
   }
 
-  /// u32 count; u32 group, u32 node.
+  /// Encoding: u32 count, then for each choice u32 group, u32 node.
   static func encode(_ choices: [Self], into writer: inout ByteWriter) {
     writer.append(UInt32(choices.count))
     for choice in choices {
@@ -30,14 +30,16 @@ package struct LeaderChoice: Hashable, Sendable {
   }
 }
 
-/// Preferred leaders that take the place of their groups' first voters.
+/// Preferred leaders that override the default, which is each group's first voter.
 ///
-/// They are kept apart from the order of the voters, since the first voter also drives the rounds
-/// of the ap plane, and that may change only together with the epoch of the replica set.
+/// The overrides are stored separately instead of reordering the voters, because the first voter
+/// also drives the partition's anti-entropy rounds. That role may only change together with the
+/// epoch of the replica set.
 package struct LeaderChoices: Hashable, Sendable {
-  /// By group.
+  /// Sorted by group ID.
   private var choices: [LeaderChoice] = []
-  /// `ClusterMap.lastMove` when leaders were last chosen. After later moves they are balanced anew.
+  /// The value of `ClusterMap.lastMove` when leaders were last chosen. Leaders are rebalanced after
+  /// later moves.
   package var asOfMove: UInt32 = 0
 
   init() {}
@@ -52,7 +54,7 @@ package struct LeaderChoices: Hashable, Sendable {
     }
   }
 
-  /// The choices, then u32 number of the move.
+  /// Encoding: the choices, then u32 move number.
   func encode(into writer: inout ByteWriter) {
     LeaderChoice.encode(choices, into: &writer)
     writer.append(asOfMove)
@@ -65,12 +67,13 @@ package struct LeaderChoices: Hashable, Sendable {
 }
 
 extension ClusterMap {
-  /// The node that leads a group when all is well; `nil`: there is no such group.
+  /// Returns the node that should lead the group in a healthy cluster, or `nil` if the group does
+  /// not exist.
   package func preferredLeader(of group: GroupID) -> NodeID? {
     leaderChoices[group] ?? replicaSet(of: group)?.voters.first?.node
   }
 
-  /// All or none.
+  /// Sets the preferred leaders. If any of the nodes is not a voter in its group, nothing changes.
   mutating func prefer(_ choices: [LeaderChoice]) -> CommandResult {
     let areVoters = choices.allSatisfy { choice in
       replicaSet(of: choice.group)?.voters.contains { $0.node == choice.node } ?? false

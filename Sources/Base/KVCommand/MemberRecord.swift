@@ -1,26 +1,29 @@
 package import KVBase
 
-/// A node as the map has it.
+/// A node's entry in the cluster map.
 package struct MemberRecord: Hashable, Sendable {
   package enum State: UInt8, Sendable {
     case active = 0
-    /// Its replicas move to other nodes; then it is removed from the map.
+    /// The node's replicas are moving to other nodes. Afterwards the node is removed from the
+    /// cluster map.
     case leaving = 1
-    /// It keeps its replicas and hands over its leaderships, so that it can be stopped.
+    /// The node keeps its replicas but transfers leadership of its groups, so that it can be
+    /// stopped.
     case drained = 2
   }
 
   package var node: NodeID
-  /// Random, made with the data directory: a wiped disk has another. 0: not met yet.
+  /// The data directory ID, chosen at random when the directory is created, so a wiped disk gets a
+  /// different ID. 0 until the node has registered.
   package var incarnation: UInt64
-  /// `host:port` where it serves.
+  /// The `host:port` at which the node serves.
   package var address: String
-  /// Replicas are spread over zones.
+  /// The node's zone. Placement spreads replicas across zones.
   package var zone: String
-  /// Replicas of the node that were added by moves before this one are lost with their disk. 0: the
-  /// node has what it was formed with.
+  /// Replicas on this node that were added by moves with a lower number were lost with their disk.
+  /// 0 means that the node still has the disk that it was bootstrapped with.
   package var firstMove: UInt32 = 0
-  /// Data directories that were given up for lost: none of them is let in again.
+  /// IDs of the data directories that were declared lost. They are never admitted again.
   package private(set) var replaced: [UInt64] = []
   package var state = State.active
 
@@ -32,10 +35,11 @@ package struct MemberRecord: Hashable, Sendable {
   }
 
   package var isLeaving: Bool { state == .leaving }
-  /// It was added, or its disk was given up, and it has not come with a data directory since.
+  /// Whether the node was added, or its disk was declared lost, and the node has not registered a
+  /// data directory since.
   package var isExpected: Bool { incarnation == 0 && firstMove > 0 }
 
-  /// The replica went with a disk that was given up for lost.
+  /// Whether `replica` was on a disk of this node that was declared lost.
   package func hasLost(_ replica: ReplicaID) -> Bool {
     replica.node == node && replica.ordinal < firstMove
   }
@@ -47,8 +51,8 @@ package struct MemberRecord: Hashable, Sendable {
     self.firstMove = firstMove
   }
 
-  /// u32 node, u64 incarnation, short address, short zone, u32 first move, u8 count of replaced
-  /// incarnations, u64 each, u8 state.
+  /// Encoding: u32 node, u64 data directory ID, short address, short zone, u32 first move, u8 count
+  /// of lost data directory IDs, u64 each, u8 state.
   package func encode(into writer: inout ByteWriter) {
     writer.append(node.rawValue)
     writer.append(incarnation)
@@ -76,7 +80,7 @@ package struct MemberRecord: Hashable, Sendable {
 }
 
 extension [MemberRecord] {
-  /// Without replicas that went with a disk which was given up for lost.
+  /// Returns `replicas` without those on disks that were declared lost.
   package func live(of replicas: [ReplicaID]) -> [ReplicaID] {
     replicas.filter { replica in !contains { $0.hasLost(replica) } }
   }

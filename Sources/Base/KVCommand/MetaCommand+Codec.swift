@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// The fields of a command of the meta group, which follow the head of a `Command`.
+/// Encoding of a meta command's fields, which follow the `Command` header.
 extension MetaCommand {
   enum Kind: UInt8 {
     case createKeyspace = 32

@@ -1,47 +1,50 @@
 package import KVBase
 
-/// What changes the cluster map; applied by the meta group.
+/// A command that changes the cluster map. The meta group applies it.
 package enum MetaCommand: Hashable, Sendable {
-  /// `quorum` is for mode `ap`.
+  /// `quorum` applies only to mode `ap`.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings())
   case dropKeyspace(name: String)
-  /// Records the incarnation of a member at first contact, and its address; refused where another
-  /// incarnation is recorded.
+  /// Records a member's data directory ID and address at first contact. Rejected if a different
+  /// data directory ID is already recorded.
   case registerMember(MemberRecord)
-  /// A node that may join, by its id, address and zone.
+  /// Allows the node with the given ID, address and zone to join.
   case addMember(MemberRecord)
-  /// The node is to leave: its replicas move to others.
+  /// Marks the node as leaving, so that its replicas move to other nodes.
   case removeMember(NodeID)
-  /// The node's disk, of this incarnation, is lost for good: another one may take its place, under
-  /// the same id.
+  /// Declares the node's data directory with the given ID permanently lost. A new data directory
+  /// may then join under the same node ID.
   case replaceMember(NodeID, incarnation: UInt64)
-  /// The node is to hand over its leaderships.
+  /// Makes the node transfer leadership of all groups that it leads.
   case drainMember(NodeID)
-  /// A node that is drained or leaving is active again.
+  /// Makes a drained or leaving node active again.
   case undrainMember(NodeID)
-  /// These nodes are to lead these groups; refused where one of them is no voter.
+  /// Sets the preferred leaders of the given groups. Rejected if any of the nodes is not a voter in
+  /// its group.
   case preferLeaders([LeaderChoice])
   /// Sets `MovePolicy.isPaused`.
   case pauseMoves(Bool)
-  /// Sets the limits of `MovePolicy`; 0 is the default.
+  /// Sets the limits in `MovePolicy`; 0 selects the default.
   case limitMoves(atOnce: UInt16, bytesPerSecond: UInt64)
-  /// Pauses moves, and aborts those of partitions that are under way.
+  /// Pauses moves and aborts all partition moves that are in progress.
   case abortMoves
-  /// The group goes back to the replicas that it had before this move.
+  /// Returns the group to the replicas that it had before the given move.
   case abortMove(GroupID, number: UInt32)
-  /// The group is to be replicated by these nodes; the preferred leader first.
+  /// Moves the group to the given nodes. The preferred leader comes first.
   case move(GroupID, voters: [NodeID], learners: [NodeID])
-  /// The ap replicas of the group have come so far with this move.
+  /// Records that the partition's ap replicas have reached the given stage of the move.
   case advanceMove(GroupID, number: UInt32, to: MoveStage)
-  /// The group has done this move.
+  /// Records that the group has completed the move.
   case concludeMove(GroupID, number: UInt32)
-  /// A node that leaves and holds nothing any more.
+  /// Deletes a leaving node from the cluster map once it holds no replicas.
   case forgetMember(NodeID)
-  /// The first version of the map, once; later ones change nothing.
+  /// Installs the first version of the cluster map. Has no effect if the cluster is already
+  /// bootstrapped.
   indirect case form(ClusterMap)
 
-  /// Only the meta group's leader proposes it; a client that sends it is refused.
+  /// Whether only the meta group's leader may propose this command. Such a command is rejected if a
+  /// client sends it.
   package var isInternal: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,

@@ -1,15 +1,15 @@
 internal import KVBase
 
-/// What an operator has set for the moves of replicas.
+/// The operator's settings for replica moves.
 package struct MovePolicy: Hashable, Sendable {
-  /// No partition begins to move, except to replace a lost replica on its node.
+  /// While true, no partition move starts, except to replace a lost replica on the same node.
   package var isPaused = false
-  /// Partitions that move at one time; 0: the default.
+  /// Maximum number of partitions that move concurrently; 0 selects the default.
   package var atOnce: UInt16 = 0
-  /// Of each node's transfers; 0: the default.
+  /// Maximum transfer rate per node; 0 selects the default.
   package var bytesPerSecond: UInt64 = 0
 
-  /// u8 whether paused, u16 partitions at once, u64 bytes a second.
+  /// Encoding: u8 whether paused, u16 maximum concurrent moves, u64 bytes per second.
   func encode(into writer: inout ByteWriter) {
     writer.append(isPaused)
     writer.append(atOnce)
@@ -26,13 +26,13 @@ extension MovePolicy {
 }
 
 extension ClusterMap {
-  /// Partitions that may move at one time.
+  /// Maximum number of partitions that may move concurrently.
   package var movesAtOnce: Int {
     if movePolicy.atOnce > 0 { return Int(movePolicy.atOnce) }
     return hasHadQuorums ? Limits.stagedMovesAtOnce : Limits.movesAtOnce
   }
 
-  /// Bytes of replicas that a node may transfer in a second.
+  /// Maximum rate at which a node may transfer replica data, in bytes per second.
   package var transferBytesPerSecond: Int {
     guard movePolicy.bytesPerSecond > 0 else { return Limits.transferBytesPerSecond }
     let rates = Limits.transferRates

@@ -3,10 +3,11 @@ package import KVBase
 /// A read of one group's state.
 package enum ReadCommand: Hashable, Sendable {
   case get(keyspace: KeyspaceID, key: Bytes)
-  /// From one snapshot; answers come in the order of the keys.
+  /// Reads all keys from one snapshot. The results are in the order of the keys.
   case multiGet(keyspace: KeyspaceID, keys: [Bytes])
   case scan(ScanCommand)
-  /// The same as sagas find it: also what they have written under their locks.
+  /// Performs the wrapped read as sagas see the data, including values that they have written under
+  /// their locks.
   indirect case pending(ReadCommand)
 
   package var keyspace: KeyspaceID {
@@ -17,8 +18,8 @@ package enum ReadCommand: Hashable, Sendable {
     }
   }
 
-  /// The same in a buffer of its own, for what waits: its keys are slices of what a connection read
-  /// at one time.
+  /// Returns a copy whose keys have their own storage. Used for reads that have to wait, because
+  /// the decoded keys are slices that keep the connection's whole receive buffer alive.
   package func detached() -> ReadCommand {
     switch self {
     case .get(let keyspace, let key): return .get(keyspace: keyspace, key: key.detached())
@@ -42,16 +43,17 @@ package enum ReadCommand: Hashable, Sendable {
   }
 }
 
-/// One page of the records of one group with `from` ≤ key < `to`.
+/// Reads one page of a group's records with `from` ≤ key < `to`.
 package struct ScanCommand: Hashable, Sendable {
   package var keyspace: KeyspaceID
-  /// Inclusive; empty: from the first.
+  /// Inclusive lower bound. Empty means from the first key.
   package var from: Bytes
-  /// Exclusive; `nil`: to the last.
+  /// Exclusive upper bound. `nil` means through the last key.
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
-  /// At most `Limits.pageRecords`; the page also ends at `Limits.pageBytes`.
+  /// Maximum number of records, at most `Limits.pageRecords`. A page also ends when it reaches
+  /// `Limits.pageBytes`.
   package var limit: Int
 
   package init(
@@ -66,7 +68,7 @@ package struct ScanCommand: Hashable, Sendable {
   }
 }
 
-/// A value and the version that wrote it.
+/// A value and its version, which is the index of the log entry that wrote it.
 package struct Record: Hashable, Sendable {
   package var version: LogIndex
   package var value: Bytes
@@ -76,7 +78,7 @@ package struct Record: Hashable, Sendable {
     self.value = value
   }
 
-  /// Why no node would store `value`: a sentence, or `nil`.
+  /// Returns an error message if `value` exceeds the size limit, and `nil` otherwise.
   static func problem(withValue value: Bytes) -> String? {
     guard value.count > Limits.valueBytes else { return nil }
     return "a value of \(value.count) bytes: the limit is \(Limits.valueBytes)"
@@ -96,9 +98,9 @@ package struct ScannedRecord: Hashable, Sendable {
 package enum ReadResult: Hashable, Sendable {
   case record(Record?)
   case records([Record?])
-  /// `more`: there are records after the last one of the page.
+  /// `more` is true if further records follow this page.
   case page([ScannedRecord], more: Bool)
   case keyspaceDropped
-  /// The values of a multi-get are more than `Limits.multiGetBytes`.
+  /// The values of a multi-get exceed `Limits.multiGetBytes` in total.
   case tooLarge
 }

@@ -1,13 +1,14 @@
 package import KVBase
 
-/// Who replicates a group.
+/// The replicas of one group.
 package struct ReplicaSet: Hashable, Sendable {
-  /// The version of the map that made it so: a change elsewhere leaves it as it is.
+  /// The cluster map epoch at which this replica set took effect. Changes to other parts of the map
+  /// do not affect it.
   package var epoch: Epoch
-  /// The first is the preferred leader, unless `LeaderChoices` names another.
+  /// The first voter is the preferred leader, unless `LeaderChoices` overrides it.
   package var voters: [ReplicaID]
   package var learners: [ReplicaID]
-  /// Where the group is on its way to; `nil`: nowhere.
+  /// The move in progress, or `nil` if the group is not moving.
   package var move: ReplicaMove?
 
   package init(epoch: Epoch, voters: [ReplicaID], learners: [ReplicaID] = []) {
@@ -18,11 +19,11 @@ package struct ReplicaSet: Hashable, Sendable {
 
   package var nodes: [NodeID] { (voters + learners).map(\.node) }
 
-  /// The voters once the move, if there is one, is done.
+  /// The voters after the current move completes, or the current voters if there is no move.
   package var nextVoters: [ReplicaID] { move?.voters ?? voters }
   /// The voters that the move adds.
   package var incoming: [ReplicaID] { nextVoters.filter { !voters.contains($0) } }
-  /// A move was aborted, and the group has yet to drop the replicas that it added.
+  /// Whether a move was aborted and the group still has to drop the replicas that the move added.
   package var isMovingBack: Bool {
     move.map { $0.voters == voters && $0.learners == learners } ?? false
   }
@@ -31,13 +32,13 @@ package struct ReplicaSet: Hashable, Sendable {
     (voters + learners).first { $0.node == node }
   }
 
-  /// Whether the replica has a place in the group, now or when it has moved.
+  /// Whether the replica is a current member of the group or is listed in the group's move.
   package func names(_ replica: ReplicaID) -> Bool {
     voters.contains(replica) || learners.contains(replica) || move?.names(replica) ?? false
   }
 
-  /// u64 epoch; voters and learners: u32 count, u64 ids; u8 whether there is a move, and that: u32
-  /// number, voters, learners, those that leave, u8 stage, u64 epoch.
+  /// Encoding: u64 epoch; voters and learners (each u32 count, u64 ids); u8 whether a move follows.
+  /// The move is: u32 number, voters, learners, leaving replicas, u8 stage, u64 epoch.
   package func encode(into writer: inout ByteWriter) {
     writer.append(epoch.rawValue)
     Self.encode(voters, into: &writer)
@@ -81,18 +82,18 @@ package struct ReplicaSet: Hashable, Sendable {
   }
 }
 
-/// How far a partition's ap replicas have moved. The replicas of its Raft group follow them.
+/// The progress of moving a partition's ap replicas. The partition's Raft group moves after them.
 package enum MoveStage: UInt8, Sendable {
-  /// The stable time stands still, once all replicas know of the move.
+  /// The stable time stops advancing once all replicas know about the move.
   case announced = 0
-  /// New replicas are being filled.
+  /// Data is being copied to the new replicas.
   case copying = 1
-  /// Reads and writes need quorums of the present replicas and of those to come.
+  /// Reads and writes need a quorum of the old replicas and a quorum of the new replicas.
   case joint = 2
-  /// Those to come hold everything. What has no ap records begins here.
+  /// The new replicas hold all data. A move of a group that has no ap records starts in this stage.
   case ready = 3
 
-  /// Both sets of replicas count.
+  /// Whether quorums are needed in both the old and the new replica set.
   package var isJoint: Bool { self == .joint || self == .ready }
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -104,17 +105,18 @@ package enum MoveStage: UInt8, Sendable {
   }
 }
 
-/// Who is to replicate a group from now on. Its leader takes it there: it adds the new replicas as
-/// learners, lets them catch up, and then changes who votes.
+/// The target replica set of a group that is moving. The group's leader performs the move: it adds
+/// the new replicas as learners, waits for them to catch up, and then changes the voters.
 package struct ReplicaMove: Hashable, Sendable {
-  /// Of all moves of the cluster. A replica that it adds has this as its ordinal.
+  /// Cluster-wide sequence number of the move. Replicas that the move adds use it as their ordinal.
   package var number: UInt32
   package var voters: [ReplicaID]
   package var learners: [ReplicaID]
-  /// Of moves that this one has taken the place of: they may vote until it is done.
+  /// Replicas of earlier moves that this move superseded. They may vote until this move completes.
   package var leaving: [ReplicaID]
   package var stage = MoveStage.ready
-  /// The version of the map that announced it, and from `joint` on the one that made it so.
+  /// The cluster map epoch that announced the move. From stage `joint` on, the epoch at which the
+  /// move entered `joint`.
   package var epoch = Epoch(0)
 
   package init(

@@ -1,13 +1,13 @@
 internal import CLibUV
 package import KVBase
 
-/// A connection in the making: the addresses of its name, tried one after the other.
+/// The state of an outgoing connection attempt. The host's addresses are tried one after another.
 @safe
 final class ConnectAttempt {
   let target: HostPort
   var candidates: [SocketAddress] = []
   var nextCandidate = 0
-  /// Of the candidate that failed last.
+  /// The error of the most recently failed address.
   var failure: LoopError
   var timer: LoopTimer?
   var lookup: UnsafeMutablePointer<uv_getaddrinfo_t>?
@@ -21,7 +21,7 @@ final class ConnectAttempt {
   func cancel() {
     timer?.close()
     timer = nil
-    // Its callback comes in any case, and frees it.
+    // The lookup's callback runs even after cancellation, and frees the request.
     if let lookup = unsafe lookup {
       unsafe uv_cancel(
         UnsafeMutableRawPointer(lookup).assumingMemoryBound(to: uv_req_t.self))
@@ -30,8 +30,9 @@ final class ConnectAttempt {
 }
 
 extension Connection {
-  /// Connects to `target`, a name or a numeric address. The handler is told by `connectionDidOpen`,
-  /// or by `didClose` with `failed`: `refused`, `timedOut`, `unreachable`, `nameNotFound`.
+  /// Connects to `target`, which is a host name or a numeric address. On success the handler gets
+  /// `connectionDidOpen`. On failure it gets `didClose` with `failed`, and the error kind is
+  /// `refused`, `timedOut`, `unreachable` or `nameNotFound`.
   package static func connect(
     loop: EventLoop, to target: HostPort, timeout: TimeAmount = Limits.connectTimeout,
     handler: any ConnectionHandler
@@ -91,7 +92,8 @@ extension Connection {
     let handle = unsafe UnsafeMutableRawPointer(request.pointee.handle)
     unsafe request.deallocate()
     connection.loop.noteWork()
-    // One that was given up answers too: with `UV_ECANCELED`, for a handle that is no longer ours.
+    // An abandoned attempt also calls back, with `UV_ECANCELED` and a handle that this connection
+    // no longer owns.
     guard case .connecting(let attempt) = connection.state, unsafe handle == connection.raw else {
       return
     }
@@ -104,7 +106,7 @@ extension Connection {
     if connection.output.count > 0 { connection.setNeedsFlush() }
   }
 
-  // MARK: Names
+  // MARK: Name resolution
 
   private func lookUp(_ attempt: ConnectAttempt) {
     let request = UnsafeMutablePointer<uv_getaddrinfo_t>.allocate(capacity: 1)

@@ -3,9 +3,10 @@ internal import Glibc
 internal import KVBase
 
 extension Connection {
-  /// Small frames leave at once, and a peer whose machine is gone is noticed within half a minute:
-  /// by probes where nothing is sent, by the user time-out where something waits for its
-  /// acknowledgement. A peer that is there and takes nothing for as long counts as gone too.
+  /// Disables Nagle's algorithm so that small frames are sent immediately, and sets timeouts so
+  /// that a dead peer machine is detected within half a minute. Keepalive probes cover an idle
+  /// connection, and the TCP user timeout covers unacknowledged data. A live peer that accepts no
+  /// data for that long is also treated as dead.
   func setSocketOptions() {
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return }
     unsafe uv_tcp_nodelay(tcp, 1)
@@ -21,7 +22,7 @@ extension Connection {
 
   private func set(_ descriptor: Int32, _ option: Int32, _ value: Int32) {
     var value = value
-    // One that the system does not know leaves the system's own time-outs in force.
+    // Ignore errors. If the system does not support an option, its default timeouts apply.
     _ = unsafe setsockopt(
       descriptor, Int32(IPPROTO_TCP), option, &value, socklen_t(MemoryLayout<Int32>.size))
   }

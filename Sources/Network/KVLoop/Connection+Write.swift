@@ -2,11 +2,13 @@ internal import CLibUV
 package import KVBase
 
 extension Connection {
-  /// Has `output` sent at the end of the turn, or now where there is much of it.
+  /// Schedules `output` to be sent at the end of the event loop iteration, or sends it now if it is
+  /// large.
   package func setNeedsFlush() {
     loop.checkCurrent()
     if output.count >= Limits.flushBytes {
-      // Whoever answers many requests in one turn sees in the middle of it that the peer lags.
+      // Update now, so that a caller that produces many responses in one iteration learns midway
+      // that the peer is falling behind.
       writing == 0 ? flush() : updateCongestion()
     }
     guard !flushScheduled else { return }
@@ -14,14 +16,14 @@ extension Connection {
     loop.flushLater(self)
   }
 
-  /// Appends `bytes` to what the turn sends.
+  /// Appends `bytes` to the output and schedules a flush.
   package func write(_ bytes: Bytes) {
     output.append(raw: bytes)
     setNeedsFlush()
   }
 
-  /// Sends what is left, then closes: for a last word such as GOAWAY. What the peer still sends is
-  /// thrown away. After `limit` it is closed in any case.
+  /// Sends the pending output and then closes the connection. Used for a final frame such as
+  /// GOAWAY. Incoming data is discarded. The connection is closed after `limit` at the latest.
   package func closeAfterFlush(within limit: TimeAmount = Limits.closeFlushTimeout) {
     loop.checkCurrent()
     guard case .open = state else { return close() }
@@ -37,8 +39,8 @@ extension Connection {
     flush()
   }
 
-  /// Gives the socket what it takes at once; the rest goes to libuv as one write, and what comes up
-  /// meanwhile waits for that one's end.
+  /// Writes as much as the socket accepts without blocking, and hands the rest to libuv as one
+  /// write. Output that is added in the meantime waits until that write completes.
   func flush() {
     switch state {
     case .open, .finishing: break
@@ -65,7 +67,7 @@ extension Connection {
     let taken = max(0, Int(sent))
     bytesWritten += UInt64(taken)
     if taken < output.count { unsafe queueRemaining(from: taken, stream: stream) }
-    // Memory that one large answer needed is not kept by every connection.
+    // Release a large buffer, so that connections do not keep the memory of one large response.
     if output.bytes.capacity > Limits.idleOutputBytes {
       output = ByteWriter()
     } else {
@@ -75,7 +77,7 @@ extension Connection {
 
   private func queueRemaining(from start: Int, stream: UnsafeMutablePointer<uv_stream_t>) {
     let remaining = output.count - start
-    // The request, followed by the bytes that it sends.
+    // Allocate the write request and the bytes to send in one block.
     let header = unsafe MemoryLayout<uv_write_t>.stride
     let block = unsafe UnsafeMutableRawPointer.allocate(
       byteCount: header + remaining, alignment: MemoryLayout<uv_write_t>.alignment)
@@ -119,7 +121,7 @@ extension Connection {
     sendingShutDown = true
     let request = UnsafeMutablePointer<uv_shutdown_t>.allocate(capacity: 1)
     let status = unsafe uv_shutdown(request, stream) { request, _ in
-      // The peer's end of stream, or the timer, closes the connection.
+      // The connection is closed later, by the peer's end of stream or by the timer.
       unsafe request?.deallocate()
     }
     if status != 0 {

@@ -2,54 +2,56 @@ internal import CLibUV
 internal import Glibc
 package import KVBase
 
-/// A TCP connection of a loop.
+/// A TCP connection on an event loop.
 ///
-/// Out: append frames to `output` and call `setNeedsFlush`; all that a turn appended leaves in one
-/// write at its end. What the socket does not take stays here: above `Limits.congestedBytes` the
-/// connection is congested, and above `outputLimit` it is closed.
+/// To send, append frames to `output` and call `setNeedsFlush`. Everything appended during an event
+/// loop iteration is sent in one write at the end of that iteration. Bytes that the socket does not
+/// accept stay buffered. The connection is congested above `Limits.congestedBytes` buffered bytes,
+/// and is closed above `outputLimit`.
 @safe
 package final class Connection: LoopHandle, @unchecked Sendable {
   enum State {
     case connecting(ConnectAttempt)
     case open
-    /// What is left is being sent; then the sending half is closed, then all.
+    /// Sending the remaining output. Then the write side is shut down, and finally the connection
+    /// is closed.
     case finishing(LoopTimer)
-    /// Waits for libuv to be done with it.
+    /// Waiting for libuv to release the handle.
     case closing(CloseReason)
     case closed
   }
 
-  /// Unique on its loop.
+  /// Unique within the event loop.
   package let id: UInt64
-  /// Held until the connection is closed.
+  /// Retained until the connection is closed.
   package var handler: (any ConnectionHandler)?
-  /// For what the owner keeps with the connection.
+  /// Arbitrary state that the owner associates with the connection.
   package var context: AnyObject?
-  /// What is to be sent.
+  /// The buffer of outgoing bytes.
   package var output = ByteWriter()
-  /// Whether reading stops while the peer does not take what it is sent: on for accepted
-  /// connections. At most one side may do so, else two that are both congested wait for ever.
+  /// Whether to stop reading while the connection is congested. True for accepted connections. At
+  /// most one side may enable this, because two congested sides would otherwise deadlock.
   package var pausesWhenCongested: Bool
   package var outputLimit = Limits.connectionOutputBytes
 
   package private(set) var isCongested = false
   package internal(set) var bytesRead: UInt64 = 0
   package internal(set) var bytesWritten: UInt64 = 0
-  /// Of the last `hasDrained`.
+  /// The bytes acknowledged by the peer and the bytes outstanding at the last `hasDrained` call.
   private var drain = (taken: 0, waiting: 0)
 
   var state: State
-  /// Bytes of the one write that libuv has in hand.
+  /// Size of the write that libuv has in flight. There is at most one.
   var writing = 0
   var flushScheduled = false
-  /// No more is sent after what was.
+  /// Whether the write side has been shut down.
   var sendingShutDown = false
   private var pausedByOwner = false
   private var reading = false
-  /// Where it counts against the limit.
+  /// The listener whose connection limit this connection counts against.
   weak var listener: Listener?
 
-  /// For an outgoing connection, which has no handle yet.
+  /// Creates an outgoing connection, which has no libuv handle yet.
   init(connecting attempt: ConnectAttempt, loop: EventLoop, handler: any ConnectionHandler) {
     loop.connectionsMade += 1
     id = loop.connectionsMade
@@ -59,7 +61,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     super.init(loop: loop)
   }
 
-  /// Takes the connection that waits at `listener`; `nil` where it has gone.
+  /// Accepts the pending connection of `listener`. Returns `nil` if accepting fails, for example
+  /// because the peer has gone away.
   init?(acceptedBy listener: Listener) {
     let loop = listener.loop
     loop.connectionsMade += 1
@@ -79,7 +82,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     setSocketOptions()
   }
 
-  /// Numeric `host:port` of the peer; `nil` where there is none.
+  /// The peer's numeric `host:port`, or `nil` if there is no connected peer.
   package var remoteAddress: String? { unsafe address(uv_tcp_getpeername) }
 
   private func address(
@@ -98,29 +101,29 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Reading
 
-  /// Stops reading until `resumeReading`; the peer's writes then fill the socket. For tests: a peer
-  /// that does not read.
+  /// Stops reading until `resumeReading`, so that the peer's writes fill the socket buffers. For
+  /// tests: simulates a peer that does not read.
   package func pauseReading() {
     loop.checkCurrent()
     pausedByOwner = true
     updateReading()
   }
 
-  /// For tests: ends `pauseReading`.
+  /// For tests: undoes `pauseReading`.
   package func resumeReading() {
     loop.checkCurrent()
     pausedByOwner = false
     updateReading()
   }
 
-  /// Starts or stops reading, as the state says.
+  /// Starts or stops reading to match the connection's state.
   func updateReading() {
     guard let stream = unsafe rawAs(uv_stream_t.self) else { return }
     let mustRead =
       switch state {
       case .open: !pausedByOwner && !(isCongested && pausesWhenCongested)
-      // Read and thrown away: closing a socket with unread bytes resets the connection, and the
-      // peer could lose the last answers.
+      // Keep reading and discard the data. Closing a socket with unread bytes resets the
+      // connection, and the peer could lose the last responses.
       case .finishing: true
       case .connecting, .closing, .closed: false
       }
@@ -179,8 +182,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Congestion
 
-  /// Whether the other side's machine has taken any of much that was on its way when this was last
-  /// asked. Of little that says nothing: it takes that also for a program that hangs.
+  /// Whether a large backlog was outstanding at the previous call and the peer's TCP stack has
+  /// acknowledged some of it since. A small backlog proves nothing, because the peer's kernel
+  /// accepts small amounts even if its process hangs.
   package func hasDrained() -> Bool {
     loop.checkCurrent()
     guard let stream = unsafe rawAs(uv_stream_t.self) else { return false }
@@ -196,10 +200,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     return last.waiting >= Limits.idleOutputBytes && drain.taken > last.taken
   }
 
-  /// Bytes that were given to this connection and not yet to the socket.
+  /// Bytes that were queued on this connection but not yet written to the socket.
   package var pendingBytes: Int { writing + output.count }
 
-  /// Holds what is pending against the limits.
+  /// Checks the pending bytes against the congestion and output limits.
   func updateCongestion() {
     let pending = pendingBytes
     if pending > outputLimit { return close(reason: .outputLimit(bytes: pending)) }
@@ -215,7 +219,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Closing
 
-  /// Closes at once; what is pending is lost. The handler is told in a later callback.
+  /// Closes the connection immediately and discards pending output. The handler is notified in a
+  /// later callback.
   package func close() {
     loop.checkCurrent()
     close(reason: .requested)

@@ -1,14 +1,15 @@
 package import KVBase
 
-/// Why a connection ended.
+/// The reason why a connection ended.
 package enum CloseReason: Hashable, Sendable, CustomStringConvertible {
-  /// This side closed it.
+  /// The local side closed the connection.
   case requested
-  /// The peer closed it.
+  /// The peer closed the connection.
   case endOfStream
-  /// It could not be made, or broke: `kind` tells refused, timed out and reset apart.
+  /// The connection could not be established, or broke. The error's `kind` distinguishes a refused
+  /// connection, a timeout and a reset.
   case failed(LoopError)
-  /// The peer did not take what it was sent.
+  /// The pending output exceeded the limit because the peer was not reading it.
   case outputLimit(bytes: Int)
   case loopStopped
 
@@ -23,19 +24,19 @@ package enum CloseReason: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// What is told of a connection's events, on its loop's thread: one call per event.
+/// Receives a connection's events on the event loop's thread, one call per event.
 ///
-/// An actor on that loop enters itself with `assumeIsolated`. A handler with state of its own for
-/// each connection is confined to that thread as the connection is, and may for that reason be
+/// An actor that runs on that loop enters its isolation with `assumeIsolated`. A handler that has
+/// per-connection state is confined to the same thread as the connection, and may therefore be
 /// `@unchecked Sendable`.
 package protocol ConnectionHandler: AnyObject {
-  /// An outgoing connection is made.
+  /// Called when an outgoing connection has been established.
   func connectionDidOpen(_ connection: Connection)
-  /// What one read brought, in a buffer of its own.
+  /// Called with the bytes of one read, in a newly allocated buffer.
   func connection(_ connection: Connection, didRead bytes: Bytes)
-  /// A connection that was congested no longer is.
+  /// Called when a congested connection is no longer congested.
   func connectionDidDrain(_ connection: Connection)
-  /// The last call for this connection.
+  /// Called when the connection has closed. No further calls follow.
   func connection(_ connection: Connection, didClose reason: CloseReason)
 }
 

@@ -1,15 +1,15 @@
 internal import CLibUV
 package import KVBase
 
-/// A UDP socket: for messages that may get lost.
+/// A UDP socket, for messages that may be lost.
 @safe
 package final class DatagramSocket: LoopHandle, @unchecked Sendable {
   private var body: ((Bytes) -> Void)?
-  /// Only one datagram is read at a time, and copied before the next.
+  /// One buffer is enough, because each datagram is copied out before the next is read.
   private let buffer: UnsafeMutableBufferPointer<CChar>
 
-  /// Receives on a numeric address, or on `localhost`. `body` is given each datagram of at most
-  /// `Limits.datagramBytes`, on the loop's thread.
+  /// Binds to a numeric address or `localhost`. `body` is called on the event loop's thread for
+  /// each datagram of at most `Limits.datagramBytes`.
   package init(
     loop: EventLoop, on address: HostPort, _ body: @escaping (Bytes) -> Void
   ) throws(LoopError) {
@@ -20,7 +20,7 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
       throw LoopError(.invalidAddress, attempt: attempt)
     }
     self.body = body
-    // One byte more, so that a longer one is seen to be longer.
+    // Allocate one extra byte to detect oversized datagrams.
     unsafe buffer = .allocate(capacity: Limits.datagramBytes + 1)
     super.init(loop: loop)
     var status = unsafe adopt(uv_udp_t.self) { unsafe uv_udp_init(loop.raw, $0) }
@@ -42,15 +42,15 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
 
   deinit { unsafe buffer.deallocate() }
 
-  /// Sends it, or loses it where the socket has no room. `address` is numeric; false where it is
-  /// not.
+  /// Sends a datagram, or drops it if the socket's buffer is full. Returns false if `address` is
+  /// not numeric.
   package func send(_ payload: Bytes, to address: HostPort) -> Bool {
     loop.checkCurrent()
     let host = address.host == "localhost" ? "127.0.0.1" : address.host
     guard let target = SocketAddress(numeric: host, port: address.port) else { return false }
     guard let socket = unsafe rawAs(uv_udp_t.self) else { return true }
     unsafe payload.withUnsafeBytes { bytes in
-      // libuv reads from it only.
+      // The cast is safe because libuv only reads from the buffer.
       let start = unsafe UnsafeMutableRawPointer(mutating: bytes.baseAddress)
       var part = unsafe uv_buf_init(
         start?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count))
@@ -78,7 +78,8 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
       socket.buffer.baseAddress, UInt32(socket.buffer.count))
   }
 
-  /// `count`: 0 without a sender where nothing is left to read, negative where it failed.
+  /// The libuv receive callback. `count` is negative on error, and is 0 with a `nil` sender if
+  /// there is nothing left to read.
   private static func received(
     _ handle: UnsafeMutablePointer<uv_udp_t>?, _ count: Int,
     _: UnsafePointer<uv_buf_t>?, _ sender: UnsafePointer<sockaddr>?, _ flags: UInt32

@@ -1,26 +1,27 @@
 internal import KVBase
 
-/// What a loop is asked to run.
+/// A unit of work for the event loop.
 enum LoopItem: Sendable {
   case job(UnownedJob)
   case post(@Sendable () -> Void)
 }
 
-/// What other threads leave for a loop, in order.
+/// The queue of work that other threads submit to an event loop.
 struct LoopInbox: Sendable {
   var items: [LoopItem] = []
-  /// Closures among the items: bounded by `Limits.loopPosts`. Jobs are not, since an executor can't
-  /// refuse one; there are as many as there are tasks.
+  /// Number of closures in `items`, bounded by `Limits.loopPosts`. Jobs are not bounded, because an
+  /// executor cannot reject a job; there are only as many jobs as tasks.
   var posts = 0
-  /// The loop was woken and has not looked yet.
+  /// Whether the loop has been woken but has not checked the inbox yet.
   var wakeSent = false
   var stopRequested = false
-  /// The loop looks no more.
+  /// Whether the loop has stopped checking the inbox.
   var closed = false
 }
 
 extension EventLoop {
-  /// Runs an actor's job on the loop's thread: in this turn where this is that thread.
+  /// Runs an actor's job on the loop's thread. If called on that thread, the job runs in the
+  /// current iteration.
   package func enqueue(_ job: consuming ExecutorJob) {
     let unowned = UnownedJob(job)
     if isCurrent {
@@ -28,16 +29,17 @@ extension EventLoop {
       return
     }
     inbox.withLock { box in
-      // A task that is left over when its loop has ended never goes on.
+      // A task that is still pending when its loop ends never resumes.
       guard !box.closed else { return }
       box.items.append(.job(unowned))
       wakeUp(&box)
     }
   }
 
-  /// From any thread: has `body` run on the loop's thread, in the order of posting, in this turn
-  /// where this is that thread. False, and nothing is done, where the loop has ended or other
-  /// threads have left `Limits.loopPosts` closures that it has not yet run.
+  /// Schedules `body` on the loop's thread. May be called from any thread, and closures run in the
+  /// order in which they were posted. If called on the loop's thread, `body` runs in the current
+  /// iteration. Returns false and does nothing if the loop has ended or if `Limits.loopPosts`
+  /// closures from other threads are already queued.
   package func post(_ body: @escaping @Sendable () -> Void) -> Bool {
     if isCurrent {
       items.append(.post(body))

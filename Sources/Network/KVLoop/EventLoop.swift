@@ -3,12 +3,13 @@ internal import Glibc
 internal import KVBase
 internal import Synchronization
 
-/// One thread's sockets, timers and jobs, over libuv. An actor that has it as its executor runs on
-/// that thread, and so may be entered from the loop's callbacks with `assumeIsolated`.
+/// A libuv event loop that runs one thread's sockets, timers and jobs. An actor that uses the loop
+/// as its executor runs on that thread, so the loop's callbacks can enter it with `assumeIsolated`.
 ///
-/// A turn: timers fire, or sockets become ready and everything that they have is read; then the
-/// jobs and closures that came up are run; then `onTurnEnd`, once; then every connection with
-/// output is flushed. So a turn's requests share one log write and one write per connection.
+/// In each iteration (called a turn in identifiers), timers fire or ready sockets are read until
+/// they have no more data. The loop then runs the queued jobs and closures, calls `onTurnEnd` once,
+/// and flushes every connection that has output. All requests of one iteration therefore share one
+/// log write and one write per connection.
 @safe
 package final class EventLoop: SerialExecutor, @unchecked Sendable {
   enum Phase { case running, stopping, stopped }
@@ -17,12 +18,12 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   private let wake: UnsafeMutablePointer<uv_async_t>
   private let prepare: UnsafeMutablePointer<uv_prepare_t>
   private let check: UnsafeMutablePointer<uv_check_t>
-  /// What every socket is read into; only what was read is copied out.
+  /// The shared buffer that all sockets read into. Only the received bytes are copied out.
   let readBuffer: UnsafeMutableRawBufferPointer
   private let owner = Atomic<UInt>(0)
   let inbox = Locked(LoopInbox())
 
-  // From here on: for the loop's thread only.
+  // Only the event loop's thread may access the following properties.
   private(set) var phase = Phase.running
   var liveHandles = 0
   var pendingLookups = 0
@@ -36,14 +37,14 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   private var toFlush: [Connection] = []
   private var flushing: [Connection] = []
 
-  /// Called once at the end of each turn in which something happened, before connections are
-  /// flushed. What it enqueues is run in the same turn.
+  /// Called once at the end of each iteration that did any work, before connections are flushed.
+  /// Work that it enqueues runs in the same iteration.
   package var onTurnEnd: (() -> Void)? {
     didSet { checkCurrent() }
   }
 
   package init() throws(LoopError) {
-    // A write to a connection that is gone is to answer an error, not to end the process.
+    // A write to a closed connection must return an error instead of killing the process.
     signal(SIGPIPE, SIG_IGN)
     unsafe raw = .allocate(capacity: 1)
     let status = unsafe uv_loop_init(raw)
@@ -61,7 +62,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     unsafe uv_prepare_start(prepare, { unsafe EventLoop.beforePoll($0) })
     unsafe uv_check_init(raw, check)
     unsafe uv_check_start(check, { unsafe EventLoop.afterPoll($0) })
-    // Told apart from the handles of `LoopHandle`, which have their owner here.
+    // A `nil` data pointer distinguishes these handles from those of `LoopHandle`, which store
+    // their owner in it.
     unsafe wake.pointee.data = nil
     unsafe prepare.pointee.data = nil
     unsafe check.pointee.data = nil
@@ -70,7 +72,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   // MARK: Running
 
-  /// Runs the loop on this thread until `stop`, once in its life.
+  /// Runs the loop on the current thread until `stop` is called. A loop can run only once.
   package func run() {
     let previous = owner.exchange(Self.currentThread, ordering: .sequentiallyConsistent)
     precondition(previous == 0 && phase == .running, "the loop has run before")
@@ -80,13 +82,14 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     owner.store(0, ordering: .sequentiallyConsistent)
   }
 
-  /// Runs the loop on a thread of its own.
+  /// Runs the loop on a new thread.
   package func start(name: String) -> NamedThread {
     NamedThread(name: name) { self.run() }
   }
 
-  /// From any thread: closes everything that the loop has and lets `run` return. Handlers are told
-  /// of their connections' ends. What is posted afterwards is refused, and jobs are not run.
+  /// Closes all of the loop's handles and makes `run` return. May be called from any thread.
+  /// Handlers are notified that their connections have closed. Afterwards, posted closures are
+  /// rejected and jobs are not run.
   package func stop() {
     inbox.withLock {
       $0.stopRequested = true
@@ -94,7 +97,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     }
   }
 
-  /// Whether new handles are refused.
+  /// Whether the loop is stopping or stopped, and therefore rejects new handles.
   package var isStopping: Bool { phase != .running }
 
   deinit {
@@ -113,7 +116,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     unsafe prepare.deallocate()
     unsafe check.deallocate()
     guard status == 0 else {
-      // A name look-up that can't be cancelled still has the loop; the memory is left to it.
+      // A name lookup that cannot be cancelled still references the loop, so leak the loop's
+      // memory.
       precondition(pendingLookups > 0, "the loop has \(liveHandles) handles left")
       return
     }
@@ -124,23 +128,23 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   static var currentThread: UInt { UInt(pthread_self()) }
 
-  /// Whether this is the loop's thread.
+  /// Whether the caller is running on the loop's thread.
   package var isCurrent: Bool { owner.load(ordering: .relaxed) == Self.currentThread }
 
   func checkCurrent() {
     precondition(isCurrent, "called from another thread than the loop's")
   }
 
-  /// With the inbox locked: has the loop look into it.
+  /// Wakes the loop so that it checks the inbox. The caller must hold the inbox lock.
   func wakeUp(_ box: inout LoopInbox) {
     guard !box.closed, !box.wakeSent else { return }
     box.wakeSent = true
     unsafe uv_async_send(wake)
   }
 
-  // MARK: Turns
+  // MARK: Iterations
 
-  /// Something happened: the turn has an end to be told of.
+  /// Records that this iteration did work, so that `onTurnEnd` is called.
   func noteWork() { turnHasWork = true }
 
   func flushLater(_ connection: Connection) {
@@ -160,8 +164,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
       onTurnEnd?()
       flushAll()
       if last {
-        // Jobs that beget jobs without end: the rest waits for the next turn, so that sockets and
-        // timers have theirs.
+        // Jobs keep enqueuing more jobs. Defer the rest to the next iteration, so that sockets and
+        // timers are not starved.
         inbox.withLock { wakeUp(&$0) }
         break
       }
@@ -204,7 +208,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   // MARK: Stopping
 
-  /// First closes what users have, and runs turns until all of it is gone; then itself.
+  /// Advances the shutdown. First closes all user handles and keeps iterating until they are
+  /// released, then closes the loop's own handles.
   private func advanceStop() {
     if phase == .running {
       phase = .stopping
@@ -224,7 +229,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     items = []
     phase = .stopped
     closeOwnHandles()
-    // A look-up in progress can't be cancelled, and would hold the loop for as long as it takes.
+    // A name lookup in progress cannot be cancelled, and would keep the loop running until it
+    // finishes.
     if pendingLookups > 0 { unsafe uv_stop(raw) }
   }
 
@@ -234,7 +240,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     unsafe uv_close(UnsafeMutableRawPointer(check).assumingMemoryBound(to: uv_handle_t.self), nil)
   }
 
-  /// What the hook holds on to is let go with the loop's end.
+  /// Releases the `onTurnEnd` closure and its captures when the loop ends.
   private func onTurnEndRelease() {
     if isCurrent { onTurnEnd = nil }
   }
@@ -250,7 +256,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     unsafe of(handle?.pointee.loop)?.inboxSignalled = true
   }
 
-  /// For what timers and close callbacks brought, before the loop may sleep.
+  /// Handles the work produced by timers and close callbacks before the loop may block in poll.
   private static func beforePoll(_ handle: UnsafeMutablePointer<uv_prepare_t>?) {
     unsafe of(handle?.pointee.loop)?.endTurn()
   }

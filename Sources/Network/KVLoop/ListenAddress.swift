@@ -3,8 +3,9 @@ internal import Glibc
 internal import KVBase
 
 extension Listener {
-  /// The numeric address that a listener on `address` is to have: the first of the host's that can
-  /// be listened on now. It is tried, and given back. Blocks while a name is looked up.
+  /// Resolves `address` to the first of the host's numeric addresses that can be listened on right
+  /// now. Each candidate is tested by binding it and closing the socket again. Blocks during name
+  /// resolution.
   package static func numericAddress(of address: HostPort) throws(LoopError) -> HostPort {
     var failure = LoopError(.nameNotFound, attempt: "listen on \(address)")
     for candidate in candidates(for: address) {
@@ -17,7 +18,7 @@ extension Listener {
     throw failure
   }
 
-  /// The addresses of a name, or the numeric address itself.
+  /// Returns the addresses that a host name resolves to, or the address itself if it is numeric.
   private static func candidates(for address: HostPort) -> [SocketAddress] {
     let host = address.host == "localhost" ? "127.0.0.1" : address.host
     if let numeric = SocketAddress(numeric: host, port: address.port) { return [numeric] }
@@ -38,13 +39,14 @@ extension Listener {
     return addresses
   }
 
-  /// 0, or libuv's number of why nobody can listen there.
+  /// Tries to listen on `address`. Returns 0 on success, or the libuv error code.
   private static func bindStatus(_ address: SocketAddress) -> Int32 {
     let family = address.isIPv6 ? AF_INET6 : AF_INET
     let descriptor = socket(family, Int32(SOCK_STREAM.rawValue), 0)
     guard descriptor >= 0 else { return -errno }
     defer { Glibc.close(descriptor) }
-    // As libuv does: an address that only closed connections still have is free.
+    // Set SO_REUSEADDR as libuv does, so that an address held only by closed connections counts as
+    // free.
     var isReused: Int32 = 1
     unsafe setsockopt(
       descriptor, SOL_SOCKET, SO_REUSEADDR, &isReused, socklen_t(MemoryLayout<Int32>.size))

@@ -2,14 +2,16 @@ internal import CLibUV
 internal import Glibc
 internal import KVBase
 
-/// What is told of a listener's connections, on its loop's thread.
+/// Receives a listener's events on the event loop's thread.
 package protocol ListenerHandler: AnyObject {
-  /// A new connection. It gets its `handler` here, else it is closed; reading begins afterwards.
+  /// Called for each new connection. The callee must set the connection's `handler`, or the
+  /// connection is closed. Reading starts after this call.
   func listener(_ listener: Listener, didAccept connection: Connection)
-  /// There are as many connections as there may be, and one more waits. True: one was closed for
-  /// it.
+  /// Called when the connection limit is reached and another connection is waiting. Returns true if
+  /// the callee closed a connection to make room.
   func listenerMadeRoom(_ listener: Listener) -> Bool
-  /// A connection was refused, since there are as many as there may be: to be logged, not often.
+  /// Called when a connection was refused because the connection limit is reached. The callee
+  /// should log this at a limited rate.
   func listener(_ listener: Listener, didRefuse error: LoopError)
 }
 
@@ -17,25 +19,26 @@ extension ListenerHandler {
   package func listenerMadeRoom(_ listener: Listener) -> Bool { false }
 }
 
-/// Accepts TCP connections, up to a limit that leaves file descriptors for everything else.
+/// Accepts TCP connections, up to a limit that leaves file descriptors for other uses.
 ///
-/// One beyond the limit, for which the handler makes no room, is accepted and closed at once, so
-/// that its client tries another node, and at most one in `Limits.refusalPauseMilliseconds`: the
-/// others wait in the kernel, at no cost, and are served as soon as there is room. Where
-/// descriptors run out all the same, libuv has one in reserve to turn connections away with.
+/// If a connection exceeds the limit and the handler does not make room, the connection is accepted
+/// and closed immediately, so that the client tries another node. This happens at most once per
+/// `Limits.refusalPauseMilliseconds`. Other connections wait in the kernel's backlog at no cost and
+/// are served as soon as there is room. If the process runs out of file descriptors anyway, libuv
+/// uses a reserved descriptor to reject connections.
 @safe
 package final class Listener: LoopHandle, @unchecked Sendable {
   private var handler: (any ListenerHandler)?
-  /// At most this many of its connections at one time.
+  /// Maximum number of concurrent connections.
   package let connectionLimit: Int
   package private(set) var connections = 0
   package private(set) var refused: UInt64 = 0
   private var pause: LoopTimer?
   private var isPaused = false
-  /// A connection came during the pause, and libuv has it.
+  /// Whether a connection arrived during the pause and libuv is holding it.
   private var holdsOne = false
 
-  /// Listens on a numeric address, or on `localhost`; port 0 chooses one.
+  /// Listens on a numeric address or `localhost`. Port 0 selects a free port.
   package init(
     loop: EventLoop, on address: HostPort, connectionLimit: Int = Listener.defaultConnectionLimit,
     handler: any ListenerHandler
@@ -67,21 +70,21 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     pause = LoopTimer(loop: loop) { [weak self] in self?.pauseEnded() }
   }
 
-  /// The file descriptors that the process may have, less those that others need.
+  /// The process's file descriptor limit, minus the descriptors reserved for other uses.
   package static var defaultConnectionLimit: Int {
     var limit = rlimit()
     guard unsafe getrlimit(__rlimit_resource_t(7), &limit) == 0 else { return 1024 }
     return max(16, Int(clamping: limit.rlim_cur) - Limits.reservedFileDescriptors)
   }
 
-  /// The port that it listens on.
+  /// The port that the listener is bound to.
   package var port: UInt16 {
     loop.checkCurrent()
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return 0 }
     return unsafe SocketAddress(asking: { unsafe uv_tcp_getsockname(tcp, $0, $1) })?.port ?? 0
   }
 
-  /// Accepts no more; connections that it accepted stay.
+  /// Stops accepting connections. Connections that were already accepted stay open.
   package func close() {
     loop.checkCurrent()
     pause?.close()
@@ -102,7 +105,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     listener.loop.noteWork()
     if status < 0 { return listener.refuse(LoopError(code: status, attempt: "accept")) }
     if listener.isPaused {
-      // Not accepted now: libuv stops listening until it is.
+      // Leave the connection pending. libuv stops listening until it is accepted.
       listener.holdsOne = true
     } else {
       listener.accept()

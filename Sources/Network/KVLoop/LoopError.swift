@@ -1,19 +1,20 @@
 internal import CLibUV
 
-/// What a system call of the loop answered, by the kinds that callers treat differently.
+/// An error from one of the event loop's system calls, classified into the kinds that callers
+/// handle differently.
 package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
   package enum Kind: Hashable, Sendable {
-    /// Nobody listens there.
+    /// Connection refused: nothing is listening at the address.
     case refused
-    /// No answer within the time given.
+    /// The peer did not respond in time.
     case timedOut
-    /// The peer gave the connection up.
+    /// The peer reset or aborted the connection.
     case reset
-    /// No way to that host or network.
+    /// There is no route to the host or network.
     case unreachable
     case nameNotFound
     case addressInUse
-    /// To listen on an address that the machine does not have.
+    /// The address to listen on does not belong to this machine.
     case addressNotAvailable
     case permissionDenied
     case invalidAddress
@@ -25,9 +26,9 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 
   package let kind: Kind
-  /// libuv's number, 0 where the error is the loop's own.
+  /// The libuv error code, or 0 if the error did not come from libuv.
   package let code: Int32
-  /// What was tried, as `connect to 127.0.0.1:7401`.
+  /// The operation that failed, such as `connect to 127.0.0.1:7401`.
   package let attempt: String
 
   init(_ kind: Kind, attempt: String) {

@@ -1,16 +1,18 @@
 internal import CLibUV
 
-/// What owns a handle of libuv: a timer, a signal, a listener, a connection.
+/// The base class for owners of a libuv handle: timers, signals, listeners and connections.
 ///
-/// The handle's memory belongs to libuv from its start until its close callback, which alone frees
-/// it; so long, the handle holds on to its owner. All of it is confined to the loop's thread, which
-/// every entry checks; that is why a type with plain variables may be `Sendable`.
+/// libuv owns the handle's memory from initialization until the close callback, which is the only
+/// place that frees it. During that time the handle retains its owner. All state is confined to the
+/// event loop's thread, and every entry point checks this. That is why the class can be `Sendable`
+/// despite its unsynchronized variables.
 @safe
 package class LoopHandle: @unchecked Sendable {
   package let loop: EventLoop
-  /// `nil` before `adopt` and from `releaseRaw` on.
+  /// The libuv handle. `nil` before `adopt` and after `releaseRaw`.
   private(set) var raw: UnsafeMutableRawPointer?
-  /// Handles whose memory is not yet freed: the present one, and those released.
+  /// Number of handles whose memory is not freed yet: the current handle and any that are still
+  /// closing.
   private var unfreed = 0
 
   init(loop: EventLoop) {
@@ -23,8 +25,8 @@ package class LoopHandle: @unchecked Sendable {
     unsafe raw?.assumingMemoryBound(to: type)
   }
 
-  /// Gets memory for a handle and has `start` initialise it. What `start` answers is libuv's
-  /// status; where it is negative there is no handle.
+  /// Allocates a handle and initializes it with `start`, which returns a libuv status. If the
+  /// status is negative, the memory is freed and the owner has no handle.
   func adopt<Handle>(
     _ type: Handle.Type, start: (UnsafeMutablePointer<Handle>) -> Int32
   ) -> Int32 {
@@ -43,17 +45,17 @@ package class LoopHandle: @unchecked Sendable {
     return status
   }
 
-  /// Closes the handle. The owner has none from here on, and may adopt another.
+  /// Closes the handle. The owner then has no handle and may adopt another.
   func releaseRaw() {
     guard let closing = unsafe rawAs(uv_handle_t.self) else { return }
     unsafe raw = nil
     unsafe uv_close(closing, { unsafe LoopHandle.closed($0) })
   }
 
-  /// The last handle's memory is freed. Called on the loop's thread.
+  /// Called on the event loop's thread after the last handle's memory has been freed.
   func didRelease() {}
 
-  /// The loop is stopping: close.
+  /// Called when the event loop is stopping. The owner must close its handle.
   func loopIsStopping() { releaseRaw() }
 
   private static func closed(_ handle: UnsafeMutablePointer<uv_handle_t>?) {

@@ -1,12 +1,13 @@
 internal import CLibUV
 package import KVBase
 
-/// A timer of a loop. It lives until it is closed or the loop stops.
+/// A timer on an event loop. It lives until it is closed or the loop stops.
 @safe
 package final class LoopTimer: LoopHandle, @unchecked Sendable {
   private var body: (() -> Void)?
 
-  /// `body` is run on the loop's thread. On a loop that is stopping the timer never fires.
+  /// `body` runs on the event loop's thread. If the loop is already stopping, the timer never
+  /// fires.
   package init(loop: EventLoop, _ body: @escaping () -> Void) {
     self.body = body
     super.init(loop: loop)
@@ -15,12 +16,12 @@ package final class LoopTimer: LoopHandle, @unchecked Sendable {
     precondition(status == 0, "uv_timer_init answered \(status)")
   }
 
-  /// Fires once after `delay`, or from then on every `interval`, to the millisecond. Starts anew
-  /// where it is running.
+  /// Fires after `delay` and then, if `interval` is nonzero, repeatedly at that interval. The
+  /// resolution is one millisecond. Restarts the timer if it is already running.
   package func start(after delay: TimeAmount, every interval: TimeAmount = .zero) {
     loop.checkCurrent()
     guard let timer = unsafe rawAs(uv_timer_t.self) else { return }
-    // The loop's idea of the time is that of the turn's beginning.
+    // Refresh the loop's cached time, which dates from the start of this iteration.
     unsafe uv_update_time(loop.raw)
     let status = unsafe uv_timer_start(
       timer, { unsafe LoopTimer.fired($0) }, delay.milliseconds, interval.milliseconds)

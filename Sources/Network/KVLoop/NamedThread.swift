@@ -1,10 +1,10 @@
 internal import Glibc
 internal import Synchronization
 
-/// A thread of the system with a name that debuggers and `top -H` show.
+/// An operating system thread with a name that debuggers and `top -H` show.
 ///
-/// The body is `@Sendable`, so it never takes on the isolation of where it is written; a closure of
-/// `main.swift` that did would trap on any other thread.
+/// The body is `@Sendable`, so it never inherits the actor isolation of the context that defines
+/// it. A closure in `main.swift` that inherited that isolation would trap on any other thread.
 package final class NamedThread: Sendable {
   private final class Start: Sendable {
     let name: String
@@ -19,7 +19,7 @@ package final class NamedThread: Sendable {
   private let joined = Atomic<Bool>(false)
   package let name: String
 
-  /// Starts `body`. The system shows at most 15 bytes of `name`.
+  /// Starts a thread that runs `body`. The system shows at most 15 bytes of `name`.
   package init(name: String, _ body: @escaping @Sendable () -> Void) {
     self.name = name
     let start = unsafe Unmanaged.passRetained(Start(name: name, body: body))
@@ -38,7 +38,7 @@ package final class NamedThread: Sendable {
     return nil
   }
 
-  /// Names the thread that runs this, where the system has a place for it.
+  /// Sets the current thread's name, if the system supports it.
   private static func show(_ name: String) {
     #if os(Linux)
       let descriptor = unsafe open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
@@ -49,7 +49,7 @@ package final class NamedThread: Sendable {
     #endif
   }
 
-  /// Waits for the body's end. To be called once, and never on a loop's thread.
+  /// Waits for the thread to finish. Call at most once, and never on an event loop's thread.
   package func join() {
     let again = joined.exchange(true, ordering: .sequentiallyConsistent)
     precondition(!again, "thread \(name) joined twice")

@@ -1,6 +1,6 @@
 internal import CLibUV
 
-/// `host:port` as people write it; IPv6 as `[::1]:7401`.
+/// A host and port, written as `host:port`, or as `[::1]:7401` for IPv6.
 package struct HostPort: Hashable, Sendable, CustomStringConvertible {
   package let host: String
   package let port: UInt16
@@ -10,7 +10,7 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
     self.port = port
   }
 
-  /// `nil` where `text` has no host or no port in 0…65535.
+  /// Returns `nil` if `text` lacks a host or a port in 0…65535.
   package init?(parsing text: String) {
     guard let colon = text.lastIndex(of: ":"),
       let port = UInt16(text[text.index(after: colon)...])
@@ -28,11 +28,11 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
   package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }
 
-/// A numeric address for the socket calls.
+/// A numeric IP address and port, in the form that the socket calls take.
 struct SocketAddress: CustomStringConvertible {
   private var storage = sockaddr_storage()
 
-  /// `nil` where `host` is not numeric.
+  /// Returns `nil` if `host` is not a numeric address.
   init?(numeric host: String, port: UInt16) {
     let parsed = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
       let raw = UnsafeMutableRawPointer(pointer)
@@ -44,7 +44,7 @@ struct SocketAddress: CustomStringConvertible {
     guard parsed else { return nil }
   }
 
-  /// A copy of what a system call gave; `nil` for another family than IP.
+  /// Copies an address returned by a system call. Returns `nil` if it is not an IP address.
   init?(copying address: UnsafePointer<sockaddr>) {
     let size: Int
     switch unsafe Int32(address.pointee.sa_family) {
@@ -57,7 +57,7 @@ struct SocketAddress: CustomStringConvertible {
     }
   }
 
-  /// What `ask`, a call like getpeername, fills in.
+  /// Gets the address from `ask`, which is a call such as `getpeername`.
   init?(asking ask: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<Int32>) -> Int32) {
     var size = Int32(MemoryLayout<sockaddr_storage>.size)
     let status = unsafe withUnsafeMutablePointer(to: &storage) { pointer in

@@ -1,14 +1,16 @@
 internal import Glibc
 package import KVBase
 
-/// The node's clocks, read here and given to cores as values.
+/// Reads the node's clocks. The cores never read a clock themselves; they receive these values as
+/// inputs.
 package enum SystemClock {
-  /// Runs while the machine is suspended, so that a lease is over after a long sleep.
+  /// Returns monotonic time that keeps advancing while the machine is suspended, so that leases
+  /// expire during a long suspend.
   package static func instant() -> Instant {
     Instant(nanoseconds: read(CLOCK_BOOTTIME))
   }
 
-  /// Milliseconds since 1970; may jump either way.
+  /// Returns wall-clock time in milliseconds since 1970. It may jump forward or backward.
   package static func wallMilliseconds() -> UInt64 { read(CLOCK_REALTIME) / 1_000_000 }
 
   package static func now() -> Now {

@@ -1,11 +1,11 @@
 package import KVBase
 package import KVCommand
 
-/// What a client needs in order to route: a version of the cluster map, and where the answering
-/// node believes leaders to be.
+/// The information that a client needs to route requests: a version of the cluster map, and the
+/// leaders as known to the responding node.
 package struct ClusterView: Hashable, Sendable {
   package var map: ClusterMap
-  /// By group, the meta group first; 0 stands for unknown.
+  /// The leader of each group, indexed by group ID with the meta group first. 0 means unknown.
   package var leaders: [NodeID]
 
   package init(map: ClusterMap, leaders: [NodeID]) {
@@ -13,7 +13,7 @@ package struct ClusterView: Hashable, Sendable {
     self.leaders = leaders
   }
 
-  /// u8 version 2, the map, leaders (u32 count; u32 node).
+  /// Encoding: u8 version 2, the cluster map, leaders (u32 count; u32 node).
   package func encode(into writer: inout ByteWriter) {
     writer.append(Self.formatVersion)
     map.encode(into: &writer)

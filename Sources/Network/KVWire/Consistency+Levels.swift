@@ -1,8 +1,9 @@
 package import KVCommand
 
-/// Which levels the keyspaces of each mode have (ARCHITECTURE.md, "Levels").
+/// The consistency levels that each keyspace mode supports. See docs/reference/consistency.md.
 extension Consistency {
-  /// The default first; that of an ap keyspace is a setting of it.
+  /// Returns the supported levels, with the default first. An ap keyspace can configure its own
+  /// default.
   package static func levels(of mode: KeyspaceMode, isWrite: Bool) -> [Consistency] {
     switch mode {
     case .cp: isWrite ? [.linearizable, .quorum] : [.linearizable, .quorum, .session, .stale]
@@ -10,14 +11,14 @@ extension Consistency {
     }
   }
 
-  /// Why a keyspace of that mode can't serve this level, with those that work: a sentence, or
-  /// `nil`.
+  /// Returns an error message that lists the supported levels if `mode` does not support this
+  /// level, and `nil` otherwise.
   package func problem(in mode: KeyspaceMode, isWrite: Bool) -> String? {
     Self.levels(of: mode, isWrite: isWrite).contains(self)
       ? nil : refusal(in: mode, isWrite: isWrite)
   }
 
-  /// The sentence for one that is known not to be there.
+  /// Returns the error message for a level that `mode` is known not to support.
   package func refusal(in mode: KeyspaceMode, isWrite: Bool) -> String {
     let names = Self.levels(of: mode, isWrite: isWrite).map(\.name)
     let list = names.dropLast().joined(separator: ", ") + " or \(names[names.count - 1])"

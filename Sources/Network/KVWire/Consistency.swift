@@ -1,14 +1,15 @@
 package import KVBase
 
-/// What a reader or writer asks for (ARCHITECTURE.md, "Levels").
+/// The consistency level of a read or write. See docs/reference/consistency.md.
 package enum Consistency: UInt8, Sendable, CaseIterable {
-  /// The newest: by ReadIndex or lease, as the node is set.
+  /// Reads the latest value, using ReadIndex or a leader lease depending on the node's
+  /// configuration.
   case linearizable = 1
-  /// The newest, always by ReadIndex.
+  /// Reads the latest value, always using ReadIndex.
   case quorum = 2
-  /// From any replica, not older than what the session has seen.
+  /// Reads from any replica, but returns nothing older than the session has already seen.
   case session = 3
-  /// From any replica, whatever it has.
+  /// Reads from any replica, however stale it is.
   case stale = 4
   case one = 5
   case all = 6
@@ -30,7 +31,7 @@ package enum Consistency: UInt8, Sendable, CaseIterable {
   }
 }
 
-/// What a reply says of how it came about.
+/// Describes how a request to a Raft group was served. Included in the reply.
 package struct Receipt: Hashable, Sendable {
   package enum Served: UInt8, Sendable, CaseIterable {
     case commit = 1
@@ -51,13 +52,14 @@ package struct Receipt: Hashable, Sendable {
   }
 
   package var served: Served
-  /// Who answered.
+  /// The node that served the request.
   package var node: NodeID
   package var group: GroupID
   package var term: Term
-  /// A write: its index. A read: the index that was applied when it was served.
+  /// For a write, its log index. For a read, the applied index at the time it was served.
   package var index: LogIndex
-  /// Replicas that confirmed: a write's or a read round's majority; 1 where nobody was asked.
+  /// Number of replicas that confirmed the request: the majority for a write or a ReadIndex round,
+  /// or 1 if no other replica was consulted.
   package var replicas: UInt8
   package var hasSiblings: Bool
 
@@ -74,7 +76,8 @@ package struct Receipt: Hashable, Sendable {
     self.hasSiblings = hasSiblings
   }
 
-  /// u8 served, u32 node, u32 group, u64 term, u64 index, u8 replicas, u8 siblings: 27 bytes.
+  /// Encoding (27 bytes): u8 served, u32 node, u32 group, u64 term, u64 index, u8 replicas, u8
+  /// siblings.
   package func encode(into writer: inout ByteWriter) {
     unsafe writer.append(fixed: 27) { bytes in
       unsafe bytes.storeBytes(of: served.rawValue, as: UInt8.self)

@@ -1,32 +1,34 @@
 package import KVBase
 
-/// What a frame is for. The numbers are the wire's.
+/// The type of a frame. The raw values are part of the wire protocol.
 package enum FrameType: UInt8, Sendable, CaseIterable {
-  /// The first frame of each side: versions, features, cluster, who speaks, limits.
+  /// The first frame in each direction. Carries versions, features, the cluster ID, the sender's
+  /// identity and limits.
   case hello = 1
   case request = 2
   case response = 3
-  /// A part of a long answer; `end` closes it.
+  /// One part of a long response, which is terminated by `end`.
   case data = 4
   case end = 5
-  /// The requester no longer wants the answer on this stream.
+  /// The requester no longer wants the response on this stream.
   case cancel = 6
-  /// More bytes of `data` may be sent on this stream.
+  /// Flow control: allows more `data` bytes to be sent on this stream.
   case window = 7
   case ping = 8
   case pong = 9
-  /// The connection is about to close, and why.
+  /// Announces that the connection is about to close, and gives the reason.
   case goaway = 10
-  /// What one node sends to another in one turn. Always with a checksum.
+  /// The messages from one node to another in one event loop iteration. Always checksummed.
   case peer = 11
-  /// What nodes tell each other about who is up, where datagrams do not do (`GossipMessage`).
+  /// A `GossipMessage` of the failure detector, sent over the connection if datagrams do not get
+  /// through.
   case gossip = 12
-  /// u64: the position up to which the sender's log is durable. Between nodes.
+  /// A u64 with the position up to which the sender's log is durable. Sent only between nodes.
   case position = 13
 }
 
-/// Bits of a frame's header. A bit that this version does not know is refused, since it may change
-/// what the payload means.
+/// The flags in a frame header. A frame with an unknown flag is rejected, because the flag may
+/// change the meaning of the payload.
 package struct FrameFlags: OptionSet, Hashable, Sendable {
   package let rawValue: UInt16
   package init(rawValue: UInt16) { self.rawValue = rawValue }
@@ -37,10 +39,10 @@ package struct FrameFlags: OptionSet, Hashable, Sendable {
   static var known: FrameFlags { .checksum }
 }
 
-/// One frame of the native protocol, as received:
+/// A received frame of the native protocol:
 ///
-///     u32 length of what follows | u8 version | u8 type | u16 flags | u32 stream | payload
-///     | u64 XXH3-64 of all before it, where flag bit 0 is set
+///     u32 length of the rest | u8 version | u8 type | u16 flags | u32 stream | payload
+///     | u64 XXH3-64 of all preceding bytes, if flag bit 0 is set
 ///
 /// The payload is a slice of the buffer that was read from the socket.
 package struct Frame: Hashable, Sendable {
@@ -58,9 +60,10 @@ package struct Frame: Hashable, Sendable {
 
   package static var version: UInt8 { 1 }
   static var lengthSize: Int { 4 }
-  /// Length, version, type, flags, stream.
+  /// Combined size of the length, version, type, flags and stream fields.
   package static var headerSize: Int { 12 }
   package static var checksumSize: Int { 8 }
-  /// The longest payload of a frame within `Limits.frameBytes`, with or without a checksum.
+  /// Maximum payload size that keeps a frame within `Limits.frameBytes`, with or without a
+  /// checksum.
   package static var payloadLimit: Int { Limits.frameBytes - headerSize - checksumSize }
 }

@@ -1,23 +1,24 @@
 package import KVBase
 
-/// Turns the bytes of a connection into frames.
+/// Splits a connection's byte stream into frames.
 ///
 ///     decoder.feed(chunk)
 ///     while let frame = try decoder.next() { … }
 ///
-/// A frame that lies within one chunk is a slice of it. One that spans chunks is gathered in a
-/// buffer that grows with what arrives, never by what its length announces, and never beyond
-/// `limit`. An error is final: the connection's bytes have no known meaning from there on.
+/// A frame that lies within one chunk is a slice of that chunk. A frame that spans chunks is
+/// assembled in a buffer that grows only as bytes arrive, regardless of the declared length, and
+/// never beyond `limit`. An error is permanent, because the rest of the stream can no longer be
+/// interpreted.
 package struct FrameDecoder: Sendable {
-  /// A frame above this many bytes, its length field included, is refused. A server keeps it small
-  /// until it has seen HELLO.
+  /// Maximum frame size in bytes, including the length field. Larger frames are rejected. A server
+  /// keeps this limit small until it has received HELLO.
   package var limit: Int
-  /// Whether a frame without a checksum is refused. Peer frames need one in any case.
+  /// Whether to reject frames without a checksum. Peer frames always require one.
   package var requiresChecksums: Bool
 
   private var chunk = Bytes()
   private var offset = 0
-  /// The beginning of a frame whose rest has not arrived.
+  /// The bytes received so far of an incomplete frame.
   private var partial: [UInt8] = []
   private var failure: WireError?
 
@@ -27,13 +28,14 @@ package struct FrameDecoder: Sendable {
     self.requiresChecksums = requiresChecksums
   }
 
-  /// Bytes held for a frame that is not complete. For tests: what bounds them.
+  /// Bytes buffered for an incomplete frame. For tests: checks that buffering is bounded.
   package var bufferedBytes: Int { partial.count + chunk.count - offset }
 
-  /// Memory taken for a frame that spans chunks. For tests: what bounds it.
+  /// Memory reserved for a frame that spans chunks. For tests: checks that it is bounded.
   package var reservedBytes: Int { partial.capacity }
 
-  /// Gives it what was read. Every frame of the chunk before must have been taken.
+  /// Supplies the next chunk read from the socket. All frames of the previous chunk must have been
+  /// consumed.
   package mutating func feed(_ bytes: Bytes) {
     guard failure == nil else { return }
     precondition(offset == chunk.count, "\(chunk.count - offset) bytes of the last chunk not taken")
@@ -41,7 +43,8 @@ package struct FrameDecoder: Sendable {
     offset = 0
   }
 
-  /// The next frame; `nil` where more bytes are needed. After an error, that error again.
+  /// Returns the next frame, or `nil` if more bytes are needed. After an error, throws the same
+  /// error again.
   package mutating func next() throws(WireError) -> Frame? {
     if let failure { throw failure }
     do {
@@ -58,7 +61,7 @@ package struct FrameDecoder: Sendable {
   private mutating func takeFromChunk() throws(WireError) -> Frame? {
     let rest = chunk[offset..<chunk.count]
     guard let size = try checkedSize(of: rest), rest.count >= size else {
-      // Copied, so that a few bytes do not hold on to the whole chunk.
+      // Copy the remainder, so that a few bytes do not keep the whole chunk alive.
       if !rest.isEmpty { partial.append(contentsOf: rest.array) }
       releaseChunk()
       return nil
@@ -79,7 +82,7 @@ package struct FrameDecoder: Sendable {
     return try decode(whole)
   }
 
-  /// Moves bytes of the chunk into `partial` until it has `count`.
+  /// Moves bytes from the chunk into `partial` until `partial` holds `count` bytes.
   private mutating func gather(upTo count: Int) {
     let moved = min(count - partial.count, chunk.count - offset)
     guard moved > 0 else { return }
@@ -95,8 +98,9 @@ package struct FrameDecoder: Sendable {
     offset = 0
   }
 
-  /// The size of the frame that begins here, length field included; `nil` where less than a header
-  /// is there. What can be refused is refused as soon as its field has arrived.
+  /// Returns the size of the frame at the start of `bytes`, including the length field, or `nil` if
+  /// the header is incomplete. An invalid frame is rejected as soon as the offending field has
+  /// arrived.
   private func checkedSize(of bytes: Bytes) throws(WireError) -> Int? {
     guard bytes.count >= Frame.lengthSize else { return nil }
     let size = Frame.lengthSize + Int(bytes.load(UInt32.self, at: 0))
@@ -129,7 +133,7 @@ package struct FrameDecoder: Sendable {
     return (type, flags)
   }
 
-  /// A whole frame, whose header `checkedSize` has passed.
+  /// Decodes a complete frame whose header has passed `checkedSize`.
   private func decode(_ bytes: Bytes) throws(WireError) -> Frame {
     let (type, flags) = try checkedHeader(of: bytes)
     var end = bytes.count

@@ -1,20 +1,21 @@
 package import KVBase
 
-/// Where a frame that is being written begins in its writer.
+/// The start of an unfinished frame in its writer.
 package struct FramePosition: Sendable {
   let start: Int
   let checksummed: Bool
 }
 
-/// Writes frames straight into a connection's outgoing bytes: the header with a hole for the
-/// length, then the payload by the caller, then length and checksum. No payload is copied.
+/// Encodes frames directly into a connection's output buffer, without copying the payload. `begin`
+/// writes the header with a placeholder length, the caller appends the payload, and `end` fills in
+/// the length and appends the checksum.
 ///
 ///     let position = FrameEncoder.begin(.response, stream: 7, into: &writer)
 ///     response.encode(into: &writer)
 ///     FrameEncoder.end(position, into: &writer)
 package enum FrameEncoder {
-  /// Appends the header. Every `begin` is followed by one `end` or `abandon` on the same writer,
-  /// before the next `begin`.
+  /// Appends the frame header. Must be matched by one `end` or `abandon` on the same writer before
+  /// the next frame is started.
   package static func begin(
     _ type: FrameType, stream: UInt32, flags: FrameFlags = .checksum, into writer: inout ByteWriter
   ) -> FramePosition {
@@ -29,7 +30,8 @@ package enum FrameEncoder {
     return position
   }
 
-  /// Fills in the length and appends the checksum. The payload is at most `Frame.payloadLimit`.
+  /// Fills in the length and appends the checksum. The payload must not exceed
+  /// `Frame.payloadLimit`.
   package static func end(_ position: FramePosition, into writer: inout ByteWriter) {
     let payload = payloadCount(position, in: writer)
     precondition(
@@ -41,7 +43,7 @@ package enum FrameEncoder {
     if position.checksummed { writer.append(writer.checksum(from: position.start)) }
   }
 
-  /// Takes back what was written since `begin`: for a payload that turned out not to fit.
+  /// Removes the unfinished frame from the writer. Used if the payload turns out to be too large.
   package static func abandon(_ position: FramePosition, in writer: inout ByteWriter) {
     precondition(
       position.start <= writer.count, "frame at \(position.start) of \(writer.count) bytes")
@@ -53,7 +55,7 @@ package enum FrameEncoder {
     writer.count - position.start - Frame.headerSize
   }
 
-  /// A whole frame at once.
+  /// Appends a complete frame.
   package static func append(_ frame: Frame, into writer: inout ByteWriter) {
     let position = begin(frame.type, stream: frame.stream, flags: frame.flags, into: &writer)
     writer.append(raw: frame.payload)

@@ -1,48 +1,49 @@
 package import KVBase
 
-/// The payload of a HELLO frame, the first on every connection in both directions.
+/// The payload of a HELLO frame, which each side sends first on every connection.
 package struct Hello: Hashable, Sendable {
   package enum Role: UInt8, Sendable { case client = 0, node = 1 }
 
-  /// How far a node has come on its way into a cluster.
+  /// How far a node has progressed in bootstrapping or joining a cluster.
   package enum Standing: UInt8, Sendable {
-    /// Its replica of the meta group has entered a term, or it knows its cluster.
+    /// The node's meta group replica has entered a term, or the node knows its cluster.
     case begun = 0
-    /// It holds no replica, durably: it may have lost its disk, and asks to be let in.
+    /// The node has no durable replica and is asking to be admitted. It may have lost its disk.
     case blank = 1
-    /// It holds its replica of the meta group, which has entered no term.
+    /// The node has a meta group replica that has not entered any term.
     case unbegun = 2
   }
 
-  /// A feature: the sender joins a cluster that was there before it.
+  /// Feature bit: the sender is joining an existing cluster.
   package static let joins: UInt32 = 1
-  /// A feature: HELLO has `starts`, and the sender understands POSITION frames.
+  /// Feature bit: the HELLO includes `starts`, and the sender understands POSITION frames.
   package static let comparesStarts: UInt32 = 1 << 8
 
   package static let protocolVersion: UInt16 = 7
 
   package var role: Role
-  /// The lowest and highest version of the protocol that the sender speaks.
+  /// The range of protocol versions that the sender supports.
   package var lowestVersion: UInt16 = Hello.protocolVersion
   package var highestVersion: UInt16 = Hello.protocolVersion
   package var features: UInt32 = 0
-  /// 0: not known (yet).
+  /// 0 if the sender does not know the cluster ID yet.
   package var clusterID: UInt64
-  // What follows is 0 from a client.
-  /// Of what creates a cluster: ids, partitions, replication, mode. Equal on all its nodes.
+  // Clients send 0 in the following fields.
+  /// Digest of the settings that the cluster is created with: node IDs, partitions, replication and
+  /// mode. It is the same on all nodes of a cluster.
   package var creationDigest: UInt64
   package var node: NodeID
   package var incarnation: UInt64
   package var standing: Standing
   package var frameBytes: UInt32 = UInt32(Limits.frameBytes)
   package var software: String
-  /// Where the sender serves, `host:port`; empty from a client.
+  /// The `host:port` at which the sender serves. Empty for a client.
   package var address: String
-  /// Of the sender's data directory, with the feature `comparesStarts`.
+  /// The start history of the sender's data directory. Sent only with the feature `comparesStarts`.
   package var starts = StartHistory()
 
   package var isBlank: Bool { standing == .blank }
-  /// There is a version of the protocol that both sides speak.
+  /// Whether the sender supports this build's protocol version.
   package var speaksThisVersion: Bool {
     lowestVersion <= Hello.protocolVersion && highestVersion >= Hello.protocolVersion
   }
@@ -61,10 +62,10 @@ package struct Hello: Hashable, Sendable {
     self.address = address
   }
 
-  /// u8 role, u16 lowest, u16 highest version, u32 features, u64 cluster, u64 digest, u32 node,
-  /// u64 incarnation, u8 standing, u32 frame limit, short software, short address, and the starts
-  /// where a feature says so. Bytes after these are passed over, so that later versions can say
-  /// more.
+  /// Encoding: u8 role, u16 lowest version, u16 highest version, u32 features, u64 cluster, u64
+  /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, short software,
+  /// short address, and the start history if `comparesStarts` is set. Trailing bytes are ignored,
+  /// so that later versions can add fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
@@ -107,40 +108,42 @@ package struct Hello: Hashable, Sendable {
   }
 }
 
-/// The payload of a GOAWAY frame: why the sender closes the connection.
+/// The payload of a GOAWAY frame, which explains why the sender is closing the connection.
 package struct Goaway: Hashable, Sendable {
-  /// What a program can conclude. The numbers are the wire's.
+  /// The machine-readable reason. The raw values are part of the wire protocol.
   package enum Reason: UInt8, Hashable, Sendable, CaseIterable {
-    /// None of the others, or one of a later version.
+    /// No specific reason, or a reason defined by a later version.
     case unspecified = 0
-    /// The sender's process ends in good order.
+    /// The sender is shutting down gracefully.
     case shuttingDown = 1
-    /// There was no HELLO in time.
+    /// The sender did not receive a HELLO in time.
     case noHello = 2
     case protocolViolation = 3
-    /// There is no version of the protocol that both sides speak.
+    /// The two sides have no protocol version in common.
     case version = 4
-    /// The sender serves as many clients as it can.
+    /// The sender has reached its limit of clients.
     case tooManyClients = 5
     case wrongCluster = 6
-    /// The other node is not among the sender's peers.
+    /// The receiver is not one of the sender's peers.
     case notAMember = 7
-    /// The two nodes were started to create different clusters.
+    /// The two nodes were started with different cluster creation settings.
     case creationDiffers = 8
-    /// The other node's id is known with another incarnation: it has lost its disk. Final: it must
-    /// stop.
+    /// The receiver's node ID is registered with a different data directory ID, so the receiver has
+    /// lost its disk. This is permanent, and the receiver must stop.
     case wipedDisk = 9
-    /// The sender does not know yet whether the other node, which is blank, was a member before.
+    /// The receiver has an empty data directory, and the sender cannot tell yet whether it was a
+    /// member before.
     case cannotJudgeYet = 10
-    /// The other node has another id than was expected there, or the sender's own.
+    /// The receiver's node ID is not the one expected at that address, or is the sender's own ID.
     case wrongNode = 11
-    /// The other node's data directory is an older copy, or is run twice. Final: it must stop.
+    /// The receiver's data directory was rolled back to an older copy, or is in use by two
+    /// processes. This is permanent, and the receiver must stop.
     case wentBack = 12
 
     /// Whether the refused node must stop, because waiting cannot change the decision.
     package var isFinal: Bool { self == .wipedDisk || self == .notAMember || self == .wentBack }
 
-    /// The status code that goes with it.
+    /// The status code that corresponds to this reason.
     package var code: StatusCode {
       switch self {
       case .unspecified: .unknown
@@ -166,7 +169,7 @@ package struct Goaway: Hashable, Sendable {
     self.init(reason.code, reason, message)
   }
 
-  /// For no particular reason.
+  /// Creates a GOAWAY with the reason `unspecified`.
   package init(_ code: StatusCode, _ message: String) { self.init(code, .unspecified, message) }
 
   private init(_ code: StatusCode, _ reason: Reason, _ message: String) {
@@ -175,7 +178,7 @@ package struct Goaway: Hashable, Sendable {
     self.message = message
   }
 
-  /// u8 status code, u8 reason, short message.
+  /// Encoding: u8 status code, u8 reason, short message.
   package func encode(into writer: inout ByteWriter) {
     writer.append(code.rawValue)
     writer.append(reason.rawValue)

@@ -1,22 +1,23 @@
 package import KVBase
 
-/// What a node's failure detector knows of another node.
+/// The failure detector's view of another node.
 package struct MemberReport: Hashable, Sendable {
   package var liveness = Liveness.unknown
-  /// Milliseconds since it stands so.
+  /// Milliseconds since `liveness` last changed.
   package var sinceMilliseconds: UInt64 = 0
-  /// Of a thousand parts of time, those in which its loop was busy.
+  /// The node's event loop utilization, 0 to 1000.
   package var load: UInt16 = 0
-  /// How far its clock is ahead; `nil`: it was not asked yet.
+  /// How far the node's clock is ahead of the local clock, or `nil` if that has not been measured
+  /// yet.
   package var clockAheadMilliseconds: Int64?
   package var roundTripMicroseconds: UInt32 = 0
-  /// It answers over connections only: datagrams to it or from it get lost.
+  /// Whether the node responds only over TCP, because datagrams to or from it are being lost.
   package var losesDatagrams = false
 
   package init() {}
 
-  /// u8 liveness, u64 since, u16 load, u8 whether the clock is known, i64 clock ahead, u32 round
-  /// trip, u8 whether datagrams get lost.
+  /// Encoding: u8 liveness, u64 since, u16 load, u8 whether the clock offset is known, i64 clock
+  /// offset, u32 round trip, u8 whether datagrams are lost.
   package func encode(into writer: inout ByteWriter) {
     writer.append(liveness.rawValue)
     writer.append(sinceMilliseconds)

@@ -1,6 +1,7 @@
 internal import KVBase
 
-/// A sentence for a person: cut where it is too long, and never a reason to refuse the rest.
+/// Encoding of human-readable messages. A message that is too long is truncated, and invalid UTF-8
+/// never causes the enclosing payload to be rejected.
 extension ByteWriter {
   mutating func append(message text: String) {
     append(short: Bytes(Array(text.utf8.prefix(Limits.errorMessageBytes))))

@@ -1,18 +1,18 @@
 package import KVBase
 
-/// What one node says of itself, for `kvctl status`.
+/// A node's report of its own state, for `kvctl status`.
 package struct NodeReport: Hashable, Sendable {
   package struct Group: Hashable, Sendable {
     package var group: GroupID
     package var role: RaftRole
     package var term: Term
-    /// 0: none known.
+    /// 0 if no leader is known.
     package var leader: NodeID
     package var commit: LogIndex
     package var applied: LogIndex
     package var last: LogIndex
     package var base: LogIndex
-    /// The digest of everything applied, as of `applied`.
+    /// The digest of all entries up to `applied`.
     package var digest: UInt64
 
     package init(
@@ -35,16 +35,16 @@ package struct NodeReport: Hashable, Sendable {
     package enum Link: UInt8, Sendable {
       case lost = 0
       case connected = 1
-      /// There is none: the peer last came with another data directory than the one that it is a
-      /// member with.
+      /// There is no link, because the peer last connected with a different data directory from the
+      /// one registered for it.
       case refused = 2
     }
 
     package var node: NodeID
     package var link: Link
-    /// Milliseconds since it was connected, or not.
+    /// Milliseconds since the peer last connected or disconnected.
     package var sinceMilliseconds: UInt64
-    /// What the failure detector says.
+    /// The failure detector's view of the peer.
     package var member = MemberReport()
 
     package init(node: NodeID, link: Link, sinceMilliseconds: UInt64) {
@@ -60,15 +60,17 @@ package struct NodeReport: Hashable, Sendable {
   package var epoch: Epoch
   package var version: String
   package var uptimeMilliseconds: UInt64
-  /// Bytes of the node's log that are kept, and of its state on disk and in memory tables.
+  /// Retained size of the node's log. `stateBytes` is the size of its state, on disk and in
+  /// memtables.
   package var logBytes: UInt64
   package var stateBytes: UInt64
   package var clientConnections: UInt32
-  /// Of a thousand parts of time, those in which its loop was busy.
+  /// Event loop utilization, 0 to 1000.
   package var load: UInt16
   package var groups: [Group]
   package var peers: [Peer]
-  /// While the node can't serve: for whom it waits, and why. Empty: for nobody.
+  /// If the node cannot serve yet, describes which nodes it is waiting for and why. Otherwise
+  /// empty.
   package var waitsFor: String
   package var quorum: QuorumReport
   package var replicas: ReplicaReport
@@ -188,14 +190,14 @@ extension NodeReport.Group {
   }
 }
 
-/// Whether a node can serve: for `kvctl health` and for scripts that wait.
+/// Whether a node is able to serve. Used by `kvctl health` and by scripts that wait for a node.
 package struct HealthReport: Hashable, Sendable {
   package var node: NodeID
-  /// Groups of this node that know a leader, and all.
+  /// Number of this node's groups that know their leader. `groups` is the total.
   package var groupsWithLeader: UInt32
   package var groups: UInt32
   package var isShuttingDown: Bool
-  /// As in `NodeReport`.
+  /// See `NodeReport.waitsFor`.
   package var waitsFor: String
 
   package init(
@@ -209,7 +211,8 @@ package struct HealthReport: Hashable, Sendable {
     self.waitsFor = waitsFor
   }
 
-  /// A node that has not been let in holds no group, not even the meta group.
+  /// Requires at least one group, because a node that has not been admitted has none, not even the
+  /// meta group.
   package var isReady: Bool { groups > 0 && groupsWithLeader == groups && !isShuttingDown }
 
   package func encode(into writer: inout ByteWriter) {

@@ -1,23 +1,24 @@
 package import KVBase
 package import KVQuorum
 
-/// What an answer from an ap keyspace says of how it came about.
+/// Describes how a request to an ap keyspace was served. Included in the reply.
 package struct QuorumReceipt: Hashable, Sendable {
-  /// As it was served: `one`, `quorum`, `all`, or `session`.
+  /// The level at which the request was served: `one`, `quorum`, `all` or `session`.
   package var level: Consistency
-  /// Who coordinated it.
+  /// The node that coordinated the request.
   package var node: NodeID
   package var partition: PartitionID
-  /// A write: the version it was given. A read: the latest one found; where the key is absent, the
-  /// time through which the replica is stable.
+  /// For a write, the version assigned to it. For a read, the latest version found or, if the key
+  /// is absent, the replica's stable time.
   package var version: Version
-  /// The coordinator's clock; a client gives the latest it has seen with its next request.
+  /// The coordinator's hybrid clock. A client sends the latest clock that it has seen with its next
+  /// request.
   package var clock: HybridTime
-  /// Replicas that answered, the coordinator's own first.
+  /// The replicas that responded, starting with the coordinator's own.
   package var answered: [NodeID]
-  /// Replicas that a read brought up to date before it was answered.
+  /// The replicas that read repair updated before the read returned.
   package var repaired: [NodeID]
-  /// False: acknowledged before it was synced.
+  /// False if the write was acknowledged before it was synced to disk.
   package var isSynced: Bool
 
   package init(
@@ -34,8 +35,8 @@ package struct QuorumReceipt: Hashable, Sendable {
     self.isSynced = isSynced
   }
 
-  /// u8 level, u32 node, u16 partition, version, u64 clock, u8 whether synced; answered and
-  /// repaired: u8 count, u32 nodes.
+  /// Encoding: u8 level, u32 node, u16 partition, version, u64 clock, u8 whether synced; then the
+  /// responding nodes and the repaired nodes, each as u8 count, u32 nodes.
   package func encode(into writer: inout ByteWriter) {
     writer.append(level.rawValue)
     writer.append(node.rawValue)
@@ -63,11 +64,12 @@ package struct QuorumReceipt: Hashable, Sendable {
   }
 }
 
-/// The values of a key in an ap keyspace: none, one, or, with conflict policy `siblings`, several.
+/// The values of a key in an ap keyspace. There is at most one, unless the conflict policy is
+/// `siblings`.
 package struct FoundValues: Hashable, Sendable {
-  /// By version.
+  /// Sorted by version.
   package var values: [VersionedValue]
-  /// For a write that supersedes them: a `VersionContext`.
+  /// An encoded `VersionContext`. A write that passes it supersedes these values.
   package var context: Bytes
 
   package init(values: [VersionedValue], context: Bytes) {
@@ -75,12 +77,12 @@ package struct FoundValues: Hashable, Sendable {
     self.context = context
   }
 
-  /// Bytes as encoded.
+  /// Encoded size in bytes.
   package var encodedSize: Int {
     values.reduce(4 + context.count) { $0 + Version.encodedSize + 12 + ($1.value?.count ?? 0) }
   }
 
-  /// u16 count; version, u64 expiry, sized value; then the short context.
+  /// Encoding: u16 count; for each value: version, u64 expiry, sized value; then the short context.
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt16(values.count))
     for value in values {
@@ -103,7 +105,7 @@ package struct FoundValues: Hashable, Sendable {
   }
 }
 
-/// A key of a scan, with its values.
+/// A key returned by a scan, with its values.
 package struct FoundKey: Hashable, Sendable {
   package var key: Bytes
   package var found: FoundValues
@@ -114,15 +116,15 @@ package struct FoundKey: Hashable, Sendable {
   }
 }
 
-/// What a request to an ap keyspace may say beside its level.
+/// The options of a request to an ap keyspace, other than its consistency level.
 package struct QuorumTerms: Hashable, Sendable {
-  /// What the write supersedes, as a read gave it.
+  /// The context returned by a read. It identifies the values that this write supersedes.
   package var context: Bytes?
-  /// A put: how long the value lives.
+  /// For a put, how long until the value expires.
   package var timeToLive: TimeAmount?
-  /// The latest clock that the client was told.
+  /// The latest hybrid clock that the client has received.
   package var clock: HybridTime?
-  /// A `session` read: the latest version of the key that the client has written or read.
+  /// For a `session` read, the latest version of the key that the client has written or read.
   package var seen: Version?
 
   package init(

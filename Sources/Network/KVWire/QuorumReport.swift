@@ -1,14 +1,14 @@
 package import KVBase
 
-/// What a node says of its replicas in the ap plane, all partitions together.
+/// The status of a node's ap replicas, aggregated over all partitions.
 package struct QuorumReport: Hashable, Sendable {
-  /// What another node is owed.
+  /// The pending hints for another node.
   package struct Hints: Hashable, Sendable {
     package var node: NodeID
     package var keys: UInt64
-    /// Of their records, approximately.
+    /// Approximate size of the hinted records.
     package var bytes: UInt64
-    /// Since the first of them.
+    /// Time since the first of these hints was stored.
     package var ageMilliseconds: UInt64
 
     package init(node: NodeID, keys: UInt64, bytes: UInt64, ageMilliseconds: UInt64) {
@@ -19,16 +19,15 @@ package struct QuorumReport: Hashable, Sendable {
     }
   }
 
-  /// How far the stable time is behind, of the partition where it is furthest; 0: nothing was
-  /// written that is not stable.
+  /// The largest stable time lag of any partition. 0 if all writes are stable.
   package var stableLagMilliseconds: UInt64
-  /// Deletions that are remembered until all replicas have them.
+  /// Number of tombstones, which are kept until all replicas have them.
   package var deletions: UInt64
-  /// By node.
+  /// Sorted by node ID.
   package var hints: [Hints]
-  /// Findings that want a person: replicas that can't be brought together by themselves.
+  /// Number of problems that need an operator: replicas that cannot converge on their own.
   package var alarms: UInt64
-  /// Why this node coordinates no writes; empty: it does.
+  /// The reason why this node does not coordinate writes, or empty if it does.
   package var quarantine: String
 
   package init(
@@ -42,8 +41,8 @@ package struct QuorumReport: Hashable, Sendable {
     self.quarantine = quarantine
   }
 
-  /// u64 lag, u64 deletions, u64 alarms, u32 count of hints (u32 node, u64 keys, u64 bytes, u64
-  /// age), short message.
+  /// Encoding: u64 lag, u64 tombstones, u64 alarms, u32 count of hints (each u32 node, u64 keys,
+  /// u64 bytes, u64 age), short message.
   package func encode(into writer: inout ByteWriter) {
     writer.append(stableLagMilliseconds)
     writer.append(deletions)

@@ -1,16 +1,16 @@
 package import KVBase
 internal import KVQuorum
 
-/// Asks a replica for the next step of comparing all that the replicas of a partition hold of an ap
-/// keyspace. The request's group names the partition.
+/// Asks a replica to run the next step of a repair, which compares all of an ap keyspace's records
+/// across a partition's replicas. The request's group identifies the partition.
 package struct RepairCommand: Hashable, Sendable {
   package var keyspace: KeyspaceID
-  /// Where the last step ended; `nil`: this is the first one.
+  /// The key at which the previous step ended, or `nil` for the first step.
   package var after: Bytes?
-  /// Nothing is changed.
+  /// If true, the step only compares and changes nothing.
   package var isDryRun: Bool
 
-  /// What is said where it is asked for in a cp keyspace.
+  /// The error message for a repair request on a cp keyspace.
   package static let refusalWithConsensus =
     "the replicas of a cp keyspace are equal by their log: a repair is for ap keyspaces"
 
@@ -20,7 +20,7 @@ package struct RepairCommand: Hashable, Sendable {
     self.isDryRun = isDryRun
   }
 
-  /// u32 keyspace, optional key, u8 dry run.
+  /// Encoding: u32 keyspace, optional key, u8 dry run.
   func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     writer.append(optionalKey: after)
@@ -34,13 +34,14 @@ package struct RepairCommand: Hashable, Sendable {
   }
 }
 
-/// A record of which some replicas hold a value from before the stable time that others do not
-/// have, while nothing later explains that: lost here, or deleted and kept there.
+/// A record that repair cannot resolve. Some replicas hold a value from before the stable time that
+/// the others lack, and no later write explains the difference. Either the other replicas lost the
+/// value, or it was deleted and the holders kept it.
 package struct UndecidedRecord: Hashable, Sendable {
-  /// As `holders` have it.
+  /// The record as stored on `holders`.
   package var held: FoundKey
   package var holders: [NodeID]
-  /// They hold nothing of it, or something older.
+  /// The replicas that lack the record or have an older version of it.
   package var others: [NodeID]
 
   package init(_ held: FoundKey, holders: [NodeID], others: [NodeID]) {
@@ -50,24 +51,25 @@ package struct UndecidedRecord: Hashable, Sendable {
   }
 }
 
-/// What a step of a repair has found and done.
+/// The results of one repair step.
 package struct RepairStep: Hashable, Sendable {
   package var compared: UInt64 = 0
   package var differing: UInt64 = 0
-  /// Merged, and given to those that lacked anything of them.
+  /// Number of records that were merged and sent to the replicas that were missing any part of
+  /// them.
   package var repaired: UInt64 = 0
-  /// Of those that differ: left as they are, since a merge might delete them.
+  /// Number of differing records that were left unchanged, because merging might delete them.
   package var undecided: UInt64 = 0
-  /// Of sums, keys and records that replicas sent each other.
+  /// Bytes of digests, keys and records that the replicas exchanged.
   package var bytes: UInt64 = 0
-  /// The first ones of `undecided`.
+  /// The first few of the records counted in `undecided`.
   package private(set) var records: [UndecidedRecord] = []
-  /// Those that took part, and those that were not reached.
+  /// The replicas that took part. `absent` lists the unreachable ones.
   package var replicas: [NodeID] = []
   package var absent: [NodeID] = []
-  /// The latest clock of the replica that compared.
+  /// The latest hybrid clock of the replica that ran the comparison.
   package var clock = HybridTime.zero
-  /// Where the next step begins; `nil`: this was the last one.
+  /// The key at which the next step starts, or `nil` if this was the last step.
   package var next: Bytes?
 
   package init(next: Bytes? = nil) { self.next = next }
@@ -82,9 +84,10 @@ package struct RepairStep: Hashable, Sendable {
     records.append(record)
   }
 
-  /// u64 compared, differing, repaired, undecided, bytes and clock; nodes that took part, nodes
-  /// that did not; optional next key; list of records: short key, found, nodes that hold it, other
-  /// nodes. Nodes are a u8 count, and u32 each.
+  /// Encoding: u64 each for compared, differing, repaired, undecided, bytes and clock;
+  /// participating nodes; absent nodes; optional next key; list of records, each with short key,
+  /// found values, holder nodes, other nodes. A list of nodes is a u8 count followed by a u32 per
+  /// node.
   func encode(into writer: inout ByteWriter) {
     for count in [compared, differing, repaired, undecided, bytes] { writer.append(count) }
     writer.append(clock.rawValue)
@@ -124,7 +127,7 @@ package struct RepairStep: Hashable, Sendable {
 }
 
 extension ByteWriter {
-  /// u8 count, u32 each.
+  /// Encodes a u8 count followed by a u32 per node.
   mutating func append(nodes: [NodeID]) {
     append(UInt8(clamping: nodes.count))
     for node in nodes.prefix(255) { append(node.rawValue) }

@@ -1,14 +1,16 @@
 package import KVBase
 
-/// What a node's replicas take on its disk, and how fast it takes new ones.
+/// The disk usage of a node's replicas, and the rate at which the node receives new replicas.
 package struct ReplicaReport: Hashable, Sendable {
-  /// By partition, both planes together: an estimate, of what has reached files.
+  /// Estimated size of each partition, cp and ap data combined. Counts only data that has been
+  /// flushed to files.
   package var partitionBytes: [UInt64]
-  /// Of the file system with the data directory.
+  /// Free space on the file system that holds the data directory.
   package var freeBytes: UInt64
-  /// Of snapshots and copies of ap replicas, since the node started.
+  /// Bytes of snapshots and ap replica copies received since the node started.
   package var receivedBytes: UInt64
-  /// The rate that it allows them at present: the map's limit, or less while it is busy.
+  /// The current rate limit for receiving replicas: the limit in the cluster map, or less while the
+  /// node is busy.
   package var bytesPerSecond: UInt64
 
   package init(

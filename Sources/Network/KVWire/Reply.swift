@@ -1,18 +1,18 @@
 package import KVBase
 package import KVCommand
 
-/// The payload of a RESPONSE frame: u8 status code, u8 flags (bit 0: not started); then for OK a
-/// u8 kind and the answer, else u8 reason, u32 leader (0: unknown), u32 retry-after in
-/// milliseconds, u64 creation time to renew with (0: none), short message, u8 whether a
-/// `GroupRoute` follows, and that.
+/// The payload of a RESPONSE frame. It starts with u8 status code, u8 flags (bit 0: not started).
+/// For OK, a u8 kind and the result follow. For an error, the rest is u8 reason, u32 leader (0:
+/// unknown), u32 retry-after in milliseconds, u64 creation time to renew with (0: none), short
+/// message, u8 whether a `GroupRoute` follows, and the route.
 package enum Reply: Sendable {
-  /// The command was applied; the result says what that did.
+  /// The command was applied, and the result describes its effect.
   case applied(CommandResult, Receipt)
   case read(ReadResult, Receipt)
-  /// A put or a delete of an ap keyspace has met its level.
+  /// A put or delete in an ap keyspace has met its consistency level.
   case stored(QuorumReceipt)
   case values(FoundValues, QuorumReceipt)
-  /// In the order of the keys that were asked for.
+  /// The values are in the order of the requested keys.
   case valuesOfKeys([FoundValues], QuorumReceipt)
   case keyPage([FoundKey], more: Bool, QuorumReceipt)
   case map(ClusterView)

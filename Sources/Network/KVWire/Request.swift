@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 internal import KVQuorum
 
-/// Service (high byte) and method (low byte).
+/// A request's method ID. The high byte is the service and the low byte is the method.
 package enum Method: UInt16, Sendable, CaseIterable {
   case get = 0x0101
   case multiGet = 0x0102
@@ -14,12 +14,13 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case repair = 0x0204
 }
 
-/// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag,
-/// u16 length, value; unknown tags are passed over), then the method's body.
+/// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
+/// length, value; unknown tags are ignored), then the method's body.
 package struct Request: Sendable {
   package enum Body: Sendable {
     case read(ReadCommand)
-    /// The command, and its bytes as they stand in the frame: they go to the log unchanged.
+    /// The decoded command and its encoding from the frame. The encoded bytes are appended to the
+    /// log unchanged.
     case mutate(Command, encoded: Bytes)
     case map
     case status
@@ -28,19 +29,19 @@ package struct Request: Sendable {
   }
 
   package var body: Body
-  /// Time left when the request was sent.
+  /// The time remaining when the request was sent.
   package var deadline: TimeAmount?
   package var consistency: Consistency?
-  /// The version of the group's replica set that the client routed by.
+  /// The epoch of the replica set that the client used to route the request.
   package var epoch: Epoch?
-  /// For session reads: what must be applied first.
+  /// For a session read, the index that the replica must have applied first.
   package var after: LogIndex?
-  /// For stale reads.
+  /// For a stale read, the maximum acceptable staleness.
   package var maximumAge: TimeAmount?
-  /// For what has no key to derive it from: the group of a scan or a repair, and that of a
-  /// session's end.
+  /// The target group of a request that has no key to route by: a scan, a repair or the end of a
+  /// client session.
   package var group: GroupID?
-  /// For ap keyspaces.
+  /// Options for a request to an ap keyspace.
   package var quorum: QuorumTerms?
 
   package init(
@@ -175,7 +176,7 @@ extension Request {
     case .group: group = GroupID(try reader.read(UInt32.self))
     case .context: quorum = with { $0.context = reader.readRest() }
     case .timeToLive:
-      // A longer life than the clock has is one without an end.
+      // Cap the value. A time to live beyond the clock's range means that the value never expires.
       let life = TimeAmount.microseconds(min(try reader.read(UInt64.self), UInt64.max / 1000))
       quorum = with { $0.timeToLive = life }
     case .clock:
@@ -195,7 +196,7 @@ extension Request {
     return terms
   }
 
-  /// A length of time of at most a day: more counts as a day.
+  /// Decodes a duration in microseconds, capped at one day.
   private static func microseconds(_ reader: inout ByteReader) throws(WireError) -> TimeAmount {
     .microseconds(min(try reader.read(UInt64.self), 86_400_000_000))
   }
@@ -211,9 +212,9 @@ extension ReadCommand {
     }
   }
 
-  /// get: u32 keyspace, short key. multi-get: u32 keyspace, u32 count, short keys. scan: u32
-  /// keyspace, short from, u8 whether there is an end, short end, u8 descending, u8 keys only,
-  /// u32 limit.
+  /// Encoding of a get: u32 keyspace, short key. Multi-get: u32 keyspace, u32 count, short keys.
+  /// Scan: u32 keyspace, short from, u8 whether there is an end, short end, u8 descending, u8 keys
+  /// only, u32 limit.
   func encode(into writer: inout ByteWriter) {
     switch self {
     case .pending(let read): read.encode(into: &writer)

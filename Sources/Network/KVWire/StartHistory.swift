@@ -1,32 +1,32 @@
 package import KVBase
 
-/// The latest starts of a data directory. Two copies of a directory share the starts from before
-/// the copy was taken, and no later one.
+/// The most recent times that a node was started on a data directory. Two copies of a directory
+/// share the starts from before the copy was made, but no later ones.
 package struct StartHistory: Hashable, Sendable {
   package struct Start: Hashable, Sendable {
-    /// Drawn at random.
+    /// A random number that identifies this start.
     package var nonce: UInt64
-    /// Where the log ended when the process began.
+    /// The end of the log when the process started.
     package var logEnd: LogPosition
   }
 
-  /// How many starts there were: the number of the latest one.
+  /// Total number of starts, which is also the number of the latest start.
   package private(set) var count: UInt64 = 0
-  /// Oldest first, `Limits.rememberedStarts` at most.
+  /// The most recent starts, oldest first. At most `Limits.rememberedStarts` are kept.
   package private(set) var latest: [Start] = []
 
   package init() {}
 
-  /// Adds a start. It must be durable before another node hears of it.
+  /// Records a new start. It must be durable before any other node learns about it.
   package mutating func begin(nonce: UInt64, logEnd: LogPosition) {
     if latest.count == Limits.rememberedStarts { latest.removeFirst() }
     latest.append(Start(nonce: nonce, logEnd: logEnd))
     count += 1
   }
 
-  /// Whether the directory lacks something that was durable at `position` in the start with this
-  /// number and nonce. Every later start must have found the log at least that long: what a copy
-  /// writes afterwards makes up for nothing.
+  /// Whether the directory is missing data that was durable at `position` during the start with
+  /// this number and nonce. Every later start must have found the log at least that long, so a
+  /// rolled-back copy cannot hide the loss by writing more.
   package func lacks(start number: UInt64, nonce: UInt64, position: LogPosition) -> Bool {
     guard number <= count else { return true }
     let later = Int(min(count - number, UInt64(latest.count)))
@@ -34,7 +34,7 @@ package struct StartHistory: Hashable, Sendable {
     return latest.suffix(later).contains { $0.logEnd < position }
   }
 
-  /// u64 count; for each of the latest, u64 nonce and u64 end of the log.
+  /// Encoding: u64 count; then for each of the latest starts, u64 nonce and u64 end of the log.
   package func encode(into writer: inout ByteWriter) {
     writer.append(count)
     for start in latest {

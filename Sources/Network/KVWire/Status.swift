@@ -1,6 +1,6 @@
 package import KVBase
 
-/// The status codes of gRPC, by number.
+/// The gRPC status codes, with the same numbers.
 package enum StatusCode: UInt8, Sendable, CaseIterable {
   case ok = 0
   case cancelled = 1
@@ -21,47 +21,48 @@ package enum StatusCode: UInt8, Sendable, CaseIterable {
   case unauthenticated = 16
 }
 
-/// Why a request was refused, for programs.
+/// The machine-readable reason why a request failed.
 package enum Reason: UInt8, Sendable, CaseIterable {
   case none = 0
-  /// Another replica leads; `leader` says which, where it is known.
+  /// Another replica is the leader. `leader` identifies it, if known.
   case notLeader = 1
   /// No leader is known yet; an election may be under way.
   case noLeader = 2
-  /// No majority has been heard from for two election time-outs.
+  /// The replica has not heard from a majority for two election timeouts.
   case noQuorum = 3
   /// This node holds no replica of the group.
   case notReplica = 4
-  /// The client knows a newer cluster map than this node.
+  /// The client has a newer cluster map than this node.
   case mapBehind = 5
-  /// The request's time was over before it was begun.
+  /// The request's deadline passed before the node started processing it.
   case expired = 6
-  /// A limit was reached; try again after `retryAfter`.
+  /// A limit was reached; retry after `retryAfter`.
   case overloaded = 7
   case shuttingDown = 8
   case unknownKeyspace = 9
-  /// It was appended to the log and leadership was lost: it may yet take effect.
+  /// The request was appended to the log, but then the node lost leadership. The request may still
+  /// take effect.
   case leadershipLost = 10
-  /// The keyspace's mode does not have this level or operation.
+  /// The keyspace's mode does not support this consistency level or operation.
   case wrongMode = 11
   case malformed = 12
-  /// A `stale` read with a maximum age that this replica does not meet.
+  /// The replica is staler than the maximum age of a `stale` read allows.
   case tooOld = 13
-  /// The node has not met a majority of its peers since it was created.
+  /// The node has not contacted a majority of its peers since it was created.
   case starting = 14
-  /// The client's creation time is ahead of the leader's clock by more than
-  /// `Limits.creationAheadMilliseconds`; `renewAt` says which one is admitted.
+  /// The client's creation time is more than `Limits.creationAheadMilliseconds` ahead of the
+  /// leader's clock. `renewAt` gives a creation time that is accepted.
   case createdAhead = 15
-  /// A clock is too far from the others' for versions to be given or taken.
+  /// The clock skew is too large for versions to be assigned or accepted.
   case clock = 16
 }
 
-/// Where the requests of one group go, by the map of the answering node: what a client needs that
-/// was routed by an older one.
+/// The route to one group, according to the responding node's cluster map. It lets a client with an
+/// older map reroute its request.
 package struct GroupRoute: Hashable, Sendable {
   package struct Node: Hashable, Sendable {
     package var id: NodeID
-    /// `host:port`.
+    /// The node's `host:port`.
     package var address: String
 
     package init(id: NodeID, address: String) {
@@ -71,9 +72,9 @@ package struct GroupRoute: Hashable, Sendable {
   }
 
   package var group: GroupID
-  /// Of the group's replica set.
+  /// The epoch of the group's replica set.
   package var epoch: Epoch
-  /// The preferred leader first.
+  /// The group's replicas, with the preferred leader first.
   package var replicas: [Node]
 
   package init(group: GroupID, epoch: Epoch, replicas: [Node]) {
@@ -82,7 +83,7 @@ package struct GroupRoute: Hashable, Sendable {
     self.replicas = replicas
   }
 
-  /// u32 group, u64 epoch, u32 count; u32 node, short address.
+  /// Encoding: u32 group, u64 epoch, u32 count; then for each replica u32 node, short address.
   func encode(into writer: inout ByteWriter) {
     writer.append(group.rawValue)
     writer.append(epoch.rawValue)
@@ -107,21 +108,22 @@ package struct GroupRoute: Hashable, Sendable {
   }
 }
 
-/// An answer that is not OK.
+/// An error response.
 package struct Failure: Error, Hashable, Sendable {
   package var code: StatusCode
   package var reason: Reason
-  /// True: nothing was done and nothing will be, so a retry is safe whatever the request was.
+  /// True if the request has had no effect and never will, so that any kind of request is safe to
+  /// retry.
   package var notStarted: Bool
-  /// What failed, why, and what to do.
+  /// A human-readable description of what failed, why, and what to do about it.
   package var message: String
   package var leader: NodeID?
-  /// Zero: no advice.
+  /// How long to wait before retrying. Zero means no recommendation.
   package var retryAfter: TimeAmount
-  /// With `createdAhead`: the creation time, in ms since 1970, that a new client id is to have;
-  /// else 0.
+  /// With `createdAhead`, the creation time to use for a new client ID, in milliseconds since 1970.
+  /// Otherwise 0.
   package var renewAt: UInt64
-  /// Where the request should have gone; `nil`: it came to the right place.
+  /// The correct route if the request was misrouted, and `nil` otherwise.
   package var route: GroupRoute?
 
   package init(

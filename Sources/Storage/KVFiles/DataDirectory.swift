@@ -1,16 +1,18 @@
 package import KVBase
 
-/// A node's data directory: `identity`, `LOCK`, `announcement`, `history`, `log/`, `state/`. What
-/// does not belong to this node is refused before anything is written.
+/// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`, `log/`
+/// and `state/`. A directory that does not belong to this node is rejected before anything is
+/// written to it.
 package struct DataDirectory {
   package let path: String
   package var identity: Identity
-  /// Made by this start.
+  /// Whether this start of the node created the data directory.
   package let isNew: Bool
   private let lock: Int32
 
-  /// Locks the directory for this process, and makes it where there is none. `difference` says with
-  /// which settings a directory of another creation digest was made, where that is known.
+  /// Locks the directory for this process, creating it if necessary. If the directory has a
+  /// different creation digest, `difference` describes the settings that it was created with, or
+  /// returns `nil` if they are unknown.
   package static func open(
     _ path: String, node: NodeID, creationDigest: UInt64, incarnation: @autoclosure () -> UInt64,
     difference: (_ recordedDigest: UInt64) -> String? = { _ in nil }
@@ -22,7 +24,8 @@ package struct DataDirectory {
       throw .damaged(
         "\(path) holds a log or a state but no identity: \(DirectoryAdvice.lostIdentity)")
     }
-    // A file of that name alone may be anybody's.
+    // A file named `identity` could belong to another program, so also require node data or the
+    // magic number.
     if let found, holdsData || IdentityFormat.isMarked(found) {
       let identity = try IdentityFormat.decode(found, file: file)
       guard identity.node == node else {
@@ -30,7 +33,7 @@ package struct DataDirectory {
           "\(path) belongs to node \(identity.node.rawValue), and this is node \(node.rawValue): "
             + "\(DirectoryAdvice.otherNode)")
       }
-      // Once the cluster is formed, its map says what it is, whatever the flags say.
+      // After bootstrap, the cluster map defines these settings and the flags are ignored.
       guard identity.clusterID != 0 || identity.creationDigest == creationDigest else {
         throw .foreign(
           "\(path) was made by a start with "
@@ -41,7 +44,8 @@ package struct DataDirectory {
       return DataDirectory(
         path: path, identity: identity, isNew: false, lock: try acquireLock(path))
     }
-    // What an interrupted first start leaves, and what a file system keeps in its root.
+    // Ignore `LOCK`, which an interrupted first start leaves behind, and `lost+found`, which exists
+    // in the root of a file system.
     let stranger = try Files.names(in: path).first { !["LOCK", "lost+found"].contains($0) }
     if let stranger {
       throw .foreign(
@@ -55,7 +59,7 @@ package struct DataDirectory {
     return DataDirectory(path: path, identity: identity, isNew: true, lock: lock)
   }
 
-  /// Whether the directory is that of a node which knows its cluster.
+  /// Whether `path` is the data directory of a node that has recorded its cluster ID.
   package static func hasJoined(_ path: String) -> Bool {
     guard let found = try? Files.read(path + "/identity", limit: 4096),
       let identity = try? IdentityFormat.decode(found, file: path)
@@ -63,13 +67,13 @@ package struct DataDirectory {
     return identity.clusterID != 0
   }
 
-  /// Whether there is something in the directory, and no node has put it there.
+  /// Whether the directory contains files but is not a node's data directory.
   package static func isForeign(_ path: String) -> Bool {
     guard let names = try? Files.names(in: path), !names.contains("identity") else { return false }
     return names.contains { !["LOCK", "lost+found"].contains($0) }
   }
 
-  /// Throws where the directory can't be made or written, or is in use.
+  /// Throws if the directory cannot be created, is not writable, or is in use.
   package static func checkAccess(_ path: String) throws(StorageError) {
     try Files.makeDirectory(path)
     Files.unlock(try acquireLock(path))
@@ -82,22 +86,22 @@ package struct DataDirectory {
     return lock
   }
 
-  /// Writes the identity of a new directory: the last step of making one, so that a directory with
-  /// an identity is whole.
+  /// Writes the identity file. This is the last step of creating a data directory, so a directory
+  /// with an identity file is always complete.
   package func commit() throws(StorageError) {
     try Files.replace("identity", in: path, with: IdentityFormat.encode(identity))
   }
 
-  /// Remembers the cluster's id, once it is known.
+  /// Stores the cluster ID in the identity file once the node has learned it.
   package mutating func setClusterID(_ id: UInt64) throws(StorageError) {
     identity.clusterID = id
     try Files.replace("identity", in: path, with: IdentityFormat.encode(identity))
   }
 
-  // MARK: Announcements
+  // MARK: Gossip incarnation number
 
-  /// The highest number under which the node may have announced itself to the failure detectors of
-  /// others. 0 where none is known: they tell the node then what they remember.
+  /// Returns the highest incarnation number that this node may have gossiped. Returns 0 if none is
+  /// stored; the node then learns its last number from its peers.
   package func announcement() throws(StorageError) -> UInt64 {
     guard let bytes = try Files.read(path + "/announcement", limit: 64), bytes.count == 16 else {
       return 0
@@ -106,7 +110,8 @@ package struct DataDirectory {
     return all.load(UInt64.self, at: 8) == XXH3.hash(all[0..<8]) ? all.load(UInt64.self, at: 0) : 0
   }
 
-  /// The file `announcement`: u64 number, u64 XXH3-64 of it.
+  /// Durably stores the incarnation number in the file `announcement`: u64 number, u64 XXH3-64 of
+  /// the number.
   package func setAnnouncement(_ number: UInt64) throws(StorageError) {
     var writer = ByteWriter()
     writer.append(number)

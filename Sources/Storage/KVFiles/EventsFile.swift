@@ -1,13 +1,14 @@
 internal import Glibc
 package import KVBase
 
-/// `--events FILE`: what happens inside the node as JSON lines, for the harness and for people who
-/// debug. Each line has `time_ms`, `node` and `event`, and what the event has.
+/// Writes the node's internal events to the `--events` file as JSON lines, for the test harness and
+/// for debugging. Each line has the fields `time_ms`, `node` and `event`, followed by the event's
+/// own fields.
 package final class EventsFile {
   private let handle: FileHandle
   private let node: NodeID
   private var line = ""
-  /// The last line was written in part.
+  /// Whether the last line was only partially written.
   private var isCut = false
 
   package convenience init(path: String, node: NodeID) throws(StorageError) {
@@ -22,7 +23,7 @@ package final class EventsFile {
   }
 
   package func append(_ event: NodeEvent, wallMilliseconds: UInt64) {
-    // Nothing is written behind a line that was cut.
+    // Terminate a partially written line, so that this event starts on a new line.
     line = isCut ? "\n" : ""
     line += "{\"time_ms\":\(wallMilliseconds),\"node\":\(node.rawValue),"
     switch event {
@@ -55,7 +56,7 @@ package final class EventsFile {
       line += "\"event\":\"note\",\"severity\":\"\(severity)\",\"text\":\(JSON.quoted(text))"
     }
     line += "}\n"
-    // A full disk must not stop the node: the line is lost.
+    // A full disk must not stop the node, so a failed write only loses this line.
     let count = line.utf8.count
     let written = line.withUTF8 {
       unsafe PosixCalls.write(UnsafeRawBufferPointer($0), to: handle.descriptor).done

@@ -1,18 +1,19 @@
 internal import Glibc
 package import KVBase
 
-/// The few file operations of a data directory, with errors that say what was tried.
+/// File operations on a data directory. Errors name the operation and the path.
 package enum Files {
   package static func exists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
-  /// What can still be written to the file system that has this path; 0 where it does not say.
+  /// Returns the available space on the file system that contains `path`, or 0 if it cannot be
+  /// determined.
   package static func freeBytes(at path: String) -> UInt64 {
     var information = statvfs()
     guard unsafe statvfs(path, &information) == 0 else { return 0 }
     return UInt64(information.f_bavail) * UInt64(information.f_frsize)
   }
 
-  /// What a directory holds, by name; nothing where there is none.
+  /// Returns the sorted names in a directory, or an empty list if the directory does not exist.
   package static func names(in path: String) throws(StorageError) -> [String] {
     guard exists(path) else { return [] }
     guard let directory = unsafe opendir(path) else {
@@ -22,7 +23,7 @@ package enum Files {
     var names: [String] = []
     while let entry = unsafe readdir(directory) {
       let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
-        // NUL-terminated, says readdir(3).
+        // readdir(3) guarantees that the name is NUL-terminated.
         unsafe String(cString: UnsafeRawPointer($0).assumingMemoryBound(to: CChar.self))
       }
       if name != ".", name != ".." { names.append(name) }
@@ -30,9 +31,10 @@ package enum Files {
     return names.sorted()
   }
 
-  /// Makes a directory and those above it, each of their names durable; one that is there is left
-  /// as it is. The name of the directory itself is made durable also where it is there: whoever
-  /// made it may have been interrupted before that (etcd#6378).
+  /// Creates a directory and any missing parents, and makes each new directory entry durable.
+  /// Existing directories are not modified. The entry for `path` itself is synced even if it
+  /// already exists, because the process that created it may have been interrupted before syncing
+  /// (etcd#6378).
   package static func makeDirectory(_ path: String) throws(StorageError) {
     try makeDirectory(path, syncing: syncDirectory)
   }
@@ -45,12 +47,12 @@ package enum Files {
       guard isMade || errno == EEXIST else { throw systemError("cannot make directory \(partial)") }
       let above = parent(of: partial)
       let isReadable = unsafe access(above, R_OK) == 0
-      // Who finds a directory may not be allowed to read the one above.
+      // If the directory already existed, this process may lack permission to read its parent.
       if isMade || isReadable { try sync(above) }
     }
   }
 
-  /// The directories that a path passes through, without the root, and the path itself at the end.
+  /// Returns the ancestors of `path`, excluding the root, followed by `path` itself.
   private static func prefixes(of path: String) -> [String] {
     var result: [String] = []
     var prefix = ""
@@ -62,8 +64,8 @@ package enum Files {
     return result
   }
 
-  /// The directory that holds the name of `path`; found by name, since `..` leads to another
-  /// one where `path` is a symbolic link.
+  /// Returns the directory that contains the entry `path`. It is computed from the string, because
+  /// `..` resolves to a different directory if `path` is a symbolic link.
   static func parent(of path: String) -> String {
     let parts = path.split(separator: "/")
     let above = parts.dropLast().joined(separator: "/")
@@ -71,7 +73,7 @@ package enum Files {
     return above.isEmpty ? "." : above
   }
 
-  /// The first `limit` bytes of a small file; `nil` where there is none.
+  /// Returns the first `limit` bytes of a small file, or `nil` if the file does not exist.
   package static func read(_ path: String, limit: Int) throws(StorageError) -> [UInt8]? {
     let opened = unsafe open(path, O_RDONLY | O_CLOEXEC)
     guard opened >= 0 else {
@@ -90,8 +92,8 @@ package enum Files {
     return bytes
   }
 
-  /// Replaces a file in one step that survives a crash: a new file, synced, renamed, and the
-  /// directory synced.
+  /// Replaces a file atomically and durably: writes and syncs a temporary file, renames it, and
+  /// syncs the directory.
   package static func replace(
     _ name: String, in directory: String, with bytes: [UInt8]
   ) throws(StorageError) {
@@ -117,7 +119,7 @@ package enum Files {
     }
   }
 
-  /// Makes the names in a directory durable.
+  /// Makes a directory's entries durable.
   package static func syncDirectory(_ path: String) throws(StorageError) {
     let opened = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open directory \(path)") }
@@ -127,8 +129,8 @@ package enum Files {
     }
   }
 
-  /// Locks a file for as long as this process lives, or until `unlock`; `nil` where another process
-  /// has locked it.
+  /// Locks a file until `unlock` is called or the process exits. Returns `nil` if another process
+  /// holds the lock.
   package static func lock(_ path: String) throws(StorageError) -> Int32? {
     let descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { throw systemError("cannot open \(path)") }

@@ -1,13 +1,15 @@
 package import KVBase
 
-/// Whose data directory it is: a small file, checked before anything else is opened.
+/// Identifies the owner of a data directory. It is stored in a small file that is checked before
+/// anything else is opened.
 package struct Identity: Hashable, Sendable {
   package var node: NodeID
-  /// 0 until the cluster has a name.
+  /// 0 until the node has learned the cluster ID.
   package var clusterID: UInt64
-  /// Of what creates a cluster: ids, partitions, replication, mode.
+  /// Digest of the settings that the cluster is created with: node IDs, partitions, replication and
+  /// mode.
   package var creationDigest: UInt64
-  /// Random, made with the directory.
+  /// The data directory ID, chosen at random when the directory is created.
   package var incarnation: UInt64
 
   package init(node: NodeID, clusterID: UInt64, creationDigest: UInt64, incarnation: UInt64) {
@@ -18,8 +20,8 @@ package struct Identity: Hashable, Sendable {
   }
 }
 
-/// The bytes of the file `identity`: u64 magic "KVNODEID", u32 format, u32 node, u64 cluster, u64
-/// creation digest, u64 incarnation, u64 XXH3-64 of all before it.
+/// Format of the file `identity`: u64 magic "KVNODEID", u32 format, u32 node, u64 cluster, u64
+/// creation digest, u64 data directory ID, u64 XXH3-64 of all preceding bytes.
 package enum IdentityFormat {
   package static let magic: UInt64 = 0x4B56_4E4F_4445_4944
   package static let version: UInt32 = 1
@@ -37,7 +39,8 @@ package enum IdentityFormat {
     return writer.bytes
   }
 
-  /// Whether a file says that it is an identity, of whatever format.
+  /// Whether the bytes start with the identity file's magic number, regardless of the format
+  /// version.
   static func isMarked(_ bytes: [UInt8]) -> Bool {
     var reader = ByteReader(Bytes(bytes))
     return (try? reader.read(UInt64.self)) == magic

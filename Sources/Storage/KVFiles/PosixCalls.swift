@@ -1,7 +1,7 @@
 internal import Glibc
 internal import KVBase
 
-/// A file descriptor, closed when its owner goes.
+/// Owns a file descriptor and closes it on deinitialization.
 struct FileHandle: ~Copyable, Sendable {
   let descriptor: Int32
 
@@ -9,25 +9,26 @@ struct FileHandle: ~Copyable, Sendable {
   deinit { _ = close(descriptor) }
 }
 
-/// What the operating system said about the last call on this thread that failed, or about the one
-/// that failed with `code`.
+/// Returns an I/O error that describes `action` and the error `code`, which defaults to this
+/// thread's current `errno`.
 func systemError(_ action: String, _ code: Int32 = errno) -> StorageError {
-  // `strerror` gives a static text, or one of this thread's own.
+  // `strerror` returns a static or thread-local string.
   return .io("\(action): \(unsafe String(cString: strerror(code)))")
 }
 
-/// System calls that may do a part of what they were asked for, or be interrupted by a signal:
-/// every read, write and sync of this module goes through these.
+/// Wrappers for system calls that may transfer fewer bytes than requested or be interrupted by a
+/// signal. Every read, write and sync in this module uses them.
 enum PosixCalls {
   struct Transfer: Equatable {
     var done = 0
-    /// The `errno` that ended it early; `nil` where nothing failed.
+    /// The `errno` that ended the transfer early, or `nil` if no call failed.
     var failure: Int32?
   }
 
-  /// Calls until `count` bytes are done, each time with how many are: `call` answers how many more
-  /// it did, or -1 and `errno`. Ends early where it answered 0 (no more can be read or written), or
-  /// -1 but for a signal.
+  /// Repeats `call` until `count` bytes are transferred. `call` receives the number of bytes
+  /// transferred so far and returns the number of additional bytes, or -1 with `errno` set. Stops
+  /// early if `call` returns 0 (nothing more can be read or written) or fails with an error other
+  /// than `EINTR`.
   @inline(__always)
   static func transfer(_ count: Int, _ call: (_ done: Int) -> Int) -> Transfer {
     var transfer = Transfer()
@@ -51,8 +52,8 @@ enum PosixCalls {
     }
   }
 
-  /// `fsync` or `fdatasync`: false where it failed. An interrupted one has decided nothing, unlike
-  /// a failed one, and is made again.
+  /// Runs an `fsync` or `fdatasync` call and returns false if it fails. An interrupted call is
+  /// retried because, unlike a failed call, it has not reported an outcome.
   static func succeeds(_ call: () -> Int32) -> Bool {
     while true {
       if call() == 0 { return true }

@@ -7,7 +7,7 @@ package final class PosixDirectory: SegmentDirectory {
   package let path: String
   private let handle: FileHandle
 
-  /// Opens the directory and locks it against other processes for as long as this lives.
+  /// Opens the directory and locks it against other processes for the lifetime of this object.
   package init(_ path: String) throws(StorageError) {
     let opened = unsafe Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open directory \(path)") }
@@ -22,7 +22,7 @@ package final class PosixDirectory: SegmentDirectory {
   }
 
   package func list() throws(StorageError) -> [String] {
-    // A descriptor of its own, since `fdopendir` owns the one it is given and moves its offset.
+    // Use a separate descriptor, because `fdopendir` takes ownership of it and moves its offset.
     let copy = unsafe openat(handle.descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard copy >= 0 else { throw systemError("cannot open directory \(path)") }
     guard let stream = unsafe fdopendir(copy) else {
@@ -49,7 +49,8 @@ package final class PosixDirectory: SegmentDirectory {
     return PosixFile(FileHandle(opened), path: "\(path)/\(name)")
   }
 
-  /// Zeros are written, not only promised, so that a later `fdatasync` has no blocks to allocate.
+  /// Fills the file by writing zeros instead of only reserving space, so that a later `fdatasync`
+  /// has no blocks to allocate.
   package func create(_ name: String, size: Int) throws(StorageError) -> PosixFile {
     let opened = unsafe openat(
       handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)

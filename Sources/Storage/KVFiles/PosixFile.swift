@@ -2,10 +2,10 @@ internal import Glibc
 package import KVBase
 internal import KVLog
 
-/// A segment's file.
+/// A log segment file on a real disk.
 package final class PosixFile: SegmentFile {
   private let handle: FileHandle
-  /// The name it was opened by; recycling renames it.
+  /// The path at which the file was opened. Recycling may have renamed the file since.
   private let path: String
 
   init(_ handle: consuming FileHandle, path: String) {
@@ -54,7 +54,7 @@ package final class PosixFile: SegmentFile {
     }
   }
 
-  /// With the file's length, for one that was just made.
+  /// Syncs the metadata too, including the file's length. Used for a newly created file.
   func syncAll() throws(StorageError) {
     guard PosixCalls.succeeds({ fsync(handle.descriptor) }) else {
       throw systemError("cannot sync \(path)")

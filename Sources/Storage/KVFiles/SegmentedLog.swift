@@ -1,14 +1,15 @@
 package import KVBase
 package import KVLog
 
-/// The node's log on a real disk. `directory` is the log's own, `log` in the data directory.
+/// The node's log on a real disk. `directory` is the `log` subdirectory of the data directory.
 ///
-/// A log is made once, by `create`, and from then on only opened: one that has disappeared is not
-/// made anew in silence, since it held votes and acknowledged entries.
+/// A log is created once, by `create`, and is only opened after that. A missing log is never
+/// silently recreated, because it held votes and acknowledged entries.
 package typealias SegmentedLog = SegmentLog<PosixDirectory>
 
 extension SegmentLog where Directory == PosixDirectory {
-  /// True where there is a log to open. For tests: what an interrupted `create` leaves.
+  /// Whether the directory contains a log. For tests: shows the state after an interrupted
+  /// `create`.
   package static func isPresent(directory: String) throws(StorageError) -> Bool {
     guard Files.exists(directory) else { return false }
     return try isPresent(in: PosixDirectory(directory))
@@ -24,8 +25,8 @@ extension SegmentLog where Directory == PosixDirectory {
       identity: LogIdentity(node: nodeID, creationDigest: creationDigest), options: options)
   }
 
-  /// Throws `.foreign` for the log of another node, cluster or format, and `.damaged` for one that
-  /// can't be trusted, each with every byte left as it was.
+  /// Opens an existing log. Throws `.foreign` if the log belongs to another node or cluster or has
+  /// another format, and `.damaged` if it is corrupt. In both cases the files are left unchanged.
   package static func open(
     directory: String, nodeID: NodeID, creationDigest: UInt64,
     options: LogOptions = .randomlySalted
@@ -37,7 +38,7 @@ extension SegmentLog where Directory == PosixDirectory {
 }
 
 extension LogOptions {
-  /// What a node uses: 16 MiB segments, and salts that nobody can know.
+  /// The production options: 16 MiB segments and unpredictable salts.
   package static var randomlySalted: LogOptions {
     LogOptions(saltSeed: UInt64.random(in: .min ... .max))
   }

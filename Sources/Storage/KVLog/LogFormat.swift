@@ -1,44 +1,49 @@
 package import KVBase
 
-/// The bytes of the node's log: this file owns the format of segments and batches, and
-/// `LogRecordCodec` that of the records in them. All integers are big-endian.
+/// The on-disk format of the node's log. This file defines segments and batches, and
+/// `LogRecordCodec` defines the records inside them. All integers are big-endian.
 ///
-/// A segment is a file `0000000000000001.log`, named by its sequence number in hexadecimal: a
-/// header of 64 bytes, then batches, each at a multiple of 8. The first batch is a checkpoint: what
-/// every replica was when the segment began, and which records before it it needs, so that older
-/// segments can go. A segment is given its name when its header and its checkpoint are durable, so
-/// a named segment is never half made.
+/// A segment is a file named after its sequence number in hexadecimal, such as
+/// `0000000000000001.log`. It consists of a 64-byte header followed by batches, each at an offset
+/// that is a multiple of 8. The first batch is a checkpoint. It records the state of every replica
+/// at the start of the segment and the earlier records that each replica still needs, so that older
+/// segments can be recycled. A file gets its segment name only after its header and checkpoint are
+/// durable, so a named segment is never half initialized.
 ///
-/// A segment's header says at which position of the log it begins: where the batches of the segment
-/// before it ended (the mark that ends a segment has no position). So a record's position is that
-/// of its segment plus its offset, and the segment of a position is the last one that begins at or
-/// before it.
+/// The segment header holds the log position at which the segment starts. This is the position at
+/// which the previous segment's batches ended; the end marker of a segment occupies no positions. A
+/// record's position is therefore its segment's position plus its offset, and a position belongs to
+/// the last segment that starts at or before it.
 ///
-/// What ends a log and what is damage (ALICE, OSDI'14; Protocol-Aware Recovery, FAST'18):
-/// - A batch names its segment's sequence number, so one left from the file's earlier use is told
-///   apart; and its checksum is mixed with the segment's random salt, so that nothing inside a
-///   client's value can pass for a batch.
-/// - A batch says up to where the segment was durable when it was written. A bad batch with a valid
-///   one behind it that was written after the bad one had become durable is damage. Where all that
-///   is valid behind it was written in the same span between two syncs, sectors were reordered on
-///   their way to a disk that lost power: that is a torn tail.
-/// - So only what no valid batch says to have been durable can be a torn tail: the batches after
-///   the last sync that anything was written after. A log that is left alone is closed by a cover,
-///   which says so of the last batch: from then on damage of any batch with content is damage, and
-///   what may be torn is the cover. It is two batches without records. The first fills the page in
-///   which the batch before it ends, so that one page that is lost never takes with it what says
-///   that it was there.
-/// - A segment says where the one before it ends (by its own position), and which is the oldest one
-///   needed, so a missing segment, or one that ends too early, is damage. A checkpoint says from
-///   which position on each replica needs its records, so one that is missing is damage too.
+/// Recovery distinguishes the end of the log from damage as follows (ALICE, OSDI'14; Protocol-Aware
+/// Recovery, FAST'18):
+/// - Each batch contains its segment's sequence number, which exposes stale batches in a recycled
+///   file. The checksum is XORed with the segment's random salt, so that bytes in a client's value
+///   cannot be mistaken for a batch.
+/// - Each batch records how much of the segment was durable when the batch was written. An invalid
+///   batch is damage if a later valid batch was written after the invalid one had become durable.
+///   If all later valid batches were written between the same two syncs as the invalid one, the
+///   disk reordered sectors and then lost power, which is a torn tail.
+/// - A batch can therefore be part of a torn tail only if no valid batch records it as durable.
+///   That applies to the batches after the last sync that was followed by another write. An idle
+///   log is closed with a seal, which records the last batch as durable. From then on, corruption
+///   of any batch with content is reported as damage, and only the seal itself can be torn. A seal
+///   consists of two batches without records. The first fills the page in which the preceding batch
+///   ends, so that losing one page never destroys both a batch and the evidence that the batch
+///   existed.
+/// - A segment's starting position shows where the previous segment ends, and its header names the
+///   oldest segment that is needed. A missing or truncated segment is therefore detected as damage.
+///   A checkpoint records the position from which each replica needs its records, so a missing
+///   record is also detected as damage.
 package enum LogFormat {
-  /// 4: members change. 3 knew nothing of moves; 2 had no covers; 1 had no positions and no data
-  /// records either.
+  /// Version 4 supports membership changes. Version 3 has no replica moves, version 2 also has no
+  /// seals, and version 1 also has no positions and no data records.
   package static var version: UInt16 { 4 }
   package static var segmentHeaderSize: Int { 64 }
   package static var batchHeaderSize: Int { 32 }
   package static var alignment: Int { 8 }
-  /// What a disk is taken to lose as a whole. Covers are laid out by it.
+  /// The unit that a disk is assumed to lose as a whole, in bytes. It determines the layout of a
+  /// seal.
   static var pageSize: Int { 4096 }
   /// "KVLOGSEG"
   static var magic: UInt64 { 0x4B56_4C4F_4753_4547 }
@@ -46,7 +51,7 @@ package enum LogFormat {
   package static func aligned(_ size: Int) -> Int { (size + alignment - 1) & ~(alignment - 1) }
 
   package static func segmentName(_ sequence: UInt64) -> String { "\(hexadecimal(sequence)).log" }
-  /// A file that is written beforehand, for a segment to come. What is in it means nothing.
+  /// The name of a preallocated file for a future segment. The contents of such a file are ignored.
   package static func spareName(_ number: UInt64) -> String { "spare-\(hexadecimal(number)).log" }
 
   package static func sequence(ofSegment name: String) -> UInt64? { number(in: name, prefix: "") }
@@ -65,10 +70,10 @@ package enum LogFormat {
   }
 }
 
-/// Whose log it is.
+/// Identifies the node and the cluster that a log belongs to.
 package struct LogIdentity: Hashable, Sendable {
   package var node: NodeID
-  /// The digest of what the cluster was created with.
+  /// Digest of the settings that the cluster was created with.
   package var creationDigest: UInt64
 
   package init(node: NodeID, creationDigest: UInt64) {
@@ -77,16 +82,17 @@ package struct LogIdentity: Hashable, Sendable {
   }
 }
 
-/// u64 magic, u16 version, u16 zero, u32 node, u64 creation digest, u64 sequence, u64 salt,
-/// u64 position of the segment's first byte, u64 oldest segment needed, u64 XXH3-64 of all before
-/// it. Magic, version and where the checksum is stay in every later version.
+/// The header of a segment: u64 magic, u16 version, u16 zero, u32 node, u64 creation digest, u64
+/// sequence, u64 salt, u64 position of the segment's first byte, u64 oldest segment needed, u64
+/// XXH3-64 of all preceding bytes. Later versions must keep the magic, the version field and the
+/// location of the checksum.
 package struct SegmentHeader: Hashable, Sendable {
   package var identity: LogIdentity
   package var sequence: UInt64
   package var salt: UInt64
   /// The position of the segment's first byte; 0 for the first segment.
   package var begin: LogPosition
-  /// The oldest segment with a record that was still needed when this one began.
+  /// The oldest segment that held a needed record when this segment was started.
   package var firstNeeded: UInt64
 
   package init(
@@ -115,7 +121,7 @@ package struct SegmentHeader: Hashable, Sendable {
 
   package enum Fault: Error, Hashable, Sendable {
     case damaged
-    /// Whole, and of another format than this build's: an older or a newer one.
+    /// The header is intact, but its format version is older or newer than this build's.
     case otherFormat(UInt16)
   }
 
@@ -137,27 +143,29 @@ package struct SegmentHeader: Hashable, Sendable {
 }
 
 package enum BatchKind: UInt8, Sendable {
-  /// What one `append` was given.
+  /// The records of one `append` call.
   case records = 1
-  /// All replicas, at the begin of a segment.
+  /// The state of all replicas; the first batch of every segment.
   case checkpoint = 2
-  /// The segment ends here, and there is a next one.
+  /// Marks the end of the segment and shows that a next segment exists.
   case end = 3
-  /// Half of a cover: without records, it says what was durable before it.
+  /// One of the two batches of a seal. It has no records and only states how much of the segment
+  /// was durable before it.
   case cover = 4
 }
 
-/// u64 checksum (XXH3-64 of what follows it, exclusive-or the segment's salt), u32 length (of all
-/// of the batch, a multiple of 8), u32 durable bytes of the segment when it was written,
-/// u64 sequence of the segment, u32 records, u8 kind, 3 zero bytes; then the records, and zero
-/// bytes up to the length.
+/// The header of a batch: u64 checksum (XXH3-64 of the rest of the batch, XORed with the segment's
+/// salt), u32 length (of the whole batch, a multiple of 8), u32 durable bytes of the segment when
+/// the batch was written, u64 sequence of the segment, u32 records, u8 kind, 3 zero bytes. The
+/// records follow, padded with zero bytes up to the length.
 package struct BatchHeader: Hashable, Sendable {
   package var length: Int
   package var synced: Int
   package var records: Int
   package var kind: BatchKind
 
-  /// The batch at `offset` of a segment's bytes, where there is a valid one.
+  /// Parses the batch at `offset` in a segment's bytes. Returns `nil` if no valid batch starts at
+  /// that offset.
   package init?(at offset: Int, of bytes: Bytes, in segment: SegmentHeader) {
     let available = bytes.count - offset
     guard available >= LogFormat.batchHeaderSize,
@@ -176,12 +184,12 @@ package struct BatchHeader: Hashable, Sendable {
     self.kind = kind
   }
 
-  /// Leaves room for the header of a batch; the records follow, then `finish`.
+  /// Reserves space for a batch header. The caller appends the records and then calls `finish`.
   package static func begin(into writer: inout ByteWriter) {
     for _ in 0..<LogFormat.batchHeaderSize / 8 { writer.append(UInt64(0)) }
   }
 
-  /// Completes the batch that begins at `start` of `writer` and reaches to its end.
+  /// Pads the batch that extends from `start` to the end of `writer`, and fills in its header.
   package static func finish(
     from start: Int, kind: BatchKind, records: Int, synced: Int, sequence: UInt64, salt: UInt64,
     in writer: inout ByteWriter

@@ -1,8 +1,8 @@
 package import KVBase
 
-/// What the records of a log amount to: every group's hard state, begin, end, terms and
-/// configurations. The writer keeps one, recovery builds one by the same rules, and a segment's
-/// checkpoint is one.
+/// The state that results from applying a log's records: each group's hard state, index range,
+/// terms and configurations. The writer maintains this state, recovery rebuilds it by the same
+/// rules, and each segment's checkpoint stores a copy.
 package struct LogGroups: Sendable, Hashable {
   private var logs: [GroupID: RecoveredLog] = [:]
 
@@ -10,14 +10,14 @@ package struct LogGroups: Sendable, Hashable {
 
   package subscript(group: GroupID) -> RecoveredLog? { logs[group] }
 
-  /// By group id, so that the same log always gives the same bytes.
+  /// Sorted by group ID, so that the same log always encodes to the same bytes.
   package var sorted: [(group: GroupID, log: RecoveredLog)] {
     logs.sorted { $0.key < $1.key }.map { (group: $0.key, log: $0.value) }
   }
 
   package mutating func restore(_ group: GroupID, _ log: RecoveredLog) { logs[group] = log }
 
-  /// Throws `.misuse` for a record that breaks a rule of `LogRecord`, or of Raft itself.
+  /// Throws `.misuse` if the record violates a rule of `LogRecord` or of Raft.
   package mutating func apply(_ record: LogRecord) throws(StorageError) {
     switch record {
     case .hardState(let group, let state):
@@ -27,7 +27,7 @@ package struct LogGroups: Sendable, Hashable {
       guard let place = logs.index(forKey: group) else { throw Self.unknown(group) }
       try logs.values[place].append(entries, of: group)
     case .reset(let group, let generation, let index, let term, let configuration):
-      // The term and the vote outlive what the log held: they are promises to others.
+      // The term and the vote survive a reset, because other nodes rely on them.
       logs[group] = RecoveredLog(
         hardState: logs[group]?.hardState ?? HardState(), generation: generation,
         outline: LogOutline(baseIndex: index, baseTerm: term, configuration: configuration))
@@ -59,7 +59,8 @@ package struct LogGroups: Sendable, Hashable {
 }
 
 extension RecoveredLog {
-  /// A term never goes back, and a vote in a term is never changed (Raft paper §5.2).
+  /// Replaces the hard state. The term must not decrease, and a vote must not change within a term
+  /// (Raft paper §5.2).
   fileprivate mutating func replace(_ state: HardState, of group: GroupID) throws(StorageError) {
     let keepsVote = hardState.vote == nil || hardState.vote == state.vote
     guard state.term > hardState.term || state.term == hardState.term && keepsVote else {
@@ -103,7 +104,7 @@ extension RecoveredLog {
     }
   }
 
-  /// Entries up to and including `index` are gone; nothing where they were gone before.
+  /// Drops the entries up to and including `index`. Does nothing if they are already compacted.
   package mutating func compact(through index: LogIndex) {
     guard index > baseIndex, index <= lastIndex else { return }
     outline.compact(through: index)

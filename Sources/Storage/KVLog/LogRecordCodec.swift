@@ -1,21 +1,22 @@
 package import KVBase
 
-/// The records of a batch; part of the format that `LogFormat` versions.
+/// Encodes the records of a batch. This encoding is covered by `LogFormat.version`.
 ///
-/// | kind | then |
+/// | kind | fields |
 /// | --- | --- |
 /// | u8 1, hard state | u32 group, `HardState` |
 /// | u8 2, entries | u64 checksum, u32 group, u32 count, u32 bytes, that many bytes of entries |
 /// | u8 3, reset | u32 group, u32 generation, u64 index, u64 term, `GroupConfiguration` |
 /// | u8 4, removed | u32 group |
-/// | u8 5, group (in checkpoints only) | u32 group, u64 needed from, what `RecoveredLog` holds |
+/// | u8 5, group (in checkpoints only) | u32 group, u64 needed from, the fields of `RecoveredLog` |
 /// | u8 6, data | u64 checksum, u8 plane, u16 partition, u32 bytes, that many bytes |
 /// | u8 7, partition (in checkpoints only) | u8 plane, u16 partition, u64 released before, u64 |
 /// | | needed from |
 ///
-/// The checksum of entries and data (XXH3-64 of what follows it, exclusive-or the segment's salt)
-/// lets a reader verify one record without reading the whole batch. "Needed from" is the position
-/// of the first record before the checkpoint that the replica needs; 0 where it needs none.
+/// Entries and data records have their own checksum (XXH3-64 of the rest of the record, XORed with
+/// the segment's salt), so that a reader can verify one record without reading the whole batch.
+/// "Needed from" is the position of the first record before the checkpoint that the replica needs,
+/// or 0 if it needs none.
 package enum LogRecordCodec {
   private enum Kind {
     static var hardState: UInt8 { 1 }
@@ -27,14 +28,14 @@ package enum LogRecordCodec {
     static var partition: UInt8 { 7 }
   }
 
-  /// Bytes of an entries record before its entries.
+  /// Size of the header of an entries record, in bytes.
   package static var entriesHeaderSize: Int { 21 }
-  /// Bytes of a data record before its payload.
+  /// Size of the header of a data record, in bytes.
   package static var dataHeaderSize: Int { 16 }
-  /// Where what a record's own checksum covers begins.
+  /// Offset of the first byte that a record's own checksum covers.
   private static var checkedFrom: Int { 9 }
 
-  /// What stands in a batch.
+  /// One decoded item of a batch: a log record, or a replica's state in a checkpoint.
   package enum Decoded: Sendable, Hashable {
     case record(LogRecord)
     case group(GroupID, RecoveredLog, neededFrom: LogPosition?)
@@ -145,7 +146,7 @@ package enum LogRecordCodec {
     let kind = try reader.read(UInt8.self)
     switch kind {
     case Kind.entries:
-      // The batch's own checksum has vouched for it.
+      // Skip the record's checksum; the batch's checksum has already been verified.
       _ = try reader.read(UInt64.self)
       let group = GroupID(try reader.read(UInt32.self))
       return .record(.entries(group, try decodeEntries(from: &reader)))
@@ -222,7 +223,8 @@ package enum LogRecordCodec {
     return entries
   }
 
-  /// A record of entries or data that was read by itself: verified to be whole.
+  /// Decodes an entries or data record that was read without its batch, and verifies the record's
+  /// own checksum.
   package static func decode(
     verifying record: Bytes, salt: UInt64
   ) throws(WireError) -> LogRecord {

@@ -1,13 +1,15 @@
 internal import KVBase
 
-/// Reads a log as a crash may have left it. Nothing is written here, so that a log that is damaged,
-/// or not ours, stays as it is, to be looked at and perhaps mended.
+/// Reads a log at startup, possibly after a crash. Recovery writes nothing, so that a log that is
+/// damaged or belongs to another node stays unchanged for inspection and possible repair.
 ///
-/// First the headers: that of the last segment says which is the oldest one needed, and those from
-/// there on must be present without a gap. Then the batches, segment by segment: each record is
-/// applied by the rules that the writer kept (`LogGroups`) and its location noted (`RecordIndex`).
-/// Each checkpoint replaces what the segments before it amount to, and must agree with it; the last
-/// one also says from where on each replica needs its records, all of which must have been found.
+/// Recovery first reads the segment headers. The last header names the oldest segment that is
+/// needed, and all segments from that one on must be present. It then reads the batches of each
+/// segment in order. Each record is applied with the same rules that the writer uses (`LogGroups`),
+/// and its location is added to the `RecordIndex`. Each checkpoint must agree with the state
+/// recovered from the earlier segments, and then replaces that state. The last checkpoint also
+/// gives the position from which each replica needs its records, and all of those records must have
+/// been found.
 struct LogRecovery<Directory: SegmentDirectory> {
   let directory: Directory
   let identity: LogIdentity
@@ -15,15 +17,17 @@ struct LogRecovery<Directory: SegmentDirectory> {
 
   private(set) var groups = LogGroups()
   private(set) var state = RecordIndex<Directory.File>.State()
-  /// Segment files that are older than what is needed.
+  /// Segment files that precede the oldest needed segment.
   private(set) var leftovers: [String] = []
   private(set) var spares: [String] = []
   private(set) var tornTailBytes = 0
-  /// What the last segment holds from what is surely durable up to the log's end.
+  /// The bytes of the last segment between the end of the part known to be durable and the end of
+  /// the log.
   private(set) var tail = Bytes()
-  /// The last segment ends with a whole cover, or has nothing but its checkpoint.
+  /// Whether the last segment ends with a complete seal or contains only its checkpoint.
   private(set) var isCovered = true
-  /// Something other than zero follows the log's end, or the file is too short.
+  /// Whether the space after the end of the log must be zeroed, because it contains nonzero bytes
+  /// or the file is too short.
   private(set) var mustClear = false
 
   init(directory: Directory, identity: LogIdentity, segmentBytes: Int) {
@@ -97,7 +101,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     return (file, header)
   }
 
-  // MARK: One segment
+  // MARK: Scanning a segment
 
   private mutating func scan(
     _ opened: (file: Directory.File, header: SegmentHeader), next: SegmentHeader?
@@ -145,12 +149,13 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  /// Tells a torn tail, which ends the log, from damage, which stops the node: see `LogFormat`.
+  /// Distinguishes a torn tail, which ends the log, from damage, which stops the node. See
+  /// `LogFormat` for the rules.
   private mutating func inspectTail(
     of bytes: Bytes, _ header: SegmentHeader, from end: Int
   ) throws(StorageError) {
     var offset = end
-    // As far as a batch's sequence number can be read, should the file end early.
+    // The file may be truncated, so scan only while a batch's sequence number fits in it.
     while offset + 24 <= bytes.count {
       if bytes.load(UInt64.self, at: offset + 16) == header.sequence {
         if let batch = BatchHeader(at: offset, of: bytes, in: header) {
@@ -227,8 +232,8 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  /// A checkpoint must say what the segments before it amount to, but for what was compacted and
-  /// released.
+  /// Verifies a checkpoint and adopts its state. The checkpoint must match the state recovered from
+  /// the earlier segments, except for compacted entries and released data.
   private mutating func adopt(
     _ checkpoint: Checkpoint, _ header: SegmentHeader, isLast: Bool
   ) throws(Disagreement) {
@@ -253,8 +258,9 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  /// The first record that a replica needed, by the checkpoint, must be the first one found. An
-  /// earlier checkpoint may speak of segments that have been recycled since; the last one may not.
+  /// Checks that the first record that the checkpoint lists as needed for a replica is the first
+  /// record that recovery found. Earlier checkpoints may refer to segments that have since been
+  /// recycled, but the last checkpoint must not.
   private func compare(
     _ replica: LogReplica, _ neededFrom: LogPosition?, _ header: SegmentHeader, isLast: Bool
   ) throws(Disagreement) {
@@ -265,7 +271,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  // MARK: What is wrong
+  // MARK: Errors
 
   private func damaged(
     _ header: SegmentHeader, _ offset: Int, _ what: String
@@ -298,7 +304,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
 
 extension Bytes {
   fileprivate var isZero: Bool {
-    // Chunks, so that a fresh segment is compared and not visited byte by byte.
+    // Compare in chunks, which is faster than visiting every byte of a fresh segment.
     let zeros = Bytes([UInt8](repeating: 0, count: min(count, 64 << 10)))
     var offset = 0
     while offset < count {

@@ -1,6 +1,7 @@
 package import KVBase
 
-/// A replica of this node, as its log knows it: by the group or the partition whose records it has.
+/// Identifies a local replica in the log: by group for a cp replica, and by partition for an ap
+/// replica.
 package enum LogReplica: Hashable, Sendable, CustomStringConvertible {
   case cp(GroupID)
   case ap(PartitionID)
@@ -13,9 +14,10 @@ package enum LogReplica: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// Where a batch is. Its first record begins at `start`, each further one where the one before it
-/// ends (`LogRecordCodec.encodedSize`). `end` is not before the end of the last one, and not after
-/// the first record of the next batch: who has processed all of the batch needs the log from there.
+/// The location of a batch in the log. The first record is at `start`, and the other records follow
+/// without gaps (`LogRecordCodec.encodedSize`). `end` lies between the end of the last record and
+/// the first record of the next batch, inclusive. A consumer that has processed the whole batch
+/// only needs the log from `end` on.
 package struct LogSpan: Hashable, Sendable {
   package var start: LogPosition
   package var end: LogPosition
@@ -26,7 +28,7 @@ package struct LogSpan: Hashable, Sendable {
   }
 }
 
-/// A record that was read back, and where it begins.
+/// A record read from the log, with its starting position.
 package struct PositionedRecord: Hashable, Sendable {
   package var position: LogPosition
   package var record: LogRecord
@@ -37,11 +39,11 @@ package struct PositionedRecord: Hashable, Sendable {
   }
 }
 
-/// What one call of `LogStore.replay` found.
+/// The result of one `LogStore.replay` call.
 package struct LogReplay: Hashable, Sendable {
-  /// `.entries` or `.data`, by position.
+  /// `.entries` or `.data` records, in order of position.
   package var records: [PositionedRecord]
-  /// Where the next call goes on; `nil` where these were the last ones.
+  /// The position for the next call, or `nil` if there are no more records.
   package var next: LogPosition?
 
   package init(records: [PositionedRecord], next: LogPosition?) {
@@ -50,12 +52,14 @@ package struct LogReplay: Hashable, Sendable {
   }
 }
 
-/// What a log holds of one ap replica when it is opened.
+/// The state of one ap replica in the log when the log is opened.
 package struct RecoveredPartition: Hashable, Sendable {
   package var partition: PartitionID
-  /// `release` was told so, at least: a replay begins here or after it.
+  /// The replica has released at least the data before this position. A replay must start at or
+  /// after it.
   package var releasedBefore: LogPosition
-  /// Its first record at or after that; `nil` where there is none.
+  /// Position of the replica's first record at or after `releasedBefore`, or `nil` if there is
+  /// none.
   package var neededFrom: LogPosition?
 
   package init(
@@ -67,13 +71,13 @@ package struct RecoveredPartition: Hashable, Sendable {
   }
 }
 
-/// What one replica holds back of the log.
+/// How much of the log one replica keeps from being recycled.
 package struct LogRetention: Hashable, Sendable {
-  /// Its first record that is still needed; `nil` where it needs nothing.
+  /// Position of the first record that the replica still needs, or `nil` if it needs none.
   package var neededFrom: LogPosition?
-  /// From there to the end of the log: what can't be reused on account of this replica.
+  /// Bytes from `neededFrom` to the end of the log. This replica keeps them from being recycled.
   package var heldBytes: Int
-  /// The records of its own among them.
+  /// The part of `heldBytes` that is taken up by the replica's own records.
   package var ownBytes: Int
 
   package init(neededFrom: LogPosition?, heldBytes: Int, ownBytes: Int) {

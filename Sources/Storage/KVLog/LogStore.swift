@@ -1,33 +1,34 @@
 package import KVBase
 
 /// One change to the node's log. Records take effect in the order in which they were appended. A
-/// group begins with a `reset`; a record of a group that the log does not know is a `.misuse`.
+/// group's first record must be a `reset`; appending a record for an unknown group throws
+/// `.misuse`.
 package enum LogRecord: Sendable, Hashable {
-  /// The group's term and vote: a term never goes back, and a vote in a term never changes.
+  /// The group's term and vote. The term never decreases, and a vote never changes within a term.
   case hardState(GroupID, HardState)
-  /// Entries with rising indexes without gaps. The first one's index is at most one above that of
-  /// the last entry that the log holds of the group: whatever the log held from it on is replaced
-  /// (a follower truncates so, and only on conflict). It is above what was compacted. Terms never
-  /// fall from one entry to the next.
+  /// Entries with consecutive indexes and non-decreasing terms. The first index must be above the
+  /// compacted prefix and at most one above the group's last index. Any existing entries from the
+  /// first index on are replaced. This is how a follower truncates its log, which it does only on a
+  /// conflict.
   case entries(GroupID, [LogEntry])
-  /// The group's log now begins after (`index`, `term`), and everything it held is gone: a new
-  /// replica (index 0), or a snapshot that was installed into `generation`. In the same step the
-  /// group's data is that of `generation`. The hard state of a group that was here stays.
+  /// Discards the group's entries and restarts its log after (`index`, `term`). Used for a new
+  /// replica (index 0) and after a snapshot has been installed into `generation`. The same record
+  /// atomically switches the group's data to `generation`. An existing group keeps its hard state.
   case reset(
     GroupID, generation: Generation, index: LogIndex, term: Term, configuration: GroupConfiguration)
-  /// The replica is no longer on this node.
+  /// The group's replica was removed from this node.
   case removed(GroupID)
-  /// A change of a replica that has no Raft log, in bytes that the log does not read: at most
-  /// `Limits.logDataBytes`. A partition is known from its first record on, without a `reset`. The
-  /// plane is `ap`: what a `cp` replica stores are entries.
+  /// An opaque change to a replica that has no Raft log, at most `Limits.logDataBytes` long. A
+  /// partition needs no `reset`; its first record makes it known to the log. The plane must be
+  /// `ap`, because cp replicas store entries instead.
   case data(Plane, PartitionID, Bytes)
 }
 
-/// What a log holds of one group when it is opened.
+/// The state of one group in the log when the log is opened.
 package struct RecoveredLog: Sendable, Hashable {
   package var hardState: HardState
   package var generation: Generation
-  /// Where it begins and ends, and the terms and configurations of its entries.
+  /// The index range of the group's log, and the terms and configurations of its entries.
   package internal(set) var outline: LogOutline
 
   package init(hardState: HardState, generation: Generation, outline: LogOutline) {
@@ -52,100 +53,111 @@ package struct RecoveredLog: Sendable, Hashable {
     self.init(hardState: hardState, generation: generation, outline: outline)
   }
 
-  /// The entry before the first one kept.
+  /// Index of the entry just before the first retained entry.
   package var baseIndex: LogIndex { outline.baseIndex }
   package var baseTerm: Term { outline.baseTerm }
   package var lastIndex: LogIndex { outline.lastIndex }
   var lastTerm: Term { outline.lastTerm }
-  /// Where each term begins, from the first entry kept on: (term, first index), both rising.
+  /// The first index of each term among the retained entries. Terms and indexes both increase.
   package var termRuns: [TermRun] { outline.termRuns }
-  /// The configuration in force at `baseIndex`, then those of the entries kept, by rising index.
+  /// The configuration in effect at `baseIndex`, followed by the configurations in the retained
+  /// entries, in index order.
   package var configurations: [IndexedConfiguration] { outline.configurations }
 }
 
-/// The node's log: of all its replicas, of both planes, in one sequence of writes and of positions.
+/// The node's write-ahead log. All cp and ap replicas on the node share one sequence of writes and
+/// positions.
 ///
-/// `append`, then `sync`, and `cover` are called by one thread at a time; everything else may come
-/// from another, and waits for no sync. What was appended is durable when `sync` has returned, and
-/// not before. A failure of any call, but for `.compacted`, is final: the log answers every later
-/// call with that error, and the node stops.
+/// Only one thread at a time may call `append`, `sync` and `seal`. The other methods may be called
+/// from other threads and never wait for a sync. Appended records are durable only once `sync` has
+/// returned. Every error except `.compacted` is permanent: all later calls throw the same error,
+/// and the node stops.
 ///
-/// A replica needs its records from some position on: at first from its first record. The owner
-/// moves that position forward when the replica's durable state covers what is before it (and no
-/// follower is to be sent it): by `compact` for a group, by `release` for an ap replica. Space is
-/// reused segment by segment, before the least position that any replica needs. After a restart a
-/// replica may be found to need more than before it, never less than the owner had left it.
+/// Each replica needs its records from some position on, initially from its first record. The
+/// replica's owner advances that position once the replica's durable state includes the earlier
+/// records and no follower needs them. It calls `compact` for a Raft group and `release` for an ap
+/// replica. Space is recycled in whole segments, up to the lowest position that any replica needs.
+/// After a restart, a replica may retain more of the log than before, but never less than its owner
+/// asked for.
 ///
-/// The real one is `KVFiles.SegmentedLog`, its twin in memory `MemoryLog`: one `SegmentLog` over
-/// two kinds of files. `LogStoreContract` in the tests runs over both.
+/// `KVFiles.FileLog` is the on-disk implementation and `MemoryLog` is the in-memory one. Both are a
+/// `SegmentLog`, over different kinds of files. The tests run `LogStoreContract` against both.
 package protocol LogStore: AnyObject {
-  /// The groups as they were when the log was opened, by group id.
+  /// The state of each group when the log was opened, sorted by group ID.
   var recovered: [(group: GroupID, log: RecoveredLog)] { get }
 
-  /// The ap replicas that have had records, when the log was opened, by partition.
+  /// The state, when the log was opened, of each ap replica that has ever had records. Sorted by
+  /// partition.
   var recoveredPartitions: [RecoveredPartition] { get }
 
-  /// Writes the records as one batch: after a crash either all of them are there or none. At most
-  /// `Limits.logBatchBytes`. Answers with where they are.
+  /// Writes the records as one atomic batch of at most `Limits.logBatchBytes` and returns their
+  /// location. After a crash, either all of the records are present or none is.
   @discardableResult
   func append(_ records: [LogRecord]) throws(StorageError) -> LogSpan
 
-  /// Makes durable what was appended.
+  /// Makes all appended records durable.
   func sync() throws(StorageError)
 
-  /// Makes durable what was appended, and then that it was: nothing more is to be written for a
-  /// while. Until then damage of what was last made durable can't be told from a write that a crash
-  /// has cut. Nothing is done where nothing was appended since the last cover.
+  /// Syncs the log and then writes a seal, which records that the last batch is durable. Called
+  /// when no writes are expected for a while. Without a seal, damage to the most recently synced
+  /// batches cannot be distinguished from a write torn by a crash. Does nothing if nothing was
+  /// appended since the last seal.
   func cover() throws(StorageError)
 
-  /// Entries of a group from `from` on, without gaps, up to and including `through`, and at most
-  /// `maxBytes` of encoded entries but at least one; fewer than that would allow where replaced
-  /// entries lie between them. Empty where `from` is above the last entry. Throws `.compacted`
-  /// where `from`, or the group, is no longer kept. Entries that were appended and not yet synced
-  /// may be read.
+  /// Returns consecutive entries of a group from `from` up to and including `through`. The result
+  /// is limited to `maxBytes` of encoded entries but contains at least one entry. It may be shorter
+  /// than the limit allows if replaced entries lie between the returned ones. Returns an empty list
+  /// if `from` is after the last entry. Throws `.compacted` if `from` or the group is no longer
+  /// retained. Entries that are appended but not yet synced may be returned.
   func read(
     _ group: GroupID, from: LogIndex, through: LogIndex, maxBytes: Int
   ) throws(StorageError) -> [LogEntry]
 
-  /// The entries or the data of a replica at `from` and after, in the order of their positions: at
-  /// most `maxBytes` of encoded records but at least one, and at most `Limits.logReadRecords`. What
-  /// was compacted, or replaced by later entries, is left out. Terms, votes and resets are not
-  /// among them: `recovered` says what they amount to. Throws `.compacted` where `from` is before
-  /// what is kept of the replica, or nothing is known of it.
+  /// Returns a replica's entries or data records at or after `from`, in order of position. The
+  /// result is limited to `maxBytes` of encoded records and to `Limits.logReadRecords` records, but
+  /// a record is returned even if it alone exceeds `maxBytes`. Compacted and replaced entries are
+  /// omitted. So are hard states and resets, whose net effect is in `recovered`. Throws
+  /// `.compacted` if `from` is before the replica's retained records or the replica is unknown.
   func replay(
     _ replica: LogReplica, from: LogPosition, maxBytes: Int
   ) throws(StorageError) -> LogReplay
 
-  /// The position of the record that holds an entry; `nil` where the log does not keep that entry.
+  /// Returns the position of the record that contains an entry, or `nil` if the log does not retain
+  /// the entry.
   func position(of group: GroupID, _ index: LogIndex) throws(StorageError) -> LogPosition?
 
-  /// The first entry that a group has in records at `position` and after; `nil` where it has none.
-  /// With `compact` it bounds how much log one group holds back.
+  /// Returns the index of the group's first entry in a record at or after `position`, or `nil` if
+  /// there is none. Used with `compact` to bound how much of the log one group retains.
   func firstIndex(of group: GroupID, at position: LogPosition) throws(StorageError) -> LogIndex?
 
-  /// Entries of `group` up to and including `through` are no longer needed: it needs the position
-  /// of the first entry after that, or nothing. Their space is reused when no replica needs
-  /// anything else in it and the next segment begins; after a restart they may still be there. Has
-  /// no effect on what `recovered` would say of hard states and configurations.
+  /// Marks the entries of `group` up to and including `through` as no longer needed. The group then
+  /// needs the log only from its next entry on, if it has one. The space is recycled when the next
+  /// segment is started, provided that no replica needs other records in it. The entries may
+  /// reappear after a restart. Does not affect the hard states and configurations that `recovered`
+  /// would report.
   func compact(_ group: GroupID, through: LogIndex) throws(StorageError)
 
-  /// Appends the entries that a group keeps once more, so that the segments which hold them can be
-  /// reused; unless that costs much and frees little. What the log holds stays the same, whenever
-  /// it crashes. Called as `append` is, and not during a `compact` of the group.
+  /// Appends the group's retained entries again, so that the segments that hold them can be
+  /// recycled. Does nothing if that would write much and free little. The logical contents of the
+  /// log do not change, even if the node crashes at any point. Follows the same threading rule as
+  /// `append`, and must not run concurrently with a `compact` of the group.
   func rewrite(_ group: GroupID) throws(StorageError)
 
-  /// The data of this ap replica before `position`, which is at most `end`, is no longer needed; as
-  /// with `compact`. A position before an earlier one changes nothing.
+  /// Marks the ap replica's data before `position` as no longer needed, as `compact` does for a
+  /// group. `position` must be at most `end`. A position below an earlier released one has no
+  /// effect.
   func release(
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError)
 
-  /// Where the next batch begins, if it does not begin a segment: above every record's position.
+  /// The position of the next batch, unless that batch starts a new segment. It is greater than the
+  /// position of every record.
   var end: LogPosition { get }
 
-  /// What a replica holds back; `nil` where nothing is known of it. Takes no longer for a long log.
+  /// Returns how much of the log a replica retains, or `nil` if the replica is unknown. The cost
+  /// does not grow with the length of the log.
   func retention(of replica: LogReplica) -> LogRetention?
 
-  /// Bytes of log that can't be reused yet.
+  /// Bytes of the log that cannot be recycled yet.
   var retainedBytes: Int { get }
 }

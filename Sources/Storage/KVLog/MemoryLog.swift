@@ -1,11 +1,11 @@
 package import KVBase
 
-/// The log's twin for simulation: the same log over files in memory, which can lose what was not
-/// synced, tear a tail, fail a write or a sync, and be damaged.
+/// The in-memory log for simulation. It runs the real log code over in-memory files, which can lose
+/// unsynced data, tear the tail, fail a write or a sync, and be corrupted.
 package typealias MemoryLog = SegmentLog<MemoryDirectory>
 
 extension SegmentLog where Directory == MemoryDirectory {
-  /// A new, empty log.
+  /// Creates an empty log.
   package static func create(
     node: NodeID, creationDigest: UInt64 = 0, options: LogOptions? = nil
   ) throws(StorageError) -> MemoryLog {
@@ -14,15 +14,15 @@ extension SegmentLog where Directory == MemoryDirectory {
       options: options ?? LogOptions(saltSeed: UInt64(node.rawValue)))
   }
 
-  /// A loss of power: nothing that was not synced survives. This log is dead afterwards, and the
-  /// result is what the node finds when it starts again.
+  /// Simulates a power loss in which all unsynced data is lost. This log becomes unusable, and the
+  /// result is the log that the node finds on restart.
   package func crash() throws(StorageError) -> MemoryLog {
     var random = SeededRandom(seed: 0)
     return try crash(.nothing, &random)
   }
 
-  /// A loss of power after which any part of what was not synced may survive: nothing, all of it, a
-  /// prefix that ends anywhere, or any sectors of it in any order.
+  /// Simulates a power loss in which a random part of the unsynced data survives: nothing,
+  /// everything, an arbitrary prefix, or an arbitrary subset of sectors.
   package func crash(tearing random: inout SeededRandom) throws(StorageError) -> MemoryLog {
     let survivals: [MemorySurvival] = [.nothing, .prefix, .prefix, .sectors, .sectors, .everything]
     return try crash(survivals[Int(random.below(UInt64(survivals.count)))], &random)
@@ -36,14 +36,14 @@ extension SegmentLog where Directory == MemoryDirectory {
       in: directory.image(survival, &random), identity: identity, options: options)
   }
 
-  /// The process ends and starts again; the machine does not, so that what was written is there,
-  /// durable or not.
+  /// Simulates a process restart without a power loss. All written data survives, whether or not it
+  /// was synced.
   package func restart() throws(StorageError) -> MemoryLog {
     die()
     return try Self.open(in: directory, identity: identity, options: options)
   }
 
-  /// The disk goes blank: a new log, which remembers nothing.
+  /// Simulates a wiped disk by returning a new, empty log.
   package func wiped() throws(StorageError) -> MemoryLog {
     die()
     return try Self.create(in: MemoryDirectory(), identity: identity, options: options)
@@ -53,10 +53,10 @@ extension SegmentLog where Directory == MemoryDirectory {
 
   package func inject(_ fault: MemoryLogFault) { directory.inject(fault) }
 
-  /// Changes one byte of a segment on the disk. What hits the last batch can't be told from a torn
-  /// tail, so that batch is lost, unless a cover follows it; anything else is found by a read, or
-  /// at the next start. `offset` counts from the begin of the active segment's batches, modulo
-  /// their size, so that it always lies in the log.
+  /// Corrupts one byte of the active segment. Damage to the last batch is indistinguishable from a
+  /// torn tail, so that batch is lost unless a seal follows it. Any other damage is detected by a
+  /// read or at the next start. `offset` is relative to the segment's first batch and is taken
+  /// modulo the total size of the batches, so that it always falls inside the log.
   package func damage(at offset: Int, mask: UInt8 = 0xFF) throws(StorageError) {
     precondition(offset >= 0 && mask != 0, "damage at \(offset) with \(mask)")
     let active = extent

@@ -1,16 +1,18 @@
 package import KVBase
 
-/// What goes wrong with a `MemoryDirectory`.
+/// A fault that can be injected into a `MemoryDirectory`.
 package enum MemoryLogFault: Sendable, Hashable {
-  /// The next write fails after this many of its bytes. For tests: the simulator fails syncs.
+  /// The next write fails after writing this many bytes. For tests: the simulator injects failed
+  /// syncs instead.
   case failedWrite(afterBytes: Int)
-  /// The next sync fails, and what it should have made durable never will be, whatever later syncs
-  /// say, unless it is written again (as Linux does: fsync-gate, 2018).
+  /// The next sync fails. Its data never becomes durable unless it is written again, even if later
+  /// syncs succeed. Linux behaves this way (fsync-gate, 2018).
   case failedSync
-  /// The power fails: after this many further writes, syncs and changes of names, none succeeds.
-  /// What survives is then found by `crash`.
+  /// After this many more writes, syncs and directory changes, the power fails and every further
+  /// one throws. `crash` then returns the data that survived.
   case powerCut(afterOperations: Int)
-  /// From now on syncs of files, or of the directory, report success and do nothing.
+  /// From now on, file syncs report success but do nothing. The next case does the same for
+  /// directory syncs.
   case syncsDoNothing
   case directorySyncsDoNothing
 }
@@ -20,7 +22,8 @@ final class MemoryLogFaults: Sendable {
 
   func inject(_ fault: MemoryLogFault) { pending.withLock { $0.append(fault) } }
 
-  /// Before every change.
+  /// Called before every write, sync and directory change. Throws if a simulated power cut has
+  /// occurred.
   func admit() throws(StorageError) {
     let hasPower = pending.withLock { pending in
       for (i, fault) in pending.enumerated() {
@@ -56,30 +59,31 @@ final class MemoryLogFaults: Sendable {
   func holds(_ fault: MemoryLogFault) -> Bool { pending.withLock { $0.contains(fault) } }
 }
 
-/// What of the unsynced survives a loss of power.
+/// Which part of the unsynced data survives a power loss.
 enum MemorySurvival {
   case nothing
   /// A prefix of the bytes written.
   case prefix
-  /// Any sectors, in any order.
+  /// An arbitrary subset of the sectors, regardless of write order.
   case sectors
   case everything
 }
 
-/// A file that remembers what was not synced.
+/// An in-memory file that tracks unsynced writes, so that a simulated crash can drop them.
 package final class MemoryFile: SegmentFile {
   private struct Change: Sendable {
     var range: Range<Int>
-    /// What was there before; shorter where the file had not reached so far.
+    /// The overwritten bytes. Shorter than `range` if the write extended past the stored bytes.
     var old: [UInt8]
   }
 
   private struct State: Sendable {
     var size: Int
-    /// Zeros at the end are left out.
+    /// The file's contents. Trailing zeros up to `size` may be omitted.
     var bytes: [UInt8]
     var unsynced: [Change] = []
-    /// In the page cache and never on the disk: a sync failed.
+    /// Writes whose sync failed. They are visible in the simulated page cache but never reach the
+    /// disk.
     var lost: [Change] = []
   }
 
@@ -150,7 +154,7 @@ package final class MemoryFile: SegmentFile {
     if fails { throw .io("sync: input/output error") }
   }
 
-  /// The file as the disk has it after a loss of power.
+  /// Returns the file as it would be on disk after a power loss.
   func image(
     _ survival: MemorySurvival, _ random: inout SeededRandom, faults: MemoryLogFaults
   ) -> MemoryFile {
@@ -198,7 +202,7 @@ package final class MemoryFile: SegmentFile {
     }
   }
 
-  /// Damage on the disk: changes one byte for good.
+  /// Simulates disk corruption by permanently changing one byte.
   func flip(_ mask: UInt8, at offset: Int) {
     state.withLock { state in
       Self.put(
@@ -208,10 +212,11 @@ package final class MemoryFile: SegmentFile {
   }
 }
 
-/// A directory in memory that can lose what was not synced, names included.
+/// An in-memory directory that can lose unsynced data and unsynced directory entries.
 package final class MemoryDirectory: SegmentDirectory {
   private struct State: Sendable {
-    /// The names as they were, at each step since the last sync; the last one is the present.
+    /// The directory's entries at the last sync and after each change since. The last element is
+    /// the current state.
     var steps: [[String: MemoryFile]] = [[:]]
     var now: [String: MemoryFile] { steps[steps.count - 1] }
   }
@@ -227,14 +232,14 @@ package final class MemoryDirectory: SegmentDirectory {
     self.faults = faults
   }
 
-  /// A disk with these files, all of it durable.
+  /// Creates a directory that contains these files, all fully durable.
   package convenience init(files: [String: [UInt8]]) {
     let faults = MemoryLogFaults()
     self.init(
       files.mapValues { MemoryFile(size: $0.count, bytes: $0, faults: faults) }, faults)
   }
 
-  /// Every file as it is read now.
+  /// Returns the current contents of every file, including unsynced writes.
   package func contents() throws(StorageError) -> [String: [UInt8]] {
     var contents: [String: [UInt8]] = [:]
     for name in try list() {
@@ -291,7 +296,7 @@ package final class MemoryDirectory: SegmentDirectory {
     state.withLock { $0.steps.removeFirst($0.steps.count - 1) }
   }
 
-  /// The directory as the disk has it after a loss of power.
+  /// Returns the directory as it would be on disk after a power loss.
   func image(_ survival: MemorySurvival, _ random: inout SeededRandom) -> MemoryDirectory {
     let steps = state.withLock { $0.steps }
     let names =

@@ -5,19 +5,19 @@ internal import Synchronization
 struct Segment<File: SegmentFile>: Sendable {
   var sequence: UInt64
   var salt: UInt64
-  /// The position of its first byte.
+  /// The log position of the segment's first byte.
   var begin: LogPosition
   var file: File
-  /// Bytes that batches may fill.
+  /// Maximum size of the segment, in bytes.
   var capacity: Int
-  /// Where its batches end, from its first byte.
+  /// The file offset at which the segment's batches end.
   var end: Int
 
-  /// The position at which the next batch goes.
+  /// The log position of the next batch.
   var endPosition: LogPosition { begin + end }
 }
 
-/// What has been written, for the log's page of the admin endpoint.
+/// Log counters and sizes, shown on the log page of the admin endpoint.
 package struct LogStatistics: Sendable, Hashable {
   package var batches = 0
   package var syncs = 0
@@ -28,33 +28,34 @@ package struct LogStatistics: Sendable, Hashable {
   package var retainedBytes = 0
 }
 
-/// What a checkpoint says of the records before it: which of them each replica needs.
+/// The earlier records that each replica still needs, as stored in a checkpoint.
 struct CheckpointNeeds: Sendable {
-  /// A group that needs none is not in it.
+  /// The first position that each group needs. Groups that need no records are omitted.
   var groups: [GroupID: LogPosition] = [:]
   var partitions: [RecoveredPartition] = []
-  /// The sequence of the segment that holds the least of these positions.
+  /// Sequence number of the segment that contains the lowest needed position.
   var oldestSegment: UInt64?
 }
 
-/// What the writer of a log shares with its readers: where each replica's records are, and which of
-/// them are needed. Locked for moments, never during I/O, so that a read waits for no sync.
+/// The state that a log's writer shares with its readers: the location of each replica's records,
+/// and which records are still needed. The lock is held briefly and never during I/O, so that a
+/// read never waits for a sync.
 ///
-/// The writer publishes records here once they are written. An owner's `compact` and `release`
-/// change it at once; what they mean for the next checkpoint, the writer collects when it begins a
-/// segment, in the same step as the oldest position needed.
+/// The writer publishes records to the index after writing them. `compact` and `release` update the
+/// index immediately. When the writer starts a segment, it collects their effects for the
+/// checkpoint and the oldest needed position in one critical section.
 final class RecordIndex<File: SegmentFile>: Sendable {
   struct State: Sendable {
     var groups: [GroupID: EntriesLocations] = [:]
     var partitions: [PartitionID: DataLocations] = [:]
-    /// In order, without gaps.
+    /// Ordered by sequence number, without gaps.
     var segments: [Segment<File>] = []
-    /// The first failure; it is final.
+    /// The first error. Once set, it is never cleared.
     var failure: StorageError?
-    /// What `compact` was told and the writer does not yet know.
+    /// Compactions that the writer has not collected yet.
     var compactions: [(group: GroupID, through: LogIndex)] = []
     var statistics = LogStatistics()
-    /// Computed where it is asked for; dropped when it may have changed.
+    /// Computed on demand, and invalidated whenever it may have changed.
     private var oldestNeeded: OldestNeeded = .unknown
     #if PlantedFaults
       var plantedFault: PlantedFault?
@@ -79,20 +80,20 @@ final class RecordIndex<File: SegmentFile>: Sendable {
     }
   }
 
-  /// For what is said of a log that has failed, too.
+  /// Like `withState`, but also works after the log has failed.
   func inspect<R: Sendable>(_ body: (inout State) -> R) -> R { state.withLock { body(&$0) } }
 
-  /// The first failure is the one that is told from then on.
+  /// Marks the log as failed. Later calls throw the first error that was recorded.
   func fail(_ error: StorageError) { state.withLock { $0.failure = $0.failure ?? error } }
 }
 
-// MARK: What is needed
+// MARK: Retention
 
 extension RecordIndex.State {
-  /// Where the next batch goes.
+  /// The log position of the next batch.
   var end: LogPosition { segments.last?.endPosition ?? .zero }
 
-  /// The least position that a replica still needs.
+  /// Returns the lowest position that any replica still needs.
   mutating func findOldestNeeded() -> LogPosition? {
     if case .known(let position) = oldestNeeded { return position }
     var oldest: LogPosition?
@@ -113,7 +114,7 @@ extension RecordIndex.State {
     oldest = oldest.map { min($0, position) } ?? position
   }
 
-  /// The segment that holds a position; `nil` where it is no longer in use.
+  /// Returns the segment that contains `position`, or `nil` if that segment has been recycled.
   func segment(at position: LogPosition) -> Segment<File>? {
     var low = 0
     var high = segments.count
@@ -147,15 +148,16 @@ extension RecordIndex.State {
       neededFrom: neededFrom, heldBytes: neededFrom.map { end - $0 } ?? 0, ownBytes: ownBytes)
   }
 
-  /// What was compacted since this was last asked for.
+  /// Returns the compactions since the previous call.
   mutating func collectCompactions() -> [(group: GroupID, through: LogIndex)] {
     guard !compactions.isEmpty else { return [] }
     defer { compactions = [] }
     return compactions
   }
 
-  /// What the next checkpoint is to say. In the same step as `collectCompactions`, so that it never
-  /// speaks of records in segments that are recycled on account of it.
+  /// Returns the needed positions for the next checkpoint. Must be called in the same critical
+  /// section as `collectCompactions`, so that the checkpoint never refers to records in segments
+  /// that it allows to be recycled.
   mutating func checkpointNeeds() -> CheckpointNeeds {
     CheckpointNeeds(
       groups: groups.compactMapValues(\.neededFrom), partitions: sortedPartitions,
@@ -189,7 +191,7 @@ extension RecordIndex.State {
   }
 }
 
-// MARK: What was written, or read at start
+// MARK: Adding written and recovered records
 
 extension RecordIndex.State {
   mutating func add(_ record: LogRecord, at position: LogPosition, length: Int) {
@@ -199,7 +201,7 @@ extension RecordIndex.State {
       guard let first = entries.first, let last = entries.last,
         let slot = groups.index(forKey: group)
       else { return }
-      // In one change in place: asking the dictionary first would copy the value out.
+      // Mutate in place, because looking the value up first would copy it out of the dictionary.
       let isNeededFromChanged = groups.values[slot].append(
         EntriesLocation(firstIndex: first.index, position: position, length: UInt32(length)),
         through: last.index)
@@ -217,7 +219,7 @@ extension RecordIndex.State {
     }
   }
 
-  /// As part of recovery: what the checkpoint at `checkpoint` says of a group.
+  /// During recovery, restores a group from the checkpoint at position `checkpoint`.
   mutating func restore(
     _ group: GroupID, base: LogIndex, last: LogIndex, neededFrom: LogPosition?,
     checkpoint: LogPosition
@@ -230,14 +232,15 @@ extension RecordIndex.State {
     oldestNeeded = .unknown
   }
 
-  /// The same for an ap replica.
+  /// During recovery, restores an ap replica from a checkpoint.
   mutating func restore(_ partition: PartitionID, releasedBefore: LogPosition) {
     partitions[partition, default: DataLocations(releasedBefore: releasedBefore)]
       .release(before: releasedBefore)
     oldestNeeded = .unknown
   }
 
-  /// What is known of the ap replicas, by partition, so that the same log gives the same bytes.
+  /// The state of each ap replica, sorted by partition so that the same log always encodes to the
+  /// same bytes.
   var sortedPartitions: [RecoveredPartition] {
     partitions.sorted { $0.key < $1.key }.map {
       RecoveredPartition(

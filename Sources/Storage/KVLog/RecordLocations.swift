@@ -1,27 +1,29 @@
 internal import KVBase
 
-/// Where one record is that is read back by itself.
+/// The location of a record that can be read without its batch.
 protocol RecordLocation: Sendable {
   var position: LogPosition { get }
   var length: UInt32 { get }
 }
 
-/// Where one record of entries is.
+/// The location of an entries record.
 struct EntriesLocation: RecordLocation, Hashable {
   var firstIndex: LogIndex
   var position: LogPosition
   var length: UInt32
 }
 
-/// Where one record of data is.
+/// The location of a data record.
 struct DataLocation: RecordLocation, Hashable {
   var position: LogPosition
   var length: UInt32
 }
 
-/// Locations are queued by rising position: added at one end and let go at the other.
+/// Searches in a queue of locations sorted by position. Locations are appended at the back and
+/// released from the front.
 extension RingQueue where Element: RecordLocation {
-  /// The slot of the first element for which `isBefore` does not hold; it does for all before.
+  /// Binary search: returns the slot of the first element for which `isBefore` is false. The queue
+  /// must be partitioned so that `isBefore` is true for a prefix.
   fileprivate func slot(_ isBefore: (Element) -> Bool) -> Int {
     var low = 0
     var high = count
@@ -32,7 +34,8 @@ extension RingQueue where Element: RecordLocation {
     return low
   }
 
-  /// The slots of what is at `position` and after it: of at most `maxBytes`, but at least one.
+  /// Returns the slots of the records at or after `position`, limited to `maxBytes` in total. The
+  /// first record is included even if it exceeds the limit.
   fileprivate func slots(at position: LogPosition, maxBytes: Int) -> Range<Int> {
     let first = slot { $0.position < position }
     var end = first
@@ -50,12 +53,12 @@ extension RingQueue where Element: RecordLocation {
   }
 }
 
-/// Where a group's entries are: a location for each entries record, by rising index and position. A
-/// location is valid up to where the next one begins, since later entries replace earlier ones. It
-/// is 24 bytes long, less than the record it stands for, so memory is bounded by what the log
-/// retains.
+/// The locations of a group's entries records, sorted by index and by position. Later entries
+/// replace earlier ones, so a record is valid only up to the first index of the next record. A
+/// location takes 24 bytes, less than the record itself, so memory use is bounded by the retained
+/// size of the log.
 struct EntriesLocations: Sendable {
-  /// A record and those of its entries that were neither replaced nor compacted.
+  /// A record and the range of its entries that have been neither replaced nor compacted.
   struct Found: Sendable {
     var location: EntriesLocation
     var first: LogIndex
@@ -64,9 +67,9 @@ struct EntriesLocations: Sendable {
 
   private(set) var baseIndex: LogIndex
   private(set) var lastIndex: LogIndex
-  /// Nothing before it is kept.
+  /// No record of the group before this position is retained.
   private(set) var keptFrom: LogPosition
-  /// The length of all records that are kept.
+  /// Total size of the retained records.
   private(set) var bytes = 0
   private var locations = RingQueue<EntriesLocation>(limit: .max)
 
@@ -77,12 +80,12 @@ struct EntriesLocations: Sendable {
   }
 
   var neededFrom: LogPosition? { locations.first?.position }
-  /// Every entry kept has a location.
+  /// Whether every retained entry has a location.
   var isComplete: Bool {
     lastIndex == baseIndex || locations.first.map { $0.firstIndex <= baseIndex.next } ?? false
   }
 
-  /// True where `neededFrom` may have changed.
+  /// Adds a record's location. Returns true if `neededFrom` may have changed.
   mutating func append(_ location: EntriesLocation, through last: LogIndex) -> Bool {
     let mayChange = location.firstIndex <= lastIndex || locations.isEmpty
     while let replaced = locations.last, replaced.firstIndex >= location.firstIndex {
@@ -92,12 +95,13 @@ struct EntriesLocations: Sendable {
     locations.append(location)
     bytes += Int(location.length)
     lastIndex = last
-    // What a record had left after compaction may just have been replaced.
+    // The new entries may have replaced all uncompacted entries of an earlier record.
     removeCompacted()
     return mayChange
   }
 
-  /// `end` is the log's: where no entry is kept, nothing before it is.
+  /// Drops the entries up to and including `index`. `end` is the end of the log, which becomes
+  /// `keptFrom` if no entries remain.
   mutating func compact(through index: LogIndex, end: LogPosition) {
     guard index > baseIndex else { return }
     baseIndex = index
@@ -134,13 +138,13 @@ struct EntriesLocations: Sendable {
     return slot < locations.count ? found(at: slot).first : nil
   }
 
-  /// Whether the record there still stands for entries.
+  /// Whether the record at `position` still holds live entries.
   func contains(_ position: LogPosition) -> Bool {
     locations.position(at: locations.slot { $0.position < position }) == position
   }
 
-  /// The records of entries from `from` to `through`: as many as may be needed for `maxBytes`, and
-  /// at least one.
+  /// Returns the records that hold the entries from `from` to `through`: enough records to fill
+  /// `maxBytes`, and at least one.
   func find(from: LogIndex, through: LogIndex, maxBytes: Int) -> [Found] {
     var result: [Found] = []
     var bytes = 0
@@ -149,26 +153,26 @@ struct EntriesLocations: Sendable {
       result.isEmpty || bytes < maxBytes, result.count < Limits.logReadRecords
     {
       result.append(found(at: slot))
-      // The first record may begin before `from`, so its length says little.
+      // The first record may start before `from`, so its length is not counted.
       if result.count > 1 { bytes += Int(locations[slot].length) }
       slot += 1
     }
     return result
   }
 
-  /// The records at `position` and after it: of at most `maxBytes`, but at least one; and where the
-  /// next one is.
+  /// Returns the records at or after `position`, and the position of the next record. The result is
+  /// limited to `maxBytes`, except that the first record is always included.
   func find(at position: LogPosition, maxBytes: Int) -> (found: [Found], next: LogPosition?) {
     let slots = locations.slots(at: position, maxBytes: maxBytes)
     return (slots.map(found), locations.position(at: slots.upperBound))
   }
 }
 
-/// Where an ap replica's data is, by rising position: 16 bytes for each record.
+/// The locations of an ap replica's data records, sorted by position. Takes 16 bytes per record.
 struct DataLocations: Sendable {
-  /// The owner has said that nothing before it is needed.
+  /// The replica no longer needs the records before this position.
   private(set) var releasedBefore: LogPosition
-  /// The length of all records that are kept.
+  /// Total size of the retained records.
   private(set) var bytes = 0
   private var locations = RingQueue<DataLocation>(limit: .max)
 
@@ -189,7 +193,8 @@ struct DataLocations: Sendable {
     }
   }
 
-  /// As for entries.
+  /// Returns the records at or after `position`, and the position of the next record. The result is
+  /// limited to `maxBytes`, except that the first record is always included.
   func find(
     at position: LogPosition, maxBytes: Int
   ) -> (found: [DataLocation], next: LogPosition?) {

@@ -1,31 +1,33 @@
 package import KVBase
 
-/// A file of the log. Reads may come from any thread; all else from one at a time.
+/// A log segment file. Any thread may read it; all other operations must come from one thread at a
+/// time.
 package protocol SegmentFile: AnyObject, Sendable {
-  /// Bytes in the file.
+  /// The file's size in bytes.
   var size: Int { get }
-  /// Exactly `count` bytes.
+  /// Reads exactly `count` bytes.
   func read(at offset: Int, count: Int) throws(StorageError) -> Bytes
-  /// Writes over what is there, or makes the file longer. Not durable before `sync`.
+  /// Overwrites existing bytes or extends the file. The data is not durable until `sync` returns.
   func write(_ bytes: [UInt8], at offset: Int) throws(StorageError)
   /// Makes the contents durable.
   func sync() throws(StorageError)
 }
 
-/// The directory of a log, and all that a log asks of an operating system. The real one is
-/// `KVFiles.PosixDirectory`; `MemoryDirectory` can lose what was not synced.
+/// The directory that holds a log's files. This is the log's only interface to the operating
+/// system. `KVFiles.PosixDirectory` is the real implementation, and `MemoryDirectory` is an
+/// in-memory one that can lose unsynced data.
 package protocol SegmentDirectory: AnyObject, Sendable {
   associatedtype File: SegmentFile
 
-  /// For messages.
+  /// The path to show in messages.
   var path: String { get }
   func list() throws(StorageError) -> [String]
   func open(_ name: String) throws(StorageError) -> File
-  /// A file of `size` zero bytes, its contents durable.
+  /// Creates a file of `size` zero bytes and makes its contents durable.
   func create(_ name: String, size: Int) throws(StorageError) -> File
   func rename(_ name: String, to newName: String) throws(StorageError)
   func remove(_ name: String) throws(StorageError)
-  /// Makes the names durable: what was created, renamed and removed.
+  /// Makes earlier file creations, renames and removals durable.
   func sync() throws(StorageError)
 }
 

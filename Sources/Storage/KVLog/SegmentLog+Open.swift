@@ -1,12 +1,13 @@
 package import KVBase
 
 extension SegmentLog {
-  /// True where there is a log that `open` would read.
+  /// Whether the directory contains at least one log segment.
   package static func isPresent(in directory: Directory) throws(StorageError) -> Bool {
     try directory.list().contains { LogFormat.sequence(ofSegment: $0) != nil }
   }
 
-  /// A new, empty log. Throws `.misuse`, and changes nothing, where there is one.
+  /// Creates an empty log. Throws `.misuse` and changes nothing if the directory already contains a
+  /// log.
   package static func create(
     in directory: Directory, identity: LogIdentity, options: LogOptions
   ) throws(StorageError) -> SegmentLog {
@@ -14,7 +15,7 @@ extension SegmentLog {
     guard !names.contains(where: { LogFormat.sequence(ofSegment: $0) != nil }) else {
       throw .misuse("\(directory.path) holds a log already")
     }
-    // What an interrupted creation has left.
+    // Remove spare files left by an interrupted `create`.
     for name in names where LogFormat.number(ofSpare: name) != nil { try directory.remove(name) }
     let header = SegmentHeader(
       identity: identity, sequence: 1, salt: options.salt(of: 1), begin: .zero, firstNeeded: 1)
@@ -37,8 +38,9 @@ extension SegmentLog {
     return SegmentLog(writer: writer, recovered: [], recoveredPartitions: [], tornTailBytes: 0)
   }
 
-  /// Reads the log as it was left. Throws `.foreign` or `.damaged`, with every byte as it was,
-  /// where it can't be used; else what is recovered is durable when this returns.
+  /// Opens and recovers an existing log. If the log is unusable, throws `.foreign` or `.damaged`
+  /// and leaves the files unchanged. Otherwise, all recovered records are durable when this method
+  /// returns.
   package static func open(
     in directory: Directory, identity: LogIdentity, options: LogOptions
   ) throws(StorageError) -> SegmentLog {
@@ -57,7 +59,7 @@ extension SegmentLog {
     var leftovers = recovery.leftovers
     for name in recovery.spares {
       let file = try directory.open(name)
-      // One whose creation was interrupted is too short.
+      // A spare whose creation was interrupted is too short to use.
       if file.size == options.segmentBytes, spares.count < options.keptSpares {
         spares.append(SegmentWriter.Spare(name: name, file: file))
       } else {
@@ -75,9 +77,10 @@ extension SegmentLog {
       recoveredPartitions: recovery.state.sortedPartitions, tornTailBytes: recovery.tornTailBytes)
   }
 
-  /// What was read may be in the page cache only, and after a failed sync before the restart a
-  /// further sync would not write it: so the end of the log is written anew. What follows it is
-  /// made zero, so that it can't be taken for a batch, or for damage, later.
+  /// Rewrites and syncs the tail of the log. The recovered bytes may exist only in the page cache,
+  /// and if a sync failed before the restart, another sync alone would not write them. Also zeroes
+  /// the space after the end of the log, so that it cannot later be mistaken for a batch or for
+  /// damage.
   private static func makeDurable(
     _ active: Segment<Directory.File>, tail: Bytes, clearsAfterEnd: Bool
   ) throws(StorageError) {

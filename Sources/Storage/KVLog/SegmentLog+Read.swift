@@ -21,7 +21,7 @@ extension SegmentLog {
       let found = try locate(group, from: from, through: through, maxBytes: maxBytes)
       if found.isEmpty { return [] }
       let entries = try readEntries(found, of: group, from: from, through: through, maxBytes)
-      // Else the first record went meanwhile, since other entries replaced it.
+      // An empty result means that the first record was replaced concurrently, so retry.
       if !entries.isEmpty { return entries }
     }
   }
@@ -29,7 +29,8 @@ extension SegmentLog {
   private typealias Found = EntriesLocations.Found
   private typealias File = Directory.File
 
-  /// Found in one step, so that entries which are replaced meanwhile don't mix with the new ones.
+  /// Looks up all locations in one critical section, so that concurrently replaced entries are not
+  /// mixed with their replacements.
   private func locate(
     _ group: GroupID, from: LogIndex, through: LogIndex, maxBytes: Int
   ) throws(StorageError) -> [(Found, Segment<File>)] {
@@ -63,7 +64,8 @@ extension SegmentLog {
     return result
   }
 
-  /// `nil` where other entries have replaced these and their segment may have been recycled.
+  /// Reads the entries of one record. Returns `nil` if they have been replaced by other entries, in
+  /// which case their segment may have been recycled.
   private func readEntries(
     _ found: Found, _ segment: Segment<File>, of group: GroupID
   ) throws(StorageError) -> [LogEntry]? {
@@ -75,7 +77,7 @@ extension SegmentLog {
       return entries
     }
     let isCurrent = try index.withState { (state) throws(StorageError) in
-      // Entries that were rewritten are kept, and their first position is not.
+      // Rewritten entries are still retained even though their original position is not.
       guard let locations = state.groups[group],
         locations.keptFrom <= location.position || found.last > locations.baseIndex
       else {
@@ -87,7 +89,7 @@ extension SegmentLog {
     throw damaged(location.position, segment, .cp(group), record)
   }
 
-  // MARK: By position
+  // MARK: Reading by position
 
   package func replay(
     _ replica: LogReplica, from: LogPosition, maxBytes: Int
@@ -115,7 +117,7 @@ extension SegmentLog {
     }
     var replay = LogReplay(records: [], next: next)
     for (found, segment) in found {
-      // What has replaced a record is at a later position.
+      // Skip a replaced record. Its replacement is at a later position.
       guard let entries = try readEntries(found, segment, of: group) else { continue }
       let valid = entries.filter { $0.index >= found.first && $0.index <= found.last }
       replay.records.append(
@@ -156,10 +158,10 @@ extension SegmentLog {
     return replay
   }
 
-  // MARK: One record
+  // MARK: Reading one record
 
-  /// A record that is needed is in a segment that is in use: this is checked, since nothing else
-  /// would find it out before the next start.
+  /// Returns the segment of a needed record, and fails the log if that segment has been recycled.
+  /// Without this check, the loss would go unnoticed until the next start.
   private func segment(
     of position: LogPosition, _ state: inout RecordIndex<File>.State, _ replica: LogReplica
   ) throws(StorageError) -> Segment<File> {

@@ -2,11 +2,12 @@ package import KVBase
 internal import Synchronization
 
 package struct LogOptions: Sendable {
-  /// Size of a segment. A batch that needs more gets a segment of its own size.
+  /// Size of a segment. A batch that does not fit gets a larger segment.
   package var segmentBytes: Int
-  /// Free segments kept for reuse; more are removed.
+  /// Maximum number of free segment files to keep for reuse. Additional ones are deleted.
   package var keptSpares: Int
-  /// From it come the salts of segments: random on a node, given where a run must repeat.
+  /// The seed from which segment salts are derived. It is random on a real node and fixed in runs
+  /// that must be reproducible.
   package var saltSeed: UInt64
   #if PlantedFaults
     package var plantedFault: PlantedFault?
@@ -23,49 +24,52 @@ package struct LogOptions: Sendable {
   }
 }
 
-/// The node's log over a directory of segments (`LogFormat`), real or in memory: all that decides
-/// is here, and the two differ only in their files.
+/// The node's log, stored as a directory of segments (`LogFormat`). This type contains all of the
+/// logic; the on-disk and in-memory logs differ only in their `Directory`.
 ///
-/// **States.** A log is *open* from `create` or `open` on. The first error of a write, a sync, or a
-/// broken rule makes it *failed* for good (fsync-gate, 2018): what the page cache holds says
-/// nothing about the disk from then on, and a second sync would report success. `.compacted` is an
-/// answer, not a failure. Of the open log one segment is *active*: batches are appended to it.
-/// Those before it are *complete* and only read. A *spare* is a file for a segment to come.
+/// **States.** A log is *open* after `create` or `open`. The first failed write, failed sync or
+/// violated rule makes it permanently *failed*, because the page cache may then differ from the
+/// disk and a second sync would falsely report success (fsync-gate, 2018). `.compacted` is a normal
+/// result and does not fail the log. An open log has one *active* segment, to which batches are
+/// appended. Earlier segments are *complete* and read-only. A *spare* is a preallocated file for a
+/// future segment.
 ///
-/// **Who calls what.** One thread calls `append`, `sync` and `cover`, in turns: what gathers during
-/// a sync is the next batch. Any thread reads (`read`, `replay`, `position`), and moves what a
-/// replica needs forward (`compact`, `release`), when its durable state covers it. Nothing here
-/// calls back.
+/// **Callers.** A single thread calls `append`, `sync` and `seal`. Records that accumulate during a
+/// sync form the next batch. Any thread may read (`read`, `replay`, `position`). Any thread may
+/// also advance a replica's needed position (`compact`, `release`) once the replica's durable state
+/// includes the earlier records. The log makes no callbacks.
 ///
-/// **What waits for what.** `writer`'s lock is held during the I/O of an append or a sync; only
-/// those wait for it. `index` says where records are and which are needed; it is locked for moments
-/// and never during I/O, so that reading, compacting and asking wait for no sync. A reader finds a
-/// record's location under that lock and reads the file after it. Should the segment have been
-/// recycled in between, the record's own checksum does not fit, and the reader looks again.
+/// **Locking.** The `writer` lock is held during the I/O of an append or a sync, and only appends
+/// and syncs wait for it. `index` tracks where the records are and which are needed. Its lock is
+/// held briefly and never during I/O, so reads, compactions and queries never wait for a sync. A
+/// reader looks up a record's location under that lock and reads the file after releasing it. If
+/// the segment was recycled in between, the record's own checksum fails and the reader repeats the
+/// lookup.
 ///
-/// **Beginning a segment**, when a batch does not fit, has an order, which is what a crash at any
-/// point relies on (ALICE, OSDI'14):
-/// 1. The active segment is synced. So the position at which the next one says it ends is durable
-///    before the next one exists; else a whole segment could follow one with a torn tail.
-/// 2. Header and checkpoint are written into a spare and synced, and only then is it renamed, and
-///    the directory synced: a file with a segment's name always has a whole begin, and is there
-///    after a crash once anything was appended to it.
-/// 3. The mark that ends the old segment is written and synced. From then on a log without the next
-///    segment is damaged, not short. It comes after step 2, so that a crash in between leaves a log
-///    whose last segment holds a checkpoint and nothing else, which is valid.
-/// 4. Segments that the new header calls no longer needed are renamed to spares, or removed, and
-///    the directory is synced. It comes after step 2: until the checkpoint is durable, those
-///    segments are what it would be made from. And a spare is written only after that sync: else a
-///    crash could give it back its old name with new contents.
+/// **Starting a segment.** A new segment is started when a batch does not fit. Crash safety depends
+/// on the order of these steps (ALICE, OSDI'14):
+/// 1. Sync the active segment. The next segment's header states where this one ends, so that much
+///    must be durable before the next segment exists. Otherwise an intact segment could follow one
+///    with a torn tail.
+/// 2. Write the header and the checkpoint to a spare, sync it, rename it, and sync the directory. A
+///    file with a segment name therefore always has a complete header and checkpoint, and survives
+///    a crash once anything has been appended to it.
+/// 3. Write and sync the old segment's end marker. From then on, a missing next segment is detected
+///    as damage instead of looking like a shorter log. This follows step 2, so that a crash between
+///    the two leaves a valid log whose last segment holds only a checkpoint.
+/// 4. Rename the segments that the new header no longer needs to spares, or delete them, and sync
+///    the directory. This follows step 2 because those segments are needed to rebuild the
+///    checkpoint until it is durable. A spare is written only after this directory sync; otherwise
+///    a crash could leave the file with its old name and new contents.
 ///
-/// **A needed position is never recycled.** Which segments go in step 4 is decided together with
-/// what the checkpoint says each replica needs, under one lock; both only rise afterwards. At the
-/// next start `LogRecovery` compares them with what it finds.
+/// **A needed position is never recycled.** The segments to recycle in step 4 and the needed
+/// positions in the checkpoint are determined together, under one lock, and both only advance
+/// afterwards. At the next start, `LogRecovery` checks them against the segments that it finds.
 package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable {
   package let recovered: [(group: GroupID, log: RecoveredLog)]
   package let recoveredPartitions: [RecoveredPartition]
-  /// Bytes after the end of the log that were of its last segment's generation when it was opened:
-  /// written and not synced before a crash. They were made zero.
+  /// Size of the torn tail found when the log was opened: bytes after the end of the log that were
+  /// written to the last segment but not synced before a crash. Opening the log zeroed them.
   package let tornTailBytes: Int
   package let directory: Directory
   let identity: LogIdentity
@@ -124,7 +128,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     }
   }
 
-  // MARK: What is needed
+  // MARK: Retention
 
   package func compact(_ group: GroupID, through: LogIndex) throws(StorageError) {
     try changingNeeds { (state) throws(StorageError) in
@@ -132,13 +136,15 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     }
   }
 
-  /// The first record replaces all of the group's entries, so all are one batch: a crash between
-  /// two would lose what was acknowledged. It needs no sync: step 1 above comes before step 4.
+  /// The first rewritten record replaces all of the group's entries, so all records must go into
+  /// one batch. A crash between two batches would lose acknowledged entries. No sync is needed,
+  /// because starting a segment syncs the log (step 1) before it recycles segments (step 4).
   package func rewrite(_ group: GroupID) throws(StorageError) {
     guard let held = retention(of: .cp(group)), held.heldBytes > options.segmentBytes,
       held.ownBytes <= Limits.logRewriteBytes
     else { return }
-    // So all groups' rewrites are at most half of what is written, and can't keep each other going.
+    // This limit keeps the rewrites of all groups to at most half of the bytes written, so rewrites
+    // cannot keep triggering each other.
     guard 2 * held.ownBytes * index.inspect({ $0.groups.count }) <= held.heldBytes else { return }
     var records: [LogRecord] = []
     var next = held.neededFrom
@@ -189,7 +195,8 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     }
   }
 
-  /// Where the last segment's batches end, and up to where it is durable.
+  /// The active segment's sequence number, the offset at which its batches end, and the offset up
+  /// to which it is durable.
   package var extent: (sequence: UInt64, end: Int, synced: Int) {
     writer.withLock { ($0.active.sequence, $0.active.end, $0.synced) }
   }

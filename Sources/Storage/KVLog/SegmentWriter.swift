@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Writes a log: encodes batches, begins segments, recycles them. `SegmentLog` says in which order
-/// and why.
+/// The write path of a log: encodes batches, starts new segments and recycles old ones.
+/// `SegmentLog` documents the order of the steps and the reasons for it.
 struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   struct Spare: Sendable {
     var name: String
@@ -14,15 +14,15 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   let index: RecordIndex<Directory.File>
   var groups: LogGroups
   var active: Segment<Directory.File>
-  /// The bytes of the active segment that are durable.
+  /// Number of durable bytes in the active segment.
   var synced: Int
-  /// Nothing follows the last cover, or the checkpoint that the segment begins with.
+  /// Whether nothing has been appended since the last seal or the segment's checkpoint.
   private(set) var isCovered: Bool
   var spares: [Spare]
   var nextSpareNumber: UInt64
-  /// Reused from batch to batch.
+  /// Encoding buffer, reused across batches.
   private var buffer = ByteWriter(capacity: 64 << 10)
-  /// A larger buffer is not kept.
+  /// The encoding buffer is released after a batch larger than this.
   private static var keptBufferBytes: Int { 4 << 20 }
   private var locations: [(offset: Int, length: Int)] = []
 
@@ -54,11 +54,12 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     guard size <= Limits.logBatchBytes else {
       throw .misuse("a batch of \(size) bytes; the limit is \(Limits.logBatchBytes)")
     }
-    // A segment always has room for the batch that ends it.
+    // Always leave room for the segment's end marker.
     if active.end + size + LogFormat.batchHeaderSize > active.capacity {
       try beginSegment(room: size)
     }
-    // A refused record ends the log, so what was applied before it need not be undone.
+    // A rejected record fails the log permanently, so the records applied before it need no
+    // rollback.
     for record in records { try groups.apply(record) }
     encode(records)
     precondition(buffer.count == size, "a batch of \(size) bytes was encoded to \(buffer.count)")
@@ -91,7 +92,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
       salt: active.salt, in: &buffer)
   }
 
-  /// From here on readers find what was written.
+  /// Makes the written records visible to readers.
   private func publish(_ records: [LogRecord]) throws(StorageError) {
     try index.withState { state in
       for i in records.indices {
@@ -112,17 +113,17 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try index.withState { $0.statistics.syncs += 1 }
   }
 
-  /// Closes what was appended with a cover: from then on damage of the last batch is not taken for
-  /// a torn tail. Nothing is written where the log ends with a cover already.
+  /// Appends a seal, so that damage to the last batch can no longer be mistaken for a torn tail.
+  /// Writes nothing if the log already ends with a seal.
   mutating func cover() throws(StorageError) {
-    // A cover vouches for what is before it.
+    // A seal records that the preceding batches are durable, so sync them first.
     try sync()
     guard !isCovered else { return }
     let half = LogFormat.batchHeaderSize
     let page =
       (active.end + half + LogFormat.pageSize - 1) / LogFormat.pageSize
       * LogFormat.pageSize
-    // A segment always has room for the batch that ends it.
+    // Always leave room for the segment's end marker.
     guard page + 2 * half <= active.capacity else { return try beginSegment(room: 0) }
     buffer.removeAll()
     appendCover(length: page - active.end)
@@ -154,8 +155,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     }
   #endif
 
-  /// Ends the active segment and begins the next, with a checkpoint of all replicas and room for a
-  /// batch of `room` bytes; then recycles the segments that no replica needs any more.
+  /// Ends the active segment and starts the next one, with a checkpoint of all replicas and space
+  /// for a batch of `room` bytes. Then recycles the segments that no replica needs.
   private mutating func beginSegment(room: Int) throws(StorageError) {
     let sequence = active.sequence + 1
     try sync()
@@ -196,7 +197,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     return Spare(name: name, file: try directory.create(name, size: size))
   }
 
-  /// Writes a segment's begin into a spare file, makes it durable, and only then names it.
+  /// Writes a segment's header and checkpoint to a spare file and syncs it. Only then does it
+  /// rename the file to its segment name.
   static func prepare(
     _ header: SegmentHeader, _ begin: [UInt8], capacity: Int, from spare: Spare,
     in directory: Directory
@@ -210,7 +212,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
       capacity: capacity, end: begin.count)
   }
 
-  /// Without this mark, a log whose last segment was deleted would look like one that ends here.
+  /// Writes the end marker. Without the marker, a log whose last segment was deleted would appear
+  /// to end with this segment.
   private func endActiveSegment() throws(StorageError) {
     var mark = ByteWriter(capacity: LogFormat.batchHeaderSize)
     BatchHeader.begin(into: &mark)
@@ -221,9 +224,9 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try active.file.sync()
   }
 
-  /// Segments before `firstNeeded` become spares, or are removed. The names must be durable before
-  /// such a file is written again: else after a crash a segment would have its old name and new
-  /// contents.
+  /// Turns the segments before `firstNeeded` into spares, or deletes them. The renames must be
+  /// durable before a spare is written again. Otherwise a crash could leave a file with its old
+  /// segment name and new contents.
   private mutating func recycle(before firstNeeded: UInt64) throws(StorageError) {
     let freed = try index.withState { state in
       let freed = state.segments.prefix { $0.sequence < firstNeeded }
@@ -248,7 +251,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     spares += kept
   }
 
-  /// At start: removes what is left over and has the next segment's file written beforehand.
+  /// At startup, deletes obsolete files and preallocates the file for the next segment.
   mutating func clear(leftovers: [String]) throws(StorageError) {
     for name in leftovers { try directory.remove(name) }
     if spares.isEmpty { spares.append(try makeSpare(size: options.segmentBytes)) }
@@ -264,7 +267,7 @@ extension LogOptions {
 }
 
 extension SegmentHeader {
-  /// The first bytes of a segment: its header and its checkpoint.
+  /// Encodes the start of a segment: the header followed by the checkpoint.
   func encoded(with groups: LogGroups, _ needs: CheckpointNeeds) -> [UInt8] {
     var writer = ByteWriter(capacity: 4096)
     encode(into: &writer)

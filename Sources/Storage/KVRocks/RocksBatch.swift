@@ -2,8 +2,8 @@ internal import CRocksDB
 package import KVBase
 internal import KVState
 
-/// Changes that RocksDB takes at once. A reference: copies share their changes. Used by one thread
-/// at a time.
+/// A set of changes that RocksDB applies atomically. This is a reference type, so copies share
+/// their changes. Only one thread at a time may use a batch.
 package final class RocksBatch: StateBatch {
   let handle = WriteBatchHandle()
 
@@ -15,7 +15,7 @@ package final class RocksBatch: StateBatch {
         unsafe value.withCharacters { valueStart, valueCount in
           var keyStart = unsafe keyStart
           var keyCount = keyCount
-          // A homogeneous tuple is laid out as the C array of its elements.
+          // A homogeneous tuple has the same layout as a C array.
           var starts = unsafe (headerStart, valueStart)
           var counts = (headerCount, valueCount)
           unsafe withUnsafePointer(to: &starts) { starts in
@@ -36,7 +36,7 @@ package final class RocksBatch: StateBatch {
   }
 
   package func deleteRange(from: Bytes, to: Bytes) {
-    // RocksDB refuses, or takes badly, a range whose end is before its start.
+    // RocksDB rejects or mishandles a range whose end is before its start.
     guard from < to else { return }
     unsafe from.withCharacters { fromStart, fromCount in
       unsafe to.withCharacters { toStart, toCount in

@@ -1,9 +1,9 @@
 internal import CRocksDB
 internal import KVBase
 
-/// The C API reports errors as strings that the caller frees.
+/// Converts errors of the RocksDB C API, which are strings that the caller must free.
 enum RocksError {
-  /// Calls `body` with a place for an error, and throws what it left there.
+  /// Calls `body` with an error out-pointer, and throws if `body` sets it.
   static func check<Value>(
     _ what: StaticString, _ body: (UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>) -> Value
   ) throws(StorageError) -> Value {
@@ -13,7 +13,7 @@ enum RocksError {
     return value
   }
 
-  /// The message as a string, its memory freed.
+  /// Converts an error message to a `String` and frees the C string.
   static func take(_ message: UnsafeMutablePointer<CChar>?) -> String? {
     guard let message = unsafe message else { return nil }
     let text = unsafe String(cString: message)
@@ -21,6 +21,7 @@ enum RocksError {
     return text
   }
 
-  /// What a read of tier "block cache only" says where it would have to read a file.
+  /// Whether `text` is the error that a "block cache only" read returns when it would have to read
+  /// a file.
   static func isIncomplete(_ text: String) -> Bool { text.hasPrefix("Result incomplete") }
 }

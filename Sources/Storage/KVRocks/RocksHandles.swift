@@ -2,12 +2,12 @@ internal import CRocksDB
 internal import KVBase
 internal import KVState
 
-/// Each handle of the C API is owned by one value, and freed with it.
+/// Each RocksDB C API handle is owned by one noncopyable value, which frees it.
 
 @safe
 struct DatabaseHandle: ~Copyable {
   let raw: OpaquePointer
-  /// Those that it was opened with.
+  /// The options that the database was opened with.
   let options: OptionsHandle
 
   init(_ opened: OpaquePointer, _ options: consuming OptionsHandle) {
@@ -22,7 +22,7 @@ struct DatabaseHandle: ~Copyable {
 struct WriteOptionsHandle: ~Copyable {
   let raw: OpaquePointer
 
-  /// Without a write-ahead log: the node's own log is that.
+  /// Disables RocksDB's write-ahead log, because the node's own log serves that purpose.
   init() {
     unsafe raw = rocksdb_writeoptions_create()
     unsafe rocksdb_writeoptions_disable_WAL(raw, 1)
@@ -38,7 +38,7 @@ struct ReadOptionsHandle: ~Copyable {
 
   init(_ tier: ReadTier) {
     self.init()
-    // kReadAllTier, kBlockCacheTier, kPersistedTier of rocksdb/options.h.
+    // The values of kReadAllTier, kBlockCacheTier and kPersistedTier in rocksdb/options.h.
     let number: Int32 =
       switch tier {
       case .all: 0
@@ -86,7 +86,7 @@ struct TableWriterHandle: ~Copyable {
 }
 
 extension Bytes {
-  /// For calls of the C API, whose bytes are `char` and which copy what they keep.
+  /// Passes the bytes as a `char` pointer and a length. The C API copies any bytes that it keeps.
   func withCharacters<R, E: Error>(
     _ body: (UnsafePointer<CChar>?, Int) throws(E) -> R
   ) throws(E) -> R {
@@ -95,7 +95,7 @@ extension Bytes {
     }
   }
 
-  /// A copy of `count` characters that the C API lent.
+  /// Copies `count` bytes from a buffer that the C API owns.
   init(copying characters: UnsafePointer<CChar>?, count: Int) {
     unsafe self.init(
       [UInt8](UnsafeRawBufferPointer(start: UnsafeRawPointer(characters), count: count)))

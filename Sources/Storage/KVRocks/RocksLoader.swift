@@ -3,17 +3,17 @@ internal import Glibc
 package import KVBase
 internal import KVState
 
-/// Writes rows into a table file, which RocksDB then takes as it is: they pass through no memory
-/// table, and through no compaction where their range is empty.
+/// Writes rows to an SST file that RocksDB then ingests. The rows bypass the memtables, and also
+/// bypass compaction if their key range is empty.
 ///
-/// It is one file however many rows there are: where the range is not empty, files go to level 0,
-/// and many of them there would stop the store's writers.
+/// All rows go into a single file. If the key range is not empty, ingested files land in level 0,
+/// and too many level 0 files would stall writes to the store.
 package final class RocksLoader: StateLoader {
   private static let namePrefix = "loading-"
 
   private let store: RocksStore
   private let path: String
-  /// `nil`: there is no file.
+  /// `nil` if no file is open.
   private var writer: TableWriterHandle?
 
   init(_ store: RocksStore, directory: String, number: UInt64) {
@@ -23,7 +23,7 @@ package final class RocksLoader: StateLoader {
 
   deinit { discard() }
 
-  /// Deletes the files of loaders that a crash has left in a store's directory.
+  /// Deletes loader files that a crash left in the store's directory.
   static func removeLeftFiles(in directory: String) {
     var found = unsafe glob_t()
     defer { unsafe globfree(&found) }
@@ -47,7 +47,8 @@ package final class RocksLoader: StateLoader {
 
   private func open() throws(StorageError) {
     writer = TableWriterHandle(store.database.handle.options)
-    // A file of this name may be a second link to a table of the store: it is not written over.
+    // An existing file with this name may be a hard link to one of the store's SST files, so unlink
+    // it instead of overwriting it.
     unsafe unlink(path)
     try unsafe RocksError.check("open of a table file") {
       unsafe rocksdb_sstfilewriter_open(writer?.raw, path, $0)
@@ -60,7 +61,8 @@ package final class RocksLoader: StateLoader {
     try unsafe RocksError.check("end of a table file") {
       unsafe rocksdb_sstfilewriter_finish(writer?.raw, $0)
     }
-    // Else RocksDB flushes what overlaps the file by itself, and holds all writers meanwhile.
+    // Flush first. Otherwise RocksDB itself flushes the memtables that overlap the file, and blocks
+    // all writers while it does.
     try store.flush()
     let options = unsafe rocksdb_ingestexternalfileoptions_create()
     defer { unsafe rocksdb_ingestexternalfileoptions_destroy(options) }

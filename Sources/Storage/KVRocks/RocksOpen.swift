@@ -2,7 +2,7 @@ internal import CRocksDB
 internal import KVBase
 
 extension DatabaseHandle {
-  /// Opens the database in the directory at `path`, and makes it where there is none.
+  /// Opens the database in the directory `path`, creating it if necessary.
   static func open(_ path: String, _ options: RocksOptions) throws(StorageError) -> DatabaseHandle {
     do {
       return try open(path, options, compresses: options.compresses)
@@ -18,9 +18,9 @@ extension DatabaseHandle {
     let chosen = OptionsHandle()
     chosen.set(options, compresses: compresses)
     chosen.setTables(options)
-    // What the C API has no function for: a failed background write is final, never retried.
-    // (Not `memtable_insert_with_hint_prefix_extractor`: a hint for records is then used for range
-    // deletions too, which are in another table.)
+    // Disable retries of failed background writes. The C API has no setter for this option, so it
+    // is set from a string. Do not add `memtable_insert_with_hint_prefix_extractor`: RocksDB would
+    // use the insert hint for records also for range deletions, which are in a different table.
     let complete = OptionsHandle()
     try unsafe RocksError.check("options") { message in
       unsafe rocksdb_get_options_from_string(
@@ -46,7 +46,7 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_max_write_buffer_number(raw, Int32(options.maximumMemtables))
     unsafe rocksdb_options_set_min_write_buffer_number_to_merge(
       raw, Int32(options.mergedMemtables))
-    // A read looks into all of them: a filter spares it the search of most.
+    // A read checks every memtable. A Bloom filter lets it skip the search in most of them.
     unsafe rocksdb_options_set_memtable_prefix_bloom_size_ratio(raw, options.memtableFilterRatio)
     unsafe rocksdb_options_set_memtable_whole_key_filtering(raw, 1)
     let fileBytes = UInt64(options.memtableBytes * options.mergedMemtables)
@@ -60,20 +60,21 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_level0_stop_writes_trigger(raw, Int32(options.levelZeroStop))
     unsafe rocksdb_options_set_compression(
       raw, Int32(compresses ? rocksdb_lz4_compression : rocksdb_no_compression))
-    // What is merged again soon is not worth the packing.
+    // Data in the first levels is compacted again soon, so compressing it is not worthwhile.
     unsafe rocksdb_options_set_min_level_to_compress(raw, 2)
     unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))
-    // Each of the library's 64 shards would keep four files open, long before the limit is reached.
+    // With the default of 64 table cache shards, each shard would keep only four files open and
+    // evict long before the overall limit is reached.
     unsafe rocksdb_options_set_table_cache_numshardbits(raw, 2)
     unsafe rocksdb_options_set_max_file_opening_threads(raw, 1)
     unsafe rocksdb_options_set_skip_stats_update_on_db_open(raw, 1)
-    // One thread writes, so the memory table needs no provision for several.
+    // Only one thread writes, so the memtable needs no support for concurrent writers.
     unsafe rocksdb_options_set_allow_concurrent_memtable_write(raw, 0)
     unsafe rocksdb_options_set_enable_write_thread_adaptive_yield(raw, 0)
-    // Files are handed to the disk as they are written, not all at the end.
+    // Write files back to disk incrementally instead of all at once at the end.
     unsafe rocksdb_options_set_bytes_per_sync(raw, 1 << 20)
-    // RocksDB's own log of what it does: warnings, two small files.
+    // Limit RocksDB's info log to warnings and above, in two small files.
     unsafe rocksdb_options_set_info_log_level(raw, 2)
     unsafe rocksdb_options_set_max_log_file_size(raw, 1 << 20)
     unsafe rocksdb_options_set_keep_log_file_num(raw, 2)
@@ -82,10 +83,11 @@ extension OptionsHandle {
   }
 
   fileprivate func setTables(_ options: RocksOptions) {
-    // The table options share ownership of the cache and take over the filter.
+    // The table options share ownership of the cache and take ownership of the filter policy.
     let table = unsafe rocksdb_block_based_options_create()
     defer { unsafe rocksdb_block_based_options_destroy(table) }
-    // Few shards: with the library's choice each would be too small to hold an index block.
+    // Use few shards. With the default shard count, each shard would be too small to hold an index
+    // block.
     let cacheOptions = unsafe rocksdb_lru_cache_options_create()
     defer { unsafe rocksdb_lru_cache_options_destroy(cacheOptions) }
     unsafe rocksdb_lru_cache_options_set_capacity(cacheOptions, options.blockCacheBytes)
@@ -96,8 +98,8 @@ extension OptionsHandle {
     unsafe rocksdb_block_based_options_set_filter_policy(
       table, rocksdb_filterpolicy_create_bloom_full(options.filterBitsPerKey))
     unsafe rocksdb_block_based_options_set_format_version(table, 5)
-    // Indexes and filters live in the cache too, so that its size bounds them; in parts, so that
-    // a large file's are not read whole for one key.
+    // Keep indexes and filters in the block cache, so that its size bounds their memory. Partition
+    // them, so that looking up one key does not load a large file's whole index and filter.
     unsafe rocksdb_block_based_options_set_index_type(
       table, Int32(rocksdb_block_based_table_index_type_two_level_index_search))
     unsafe rocksdb_block_based_options_set_partition_filters(table, 1)

@@ -1,27 +1,28 @@
-/// How much memory the state store takes, and when it pushes back. The defaults suit a small node:
-/// about 32 MiB of cache, and memory tables of at most 64 MiB under load.
+/// Memory limits and backpressure thresholds of the state store. The defaults suit a small node:
+/// about 32 MiB of block cache, and at most 64 MiB of memtables under load.
 package struct RocksOptions: Sendable, Hashable {
-  /// A memory table is full when it has grown to this. Small ones are searched faster: an insert
-  /// into 16 MiB waits for main memory at most levels of the skip list.
+  /// Size at which a memtable is full. Small memtables are faster to search: an insert into a 16
+  /// MiB memtable misses the CPU cache at most levels of the skip list.
   package var memtableBytes: Int
-  /// Full memory tables that are written to one file together.
+  /// Number of full memtables that are flushed to one file together.
   package var mergedMemtables: Int
-  /// The Bloom filter of a memory table, as a part of the table's size.
+  /// Size of a memtable's Bloom filter, as a fraction of the memtable's size.
   package var memtableFilterRatio: Double
-  /// Full memory tables that may wait for their file; then writes stop.
+  /// Maximum number of full memtables that may wait to be flushed before writes stop.
   package var maximumMemtables: Int
-  /// Data, index and filter blocks of files.
+  /// Size of the cache for the data, index and filter blocks of SST files.
   package var blockCacheBytes: Int
   package var maximumOpenFiles: Int
-  /// Files of level 0 at which they are merged into level 1.
+  /// Number of level 0 files that triggers a compaction into level 1.
   package var levelZeroMerge: Int
-  /// Files of level 0 at which writes are slowed down, and at which they stop.
+  /// Number of level 0 files at which writes are slowed down. At `levelZeroStop` files, writes
+  /// stop.
   package var levelZeroSlowdown: Int
   package var levelZeroStop: Int
   package var backgroundJobs: Int
-  /// Bloom filter bits for each key.
+  /// Bloom filter bits per key.
   package var filterBitsPerKey: Double
-  /// LZ4; left out where the library was built without it.
+  /// Whether to compress with LZ4. Ignored if the library was built without LZ4.
   package var compresses: Bool
 
   package init() {

@@ -4,16 +4,16 @@ package import KVBase
 package import KVState
 internal import Synchronization
 
-/// The state store on RocksDB: one column family, no write-ahead log. After a crash it holds the
-/// effect of a prefix of the batches, since memory tables become files in the order in which they
-/// were filled.
+/// The state store on RocksDB, with one column family and no write-ahead log. After a crash the
+/// store contains a prefix of the written batches, because memtables are flushed in the order in
+/// which they were filled.
 package final class RocksStore: StateStore, Sendable {
   let database: Database
   private let pressure: PressureGauge
   private let path: String
   private let loaders = Atomic<UInt64>(0)
 
-  /// Opens the store in the directory at `path`, and makes it where there is none.
+  /// Opens the store in the directory `path`, creating it if necessary.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
     database = Database(try DatabaseHandle.open(path, options))
     self.path = path
@@ -21,8 +21,8 @@ package final class RocksStore: StateStore, Sendable {
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
   }
 
-  /// Spares the calling thread RocksDB's counters, which cost a look-up of thread-local memory for
-  /// every comparison of keys.
+  /// Disables RocksDB's performance counters on the calling thread. They cost a thread-local lookup
+  /// for every key comparison.
   package static func quietThread() { rocksdb_set_perf_level(1) }
 
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
@@ -30,7 +30,8 @@ package final class RocksStore: StateStore, Sendable {
     case .all: try database.get(key, database.readAll)
     case .memory:
       switch try database.get(key, database.readMemory) {
-      // Where the key may be in a file that is not open, RocksDB 7 reports success with no bytes.
+      // If the key may be in a file that is not open, RocksDB 7 reports success with an empty
+      // value.
       case .value(let value) where value.isEmpty: .incomplete
       case let found: found
       }
@@ -49,7 +50,7 @@ package final class RocksStore: StateStore, Sendable {
     guard from < to else { return false }
     let options = ReadOptionsHandle(tier)
     let raw = unsafe options.raw
-    // The bounds are not copied: they are lent for as long as the iterator lives.
+    // RocksDB does not copy the bounds, so they must stay valid for the iterator's lifetime.
     return try unsafe from.withCharacters { (fromStart, fromCount) throws(StorageError) in
       try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
         unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)
@@ -65,8 +66,8 @@ package final class RocksStore: StateStore, Sendable {
     RocksLoader(self, directory: path, number: loaders.add(1, ordering: .relaxed).newValue)
   }
 
-  /// Frees the space of what was deleted in a range, which else stays taken until other writes have
-  /// pushed the deletion down to it. Blocks.
+  /// Compacts a key range to free the space of deleted rows. Otherwise the space stays in use until
+  /// later writes push the tombstones down to those rows. Blocks.
   package func compact(from: Bytes, to: Bytes) {
     let options = unsafe rocksdb_compactoptions_create()
     defer { unsafe rocksdb_compactoptions_destroy(options) }
@@ -87,14 +88,15 @@ package final class RocksStore: StateStore, Sendable {
     }
   }
 
-  /// Looked up at most every few milliseconds, so it may be asked before every proposal.
+  /// The value is cached for a few milliseconds, so it is cheap enough to check before every
+  /// proposal.
   package var isUnderPressure: Bool { pressure.read(database) }
 
-  /// A number that RocksDB keeps of itself, such as "rocksdb.block-cache-usage"; 0 where it has
-  /// none of that name.
+  /// Returns an integer property of RocksDB, such as "rocksdb.block-cache-usage", or 0 if the
+  /// property does not exist.
   package func property(_ name: String) -> UInt64 { database.property(name) }
 
-  /// Of files only: the C API does not estimate memory tables by range.
+  /// Counts SST files only, because the C API cannot estimate the size of a range in the memtables.
   package func approximateBytes(from: Bytes, to: Bytes) -> Int {
     guard from < to else { return 0 }
     var size: UInt64 = 0
@@ -113,10 +115,11 @@ package final class RocksStore: StateStore, Sendable {
   }
 }
 
-/// What views share with the store, so that the database outlives them all.
+/// The RocksDB handles. The store and its views share this object, so that the database outlives
+/// all of them.
 @safe
 final class Database: @unchecked Sendable {
-  // RocksDB's handles may be used by several threads at once; these never change.
+  // RocksDB's handles are thread-safe, and these properties are immutable.
   let handle: DatabaseHandle
   let writeOptions = WriteOptionsHandle()
   let readAll = ReadOptionsHandle(.all)
@@ -125,7 +128,7 @@ final class Database: @unchecked Sendable {
 
   init(_ handle: consuming DatabaseHandle) { self.handle = handle }
 
-  /// The value is copied once, out of the pinned block or memory table.
+  /// Reads a key. The value is copied only once, from the pinned block or memtable.
   func get(
     _ key: Bytes, _ options: borrowing ReadOptionsHandle
   ) throws(StorageError) -> StateLookup {
@@ -145,7 +148,8 @@ final class Database: @unchecked Sendable {
     return unsafe .value(Bytes(copying: start, count: count))
   }
 
-  /// Whether an iterator finds anything, or may where it could read files.
+  /// Whether an iterator with these options finds any row. Also returns true if the answer would
+  /// require a file read that the options forbid.
   func hasFirst(_ options: OpaquePointer) throws(StorageError) -> Bool {
     guard let created = unsafe rocksdb_create_iterator(handle.raw, options) else {
       throw .io("RocksDB iterator: none was made")
@@ -160,18 +164,20 @@ final class Database: @unchecked Sendable {
     return true
   }
 
-  /// A number that RocksDB keeps of itself; 0 where it has none of that name.
+  /// Returns an integer property of RocksDB, or 0 if the property does not exist.
   func property(_ name: String) -> UInt64 {
     var value: UInt64 = 0
     return unsafe rocksdb_property_int(handle.raw, name, &value) == 0 ? value : 0
   }
 }
 
-/// Whether writes stall or are about to, asked at most every few milliseconds.
+/// Detects whether writes are stalled or about to stall. Queries RocksDB at most once every few
+/// milliseconds.
 private final class PressureGauge: Sendable {
   private static let intervalMilliseconds: UInt64 = 4
   private let waitingMemtables: UInt64
-  /// Milliseconds of the last look, times two, plus one where there was pressure.
+  /// The cached result: the time of the last query in milliseconds, shifted left by one, with the
+  /// low bit set if the store was under pressure.
   private let last = Atomic<UInt64>(0)
 
   init(waitingMemtables: UInt64) { self.waitingMemtables = waitingMemtables }

@@ -2,10 +2,10 @@ internal import CRocksDB
 package import KVBase
 internal import KVState
 
-/// A RocksDB snapshot; released with the last reference.
+/// A RocksDB snapshot, which is released when this object is deallocated.
 @safe
 package final class RocksView: StateView, @unchecked Sendable {
-  // A snapshot may be read by several threads; nothing here changes.
+  // A RocksDB snapshot is safe to read from several threads, and these properties are immutable.
   private let database: Database
   private let snapshot: OpaquePointer?
   private let options = ReadOptionsHandle()
@@ -35,10 +35,10 @@ package final class RocksView: StateView, @unchecked Sendable {
     guard from < to else { return }
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    // Long scans must not push what point reads need out of the cache.
+    // Keep long scans from evicting the cached blocks that point reads need.
     unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
     let raw = unsafe options.raw
-    // The bounds are not copied: they are lent for as long as the iterator lives.
+    // RocksDB does not copy the bounds, so they must stay valid for the iterator's lifetime.
     try unsafe from.withCharacters { (fromStart, fromCount) throws(StorageError) in
       try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
         unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)

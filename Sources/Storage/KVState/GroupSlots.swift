@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// A value for each group, in an array without gaps: whoever changes one in place looks its slot up
-/// once. A slot is valid until the next removal.
+/// Maps each group to a value in a dense array, so that a caller can look up a slot once and then
+/// mutate the value in place. A slot is valid until the next removal.
 struct GroupSlots<Value> {
   private var slotOf: [GroupID: Int] = [:]
   private(set) var groups: [GroupID] = []
@@ -26,7 +26,7 @@ struct GroupSlots<Value> {
     values.append(value)
   }
 
-  /// The last one takes the slot of the one that is removed.
+  /// Removes the group and moves the last element into its slot.
   mutating func remove(_ group: GroupID) {
     guard let slot = slotOf.removeValue(forKey: group) else { return }
     let last = values.count - 1

@@ -1,9 +1,10 @@
 internal import KVBase
 internal import KVCommand
 
-/// One group's state but for its records: what its meta and session rows hold, kept in memory.
+/// The in-memory state of one group: the contents of its meta rows and session rows, but not its
+/// records.
 struct GroupState {
-  /// Rows of kind `meta` beside progress.
+  /// A set of the rows of kind `meta`, excluding the progress row.
   struct Rows: OptionSet {
     let rawValue: UInt8
     static let configuration = Rows(rawValue: 1)
@@ -17,16 +18,17 @@ struct GroupState {
   var dropped = KeyspaceIDSet()
   var meta: ClusterMap?
   var sessions: SessionTable
-  /// One, in a box of its own: the state is copied with every batch, and this is large.
+  /// A one-element array that serves as a box, because the table is large and the state is copied
+  /// with every batch.
   private var sagaTable: [SagaTable]
   var sagas: SagaTable {
     _read { yield sagaTable[0] }
     _modify { yield &sagaTable[0] }
   }
 
-  /// What differs from the rows, until the batch's end.
+  /// The meta rows that must be rewritten at the end of the current batch.
   var changed: Rows = []
-  /// The present batch has an entry of the group.
+  /// Whether the current batch contains an entry of this group.
   private var isTouched = false
   private var journal = SessionJournal()
 
@@ -48,7 +50,7 @@ struct GroupState {
     !dropped.isEmpty && dropped.contains(keyspace)
   }
 
-  /// False where no more can be remembered.
+  /// Marks a keyspace as dropped. Returns false if the set of dropped keyspaces is full.
   mutating func drop(_ keyspace: KeyspaceID) -> Bool {
     guard !isDropped(keyspace) else { return true }
     guard dropped.rangeCount < Limits.droppedKeyspaceRanges || dropped.isBesideARange(keyspace)
@@ -74,14 +76,16 @@ struct GroupState {
     if meta != nil { changed.insert(.map) }
   }
 
-  /// A batch has an entry of the group. False where that was known.
+  /// Records that the current batch contains an entry of this group. Returns false if that was
+  /// already recorded.
   mutating func beginBatch() -> Bool {
     guard !isTouched else { return false }
     isTouched = true
     return true
   }
 
-  /// Ends a batch: adds the rows that changed, each once, beside the data that they describe.
+  /// Ends a batch by adding each changed row once. The rows go into the same batch as the data that
+  /// they describe.
   mutating func writeRows<Batch: StateBatch>(
     into batch: inout Batch, scratch: inout RowScratch
   ) {
@@ -91,7 +95,7 @@ struct GroupState {
     journal.write(progress, &sessions, key: key, into: &batch, scratch: &scratch)
   }
 
-  /// The same outside of `apply`.
+  /// Like `writeRows(into:scratch:)`, for callers outside `apply` that have no scratch buffers.
   mutating func writeRows<Batch: StateBatch>(into batch: inout Batch) {
     var scratch = RowScratch()
     writeRows(into: &batch, scratch: &scratch)
@@ -120,8 +124,8 @@ struct GroupState {
 }
 
 extension GroupState {
-  /// What a view of the store holds of a generation; `nil` where there is no progress row, which
-  /// is written with everything else or after it.
+  /// Loads a generation's state from a view of the store. Returns `nil` if there is no progress
+  /// row, which is always written together with the other rows or after them.
   static func load<View: StateView>(
     _ group: GroupID, _ generation: Generation, from view: View, sessionLimit: Int
   ) throws(StorageError) -> GroupState? {
@@ -158,7 +162,7 @@ extension GroupState {
     return loaded
   }
 
-  /// The whole of `row`.
+  /// Decodes a value that must occupy all of `row`.
   static func decode<Value>(
     _ row: Bytes, _ body: (inout ByteReader) throws(WireError) -> Value
   ) throws(WireError) -> Value {

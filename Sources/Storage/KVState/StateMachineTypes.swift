@@ -1,13 +1,14 @@
 package import KVBase
 package import KVCommand
 
-/// Committed and locally durable entries, for a group's state: contiguous, the first one directly
-/// after the last that was applied.
+/// Entries to apply to one group's state. They must be committed, locally durable and consecutive,
+/// and must start right after the last applied entry.
 package struct ApplyRequest: Sendable {
   package var group: GroupID
   package var generation: Generation
   package var entries: [LogEntry]
-  /// What was read for its first entries, where they were parked.
+  /// Records that were read from disk for the first entries, if the request was parked
+  /// (`ParkedApply`).
   package var records = LookedUpRecords()
 
   package init(group: GroupID, generation: Generation, entries: [LogEntry]) {
@@ -20,22 +21,23 @@ package struct ApplyRequest: Sendable {
 package struct ApplyResult: Sendable {
   package var group: GroupID
   package var generation: Generation
-  /// The last entry applied, and its term.
+  /// Index of the last applied entry. `term` is that entry's term.
   package var index: LogIndex
   package var term: Term
-  /// One for each entry, in order; `.done` for what is no command.
+  /// One result per applied entry, in order. Entries that are not commands yield `.done`.
   package var results: [CommandResult]
   /// The chained hash of all entries applied so far (see `GroupStatus.digest`).
   package var digest: UInt64
-  /// Meta group: the state after this batch, where the batch changed it.
+  /// The new cluster map, if this is the meta group and the batch changed the map.
   package var meta: ClusterMap?
-  /// All keyspaces dropped in this group, where the batch dropped one.
+  /// All dropped keyspaces of this group, if the batch dropped a keyspace.
   package var droppedKeyspaces: KeyspaceIDSet?
-  /// False: more entries of the request are applied later, and answered then.
+  /// False if some of the request's entries were not applied yet. Their results come in a later
+  /// `ApplyResult`.
   package var isWhole: Bool
-  /// Of the group, with these entries.
+  /// The group's log time after these entries.
   package var logTimeMilliseconds: UInt64
-  /// What they have done to sagas; `nil`: nothing.
+  /// The saga changes that these entries caused, or `nil` if there are none.
   package var sagas: SagaUpdates?
 
   package init(
@@ -56,7 +58,8 @@ package struct ApplyResult: Sendable {
   }
 }
 
-/// What a group's state says of itself when it is opened, and after a snapshot was installed.
+/// A summary of a group's state, reported when the state is opened and after a snapshot is
+/// installed.
 package struct GroupStatus: Sendable, Hashable {
   package var generation: Generation
   package var appliedIndex: LogIndex
@@ -67,7 +70,7 @@ package struct GroupStatus: Sendable, Hashable {
   /// Equal on all replicas at equal indexes.
   package var digest: UInt64
   package var logTimeMilliseconds: UInt64
-  /// Clients created at or before this time and unknown here are refused as expired.
+  /// Unknown clients that were created at or before this time are rejected as expired.
   package var sessionFloorMilliseconds: UInt64
   package var sessionCount: Int
   package var droppedKeyspaces: KeyspaceIDSet

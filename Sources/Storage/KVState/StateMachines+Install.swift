@@ -1,11 +1,11 @@
 package import KVBase
 internal import KVCommand
 
-/// How far the installation of a snapshot has come.
+/// The progress of a snapshot installation.
 struct Installation<Loader: StateLoader> {
   let generation: Generation
   let loader: Loader
-  /// Of the chunks that were accepted.
+  /// Total size of the accepted chunks.
   var bytes = 0
   var head: SnapshotHead?
   var index = LogIndex.zero
@@ -15,17 +15,18 @@ struct Installation<Loader: StateLoader> {
   var recordCount: UInt64 = 0
   var sessionCount: UInt32 = 0
   var lastSuffix = Bytes()
-  /// The last chunk has come.
+  /// Whether the last chunk has been accepted.
   var isWhole = false
 }
 
-/// The rows of an accepted chunk that have yet to be given to its installation's loader.
+/// The rows of an accepted chunk that still have to be passed to the installation's loader.
 package struct PendingRows<Loader: StateLoader> {
   fileprivate let loader: Loader
   fileprivate let prefix: [UInt8]
   fileprivate let records: [(suffix: Bytes, value: Bytes)]
 
-  /// May wait for a file. On any thread, before the next chunk is accepted.
+  /// Passes the rows to the loader, which may block on file I/O. May be called on any thread, but
+  /// must finish before the next chunk is accepted.
   package func write() throws(StorageError) {
     for record in records {
       try loader.append(key: Bytes(prefix + record.suffix.array), value: record.value)
@@ -33,7 +34,7 @@ package struct PendingRows<Loader: StateLoader> {
   }
 }
 
-/// A generation that was installed, as it was read back.
+/// An installed generation that has been loaded from the store and is ready to be activated.
 package struct PreparedGeneration: Sendable {
   let state: GroupState
   package var group: GroupID { state.group }
@@ -41,14 +42,15 @@ package struct PreparedGeneration: Sendable {
 }
 
 extension StateMachines {
-  /// Begins an empty `generation` of a group beside the present one; what an earlier, unfinished
-  /// installation left in it is deleted.
+  /// Starts installing a snapshot into an empty `generation`, alongside the group's current one.
+  /// Deletes anything that an earlier, unfinished installation left behind.
   package func beginInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard groups[group]?.generation != generation else {
       throw .misuse("installation of \(group) into generation \(generation), which it answers from")
     }
-    // An open group has no other rows than those of its installation. A range delete on suspicion
-    // would keep the loader's file from the store's last level, and cost its compaction.
+    // For an open group, the only extra rows are those of its tracked installation. A precautionary
+    // range delete would keep the loader's file out of the store's last level, so the file would
+    // need compacting.
     if let earlier = installs[group] { try abandonInstall(group, generation: earlier.generation) }
     if groups[group] == nil {
       let range = StateKey(group, generation).range
@@ -57,24 +59,26 @@ extension StateMachines {
     installs[group] = Installation(generation: generation, loader: store.makeLoader())
   }
 
-  /// That of the group's installation, where there is one: between `sealInstall` and the flush the
-  /// caller has it `ingest`, and `discard` where the installation ends otherwise.
+  /// Returns the loader of the group's installation, if there is one. The caller must call its
+  /// `ingest` between `sealInstall` and the flush, or `discard` if the installation ends in any
+  /// other way.
   package func loader(of group: GroupID) -> Store.Loader? { installs[group]?.loader }
 
-  /// Bytes of snapshots that are with loaders, and so in no estimate of the store.
+  /// Bytes of the group's incoming snapshot that went to the loader. The store's size estimates do
+  /// not include them.
   package func loadedBytes(of group: GroupID) -> Int {
     max(0, (installs[group]?.bytes ?? 0) - batchedSnapshotBytes)
   }
 
-  /// `acceptChunk`, and at once what follows.
+  /// Calls `acceptChunk` and immediately writes any pending rows.
   package func installChunk(_ group: GroupID, generation: Generation, chunk: Bytes)
     throws(StorageError)
   {
     try acceptChunk(group, generation: generation, chunk: chunk)?.write()
   }
 
-  /// Takes one chunk of a snapshot. Bytes that make no sense, or a chunk that does not follow the
-  /// last one, throw `.damaged` and change nothing; one that was written before is ignored.
+  /// Accepts one chunk of a snapshot. A malformed or out-of-order chunk throws `.damaged` and
+  /// changes nothing. A chunk that was already accepted is ignored.
   package func acceptChunk(
     _ group: GroupID, generation: Generation, chunk bytes: Bytes
   ) throws(StorageError) -> PendingRows<Store.Loader>? {
@@ -106,7 +110,8 @@ extension StateMachines {
     return nil
   }
 
-  /// For tests: `sealInstall`, and then what the interpreters do on another thread, or later.
+  /// For tests: calls `sealInstall`, then ingests and flushes, which the drivers do later or on
+  /// another thread.
   package func finishInstall(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
@@ -116,8 +121,9 @@ extension StateMachines {
     return status
   }
 
-  /// Ends the installation: checks that it is whole. Once its loader has ingested and the store is
-  /// flushed it is durable; the group answers from its present generation until `activate`.
+  /// Finishes the installation and checks that the snapshot is complete. The generation is durable
+  /// once the loader has ingested its rows and the store has been flushed. The group keeps serving
+  /// from its current generation until `activate`.
   package func sealInstall(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
@@ -135,7 +141,7 @@ extension StateMachines {
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
-    // The progress row is what makes a generation one that can be opened: it comes last.
+    // Write the progress row last, because a generation can be opened as soon as it has one.
     state.writeRows(into: &batch)
     try store.write(&batch)
     var status = state.status
@@ -143,25 +149,26 @@ extension StateMachines {
     return status
   }
 
-  /// Gives an installation up, whole or not: deletes what it wrote. One range delete, however much
-  /// that is; the store's own threads free the space.
+  /// Abandons an installation, complete or not, and deletes its rows. This costs one range delete
+  /// regardless of size; the store's background threads free the space.
   package func abandonInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
-    // The group may have been removed since, and made again.
+    // The group may have been removed and recreated since the installation started.
     guard groups[group]?.generation != generation else { return }
     if installs[group]?.generation == generation { installs[group] = nil }
     let range = StateKey(group, generation).range
     try deleteRange(from: range.from, to: range.to, lookingIn: .memory)
   }
 
-  /// Reads what a generation holds beside records, its sessions above all. After `sealInstall`
-  /// nothing of it changes until it is activated. On any thread. `nil`: it was deleted meanwhile.
+  /// Loads everything but the records of an installed generation, which is mostly its sessions.
+  /// That data does not change between `sealInstall` and activation. May be called on any thread.
+  /// Returns `nil` if the generation has been deleted in the meantime.
   package func prepareActivation(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> PreparedGeneration? {
     try load(group, generation, from: store.makeView()).map { PreparedGeneration(state: $0) }
   }
 
-  /// For tests and the simulator: `prepareActivation`, and at once what follows.
+  /// For tests and the simulator: calls `prepareActivation` and activates the result immediately.
   package func activate(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard let prepared = try prepareActivation(group, generation: generation) else {
       throw .misuse("activation of \(group), generation \(generation), which holds no state")
@@ -169,13 +176,13 @@ extension StateMachines {
     try activate(prepared)
   }
 
-  /// Answers from a generation from now on and deletes every other one of the group.
+  /// Switches the group to the prepared generation and deletes all of its other generations.
   package func activate(_ prepared: PreparedGeneration) throws(StorageError) {
     let state = prepared.state
     let group = state.group
     groups.set(group, to: state)
     installs[group] = nil
-    // Published before the rows of the old generation go: see `read`.
+    // Publish before deleting the old generation's rows; `beginRead` depends on this order.
     publish(state)
     try deleteOtherGenerations(of: state.key, group, lookingIn: .memory)
   }
@@ -183,7 +190,7 @@ extension StateMachines {
 
 extension Installation {
   #if PlantedFaults
-    /// A chunk of another image, as if it were of this one.
+    /// Makes a chunk of a different snapshot look like a chunk of the snapshot being installed.
     fileprivate func disguise(_ chunk: SnapshotChunk, _ fault: PlantedFault?) -> SnapshotChunk {
       guard fault == .snapshotsMixed, chunk.sequence > 0 else { return chunk }
       var disguised = chunk
@@ -194,8 +201,8 @@ extension Installation {
     }
   #endif
 
-  /// Checks a chunk against what came before it and remembers it. False where it was accepted
-  /// before.
+  /// Validates a chunk against the earlier chunks and records it. Returns false if the chunk was
+  /// already accepted.
   fileprivate mutating func accept(
     _ chunk: SnapshotChunk, group: GroupID
   ) throws(WireError) -> Bool {
@@ -220,7 +227,7 @@ extension Installation {
       throw .invalid("snapshot: no head")
     }
     for record in chunk.records { try accept(record.suffix, record.value) }
-    // A slice would hold on to the whole chunk.
+    // Copy the key, because a slice would keep the whole chunk alive.
     lastSuffix = lastSuffix.detached()
     recordCount += UInt64(chunk.records.count)
     nextSequence += 1

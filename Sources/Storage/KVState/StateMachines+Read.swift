@@ -1,7 +1,7 @@
 package import KVBase
 package import KVCommand
 
-/// What a read found, and the entry up to which the group was applied then.
+/// The result of a read, and the group's applied index at the time of the read.
 package struct AppliedRead: Sendable {
   package var result: ReadResult
   package var index: LogIndex
@@ -12,8 +12,8 @@ package struct AppliedRead: Sendable {
   }
 }
 
-/// A read of a group's state as it was when the read began: another thread may finish it, while the
-/// state changes.
+/// A read that is pinned to the group's state at the time the read started. Another thread may
+/// finish it while the state keeps changing.
 package struct BegunRead<View: StateView> {
   private let view: View
   private let group: GroupID
@@ -40,7 +40,8 @@ package struct BegunRead<View: StateView> {
     return try read(plain, pending: pending)
   }
 
-  /// `pending`: where what sagas have written under their locks is to be found, too.
+  /// If `pending` is not `nil`, the read also sees values that sagas have written under their
+  /// locks.
   private func read(
     _ command: ReadCommand, pending: PendingRecords<View>?
   ) throws(StorageError) -> ReadResult {
@@ -69,7 +70,8 @@ package struct BegunRead<View: StateView> {
     }
   }
 
-  /// `pending`: records of the range that take the place of those in the store, in its order.
+  /// Reads one page of a scan. `pending` contains the records in the range that override the stored
+  /// ones, sorted in scan order.
   private func page(
     _ scan: ScanCommand, _ stateKey: StateKey, _ pending: [PendingRecord]
   ) throws(StorageError) -> ReadResult {
@@ -100,12 +102,12 @@ package struct BegunRead<View: StateView> {
   }
 }
 
-/// One page of a scan, as it fills.
+/// Accumulates one page of a scan.
 private struct RecordPage {
   let limit: Int
   let keysOnly: Bool
   var records: [ScannedRecord] = []
-  /// Something did not fit.
+  /// Whether a record did not fit in the page.
   var hasMore = false
   private var bytes = 0
 
@@ -114,11 +116,12 @@ private struct RecordPage {
     self.keysOnly = keysOnly
   }
 
-  /// False where it does not fit. `nil`: a saga has deleted it under its lock.
+  /// Adds a record, or returns false if it does not fit. A `nil` record is one that a saga has
+  /// deleted under its lock, and is skipped.
   mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
     if keysOnly { record.value = Bytes() }
-    // What a record takes beside its key and value: lengths and version.
+    // The 16 bytes account for the record's lengths and version.
     bytes += key.count + record.value.count + 16
     guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
       hasMore = true
@@ -130,8 +133,8 @@ private struct RecordPage {
 }
 
 extension StateMachines {
-  /// Reads a record of a group's state as it is now, where memory suffices for that; else `nil`. On
-  /// the applying thread.
+  /// Reads one record from the group's current state if that needs no file I/O, and returns `nil`
+  /// otherwise. Call on the apply thread.
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
@@ -150,13 +153,14 @@ extension StateMachines {
     }
   }
 
-  /// Begins a read of a group's state as it is now; `nil` where the group is not open here. On the
-  /// applying thread its index is exact; on others the state may be some entries further.
+  /// Starts a read of the group's current state, or returns `nil` if the group is not open on this
+  /// node. On the apply thread the reported index is exact. On other threads the state may be a few
+  /// entries ahead of it.
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> BegunRead<Store.View>? {
-    // What is deleted by a switch of generation, or with a keyspace, was published before. Where
-    // that came in between, the view may lack it.
+    // A generation switch or keyspace drop is published before its rows are deleted. If one was
+    // published while the view was being created, the view may lack rows, so retry.
     while let state = published.withLock({ $0[group] }) {
       let view = try store.makeView()
       let after = published.withLock { $0[group] }
@@ -167,7 +171,8 @@ extension StateMachines {
     return nil
   }
 
-  /// The same for those who need no index and may wait for files. On any thread.
+  /// Performs a complete read, for callers that need no applied index and may block on file I/O.
+  /// May be called on any thread.
   package func read(
     _ group: GroupID, _ command: ReadCommand, tier: ReadTier
   ) throws(StorageError) -> ReadResult? {

@@ -1,17 +1,17 @@
 package import KVBase
 internal import KVCommand
 
-/// What a crash has left of a replica that is no longer on the node.
+/// State that a crash left in the store for a replica that is no longer on this node.
 package struct LeftState: Hashable, Sendable {
   package var group: GroupID
-  /// The last one.
+  /// The highest generation found.
   package var generation: Generation
 }
 
 extension StateMachines {
-  /// Deletes what the store has of groups of which the log knows nothing, at a node's start. That
-  /// is durable only later: until then another crash brings it back, so a new replica must not
-  /// begin with a generation that is among it.
+  /// At startup, deletes the state of all groups that the log does not know. The deletion is not
+  /// durable immediately, and another crash before then would restore the rows. A new replica must
+  /// therefore not start with one of the deleted generations.
   package func removeLeft(besides known: [GroupID]) throws(StorageError) -> [LeftState] {
     let view = try store.makeView()
     var left: [LeftState] = []
@@ -40,14 +40,14 @@ extension StateMachines {
     }
   }
 
-  /// Opens the state of a replica that the log has recovered, at a node's start. The state is
-  /// always at or behind the log, since nothing is applied before it is durable there, and at or
-  /// beyond the log's base, since the log forgets only what the state has flushed. A state that was
-  /// never flushed is made anew, and the log is replayed from its begin.
+  /// At startup, opens the state of a replica that was recovered from the log. The state is never
+  /// ahead of the log, because entries are applied only once they are durable in the log. It is
+  /// never behind the log's base, because the log discards only entries that the state has flushed.
+  /// A state that was never flushed is recreated, and the log is replayed from the start.
   ///
   /// - Parameters:
-  ///   - log: the entries kept: from the one after the first bound to the second one.
-  ///   - configuration: the one in force at the log's base.
+  ///   - log: The retained entries, from the one after `base` through `last`.
+  ///   - configuration: The configuration in effect at the log's base.
   package func recover(
     _ group: GroupID, generation: Generation, log: (base: LogIndex, last: LogIndex),
     configuration: GroupConfiguration?

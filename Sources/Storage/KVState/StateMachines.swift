@@ -1,81 +1,82 @@
 package import KVBase
 package import KVCommand
 
-/// What other threads than the applying one may know of a group.
+/// The part of a group's state that threads other than the apply thread may read.
 struct PublishedGroup: Sendable {
   var generation: Generation
-  /// Written to the store up to here.
+  /// Index of the last entry whose effects have been written to the store.
   var appliedIndex: LogIndex
   var dropped: KeyspaceIDSet
 }
 
-/// The state of all groups of a node over one store: the one implementation of apply, read and
-/// snapshot, used by the server and by the simulator.
+/// The state machines of all Raft groups on a node, backed by one store. The server and the
+/// simulator share this implementation of apply, reads and snapshots.
 ///
-/// **Who calls what, when.** One thread, the applying one (of a server the loop thread), calls
-/// everything that changes state, and none of it waits for a file but `open`, at the start. When a
-/// node starts, `open` finds what the store holds of each group, or `create` writes the state of a
-/// new one. From then on, at the end of each turn, `apply` is called once with entries that are
-/// committed and durable in the node's own log, of all groups (`applyInMemory`, which leaves out
-/// what has to wait for a file: `ParkedApply`). `beginInstall`, `acceptChunk` and `sealInstall`
-/// build a group's next generation beside the present one, and `activate` switches to it. `remove`
-/// deletes a group. Between two applies, on any thread: `read`, `lookUp`, `beginSnapshot`,
-/// `prepareActivation` and `flush`; they see the store and what is published under a lock, and
-/// nothing else of this type.
+/// **Callers.** One thread, the apply thread, calls every method that changes state. In the server
+/// this is the event loop thread. None of these methods waits for file I/O, except `open` at
+/// startup. When the node starts, `open` loads each group from the store, or `create` writes the
+/// initial state of a new group. After that, `apply` is called once at the end of each event loop
+/// iteration, with the entries of all groups that are committed and durable in the node's own log.
+/// Its variant `applyInMemory` defers entries that would have to wait for a file (see
+/// `ParkedApply`). `beginInstall`, `acceptChunk` and `sealInstall` build a group's next generation
+/// alongside the current one, and `activate` switches to it. `remove` deletes a group. Between
+/// applies, any thread may call `read`, `lookUp`, `beginSnapshot`, `prepareActivation` and `flush`.
+/// These methods access only the store and the lock-protected `published` state.
 ///
-/// **What is in one batch.** Everything that a call of `apply` changes, of all groups: records, and
-/// of each group that had entries its progress row with its part of the journal of sessions, and
-/// the meta rows that changed. So the store holds, after a crash too, each group as of one entry:
-/// its records, its sessions and its applied index agree, and the log is repeated from there.
-/// Entries of a batch see what earlier ones of it wrote (`BatchWrites`).
+/// **Atomicity.** All changes of one `apply` call, for all groups, go into one batch. The batch
+/// contains the records and, for each group that had entries, its progress row (including its part
+/// of the session journal) and its changed meta rows. Even after a crash, the store therefore holds
+/// each group as of a single entry: its records, sessions and applied index agree, and the log is
+/// replayed from that index. Entries see the writes of earlier entries in the same batch
+/// (`BatchWrites`).
 ///
-/// **What waits for what.** `apply` returns when the batch is in the store's memory, not when it
-/// is durable: the node's log is that already, so clients are answered after `apply`, and the log
-/// is kept up to what `flush` has answered. An index is published after its batch was written, so
-/// that `flush` never answers more than the store holds; a drop of a keyspace before, so that no
-/// read answers that a deleted record was never there. A new generation is flushed between
-/// `sealInstall` and `activate`, since the log is reset in between.
+/// **Ordering.** `apply` returns when the batch is in the store's memory, before it is durable. The
+/// entries are already durable in the node's log, so clients get their responses after `apply`, and
+/// the log keeps all entries after the index that `flush` has returned. An applied index is
+/// published after its batch is written, so that `flush` never reports more than the store
+/// contains. A keyspace drop is published before its batch is written, so that no read reports a
+/// deleted record as simply absent. A new generation is flushed between `sealInstall` and
+/// `activate`, because the log is reset between those two calls.
 ///
-/// After any call that changes state threw `.io` or `.damaged`, what is in memory may be ahead of
-/// the store: the node stops.
+/// If a method that changes state throws `.io` or `.damaged`, the in-memory state may be ahead of
+/// the store, and the node must stop.
 package final class StateMachines<Store: StateStore> {
   package let store: Store
-  /// Sessions of a group: equal on all replicas.
+  /// Maximum number of client sessions per group. Must be the same on all replicas.
   package let sessionLimit: Int
   #if PlantedFaults
-    /// What is to be done wrong, so that the checks show that they see it.
+    /// A deliberate bug, used to verify that the checks detect it.
     package var plantedFault: PlantedFault?
     package var plantedEntry = PlantedEntry()
-    /// What the log held when the node started: entries up to here are carried out again.
+    /// Each group's last log index at startup. Entries up to this index are being replayed.
     package var replayedThrough: [GroupID: LogIndex] = [:]
   #endif
 
   var groups = GroupSlots<GroupState>()
   var installs: [GroupID: Installation<Store.Loader>] = [:]
-  /// So much of a snapshot is written in batches, and the rest by a loader: a small one makes no
-  /// file of its own.
+  /// The first this many bytes of a snapshot are written in batches and the rest through a loader,
+  /// so that a small snapshot does not create its own SST file.
   package var batchedSnapshotBytes = 1 << 20
-  /// The groups that may have had rows when the node started; `nil`: any.
+  /// The groups that may have had rows at startup. `nil` means that any group may have.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
   private var turn = ApplyTurn<Store>()
 
-  /// `sessionLimit` is another than that of real nodes in simulations, where sessions are to be
-  /// evicted all the time.
+  /// Simulations override `sessionLimit` so that sessions are evicted constantly.
   package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
     self.store = store
     self.sessionLimit = sessionLimit
   }
 
-  /// Applies entries of several groups, reading files where that is needed; one result for each
-  /// request, in order. Throws `.damaged` where an entry does not decode: it was decoded before it
-  /// was proposed, so the node stops.
+  /// Applies entries of several groups, reading from disk if necessary. Returns one result per
+  /// request, in order. Throws `.damaged` if an entry cannot be decoded. That stops the node,
+  /// because every entry was decoded successfully before it was proposed.
   package func apply(_ requests: [ApplyRequest]) throws(StorageError) -> [ApplyResult] {
     try apply(requests, tier: .all).results
   }
 
-  /// The same up to the first entry of each request whose record is not in memory. For a thread
-  /// that waits for no file: `ParkedApply` says what follows.
+  /// Like `apply`, but never waits for file I/O. Stops each request at the first entry whose record
+  /// is not in memory. `ParkedApply` describes how to continue.
   package func applyInMemory(_ requests: [ApplyRequest]) throws(StorageError) -> ApplyOutcome {
     try apply(requests, tier: .memory)
   }
@@ -94,8 +95,8 @@ package final class StateMachines<Store: StateStore> {
       turn.end()
       return outcome
     }
-    // A reader must not find the records of a dropped keyspace absent, so it learns of the drop
-    // before the store does.
+    // Publish keyspace drops before writing the batch, so that a reader never finds a dropped
+    // keyspace's records missing without knowing about the drop.
     for result in outcome.results {
       guard let dropped = result.droppedKeyspaces else { continue }
       published.withLock { published in
@@ -115,7 +116,7 @@ package final class StateMachines<Store: StateStore> {
   }
 
   #if PlantedFaults
-    /// Once after a start: a fault is planted when the groups have been opened.
+    /// Runs once after startup, because faults are planted only after the groups have been opened.
     private func forgetLastUses() {
       for group in replayedThrough.keys.sorted() {
         guard let slot = groups.slot(of: group) else { continue }
@@ -125,8 +126,9 @@ package final class StateMachines<Store: StateStore> {
     }
   #endif
 
-  /// Opens a group's state in `generation`; `nil` where the store holds none. Rows of its other
-  /// generations, left by an installation that was cut off, are deleted.
+  /// Opens a group's state in `generation`, or returns `nil` if the store has no such state.
+  /// Deletes the rows of the group's other generations, which an interrupted snapshot installation
+  /// may have left.
   package func open(_ group: GroupID, generation: Generation) throws(StorageError) -> GroupStatus? {
     guard let state = try load(group, generation, from: store.makeView()) else { return nil }
     groups.set(group, to: state)
@@ -135,8 +137,9 @@ package final class StateMachines<Store: StateStore> {
     return state.status
   }
 
-  /// Writes the state of a new replica: nothing applied, `configuration` in force and, for the meta
-  /// group, `meta`. Whatever the store still held of the group is deleted.
+  /// Writes the initial state of a new replica: no applied entries, the given `configuration` and,
+  /// for the meta group, the cluster map `meta`. Deletes any rows of the group that remain in the
+  /// store.
   package func create(
     _ group: GroupID, generation: Generation, configuration: GroupConfiguration, meta: ClusterMap?
   ) throws(StorageError) -> GroupStatus {
@@ -158,7 +161,7 @@ package final class StateMachines<Store: StateStore> {
     return state.status
   }
 
-  /// Deletes what is left of a group on this node.
+  /// Deletes all of a group's state on this node.
   package func remove(_ group: GroupID) throws(StorageError) {
     groups.remove(group)
     installs[group] = nil
@@ -167,17 +170,18 @@ package final class StateMachines<Store: StateStore> {
     try deleteRange(from: range.from, to: range.to, lookingIn: .memory)
   }
 
-  /// Makes durable what was applied, and answers what each group had applied at least. Blocks; may
-  /// be called on another thread than `apply`.
+  /// Makes all applied entries durable, and returns for each group an index up to which its state
+  /// is durable. Blocks, and may be called from a thread other than the apply thread.
   package func flush() throws(StorageError) -> [(group: GroupID, index: LogIndex)] {
-    // Captured first: what is applied while the store flushes may or may not be in it.
+    // Read the indexes first, because the flush may or may not include entries that are applied
+    // while it runs.
     let applied = publishedIndexes()
     try store.flush()
     return applied
   }
 
-  /// What each group has applied and written to the store: what a flush that begins now makes
-  /// durable.
+  /// Returns the index up to which each group has been applied and written to the store. A flush
+  /// that starts now makes at least this much durable.
   package func publishedIndexes() -> [(group: GroupID, index: LogIndex)] {
     published.withLock { published in
       published.groups.indices.map {
@@ -186,19 +190,20 @@ package final class StateMachines<Store: StateStore> {
     }.sorted { $0.group < $1.group }
   }
 
-  /// What a group's state says of itself now; `nil` where it is not open. On the applying thread.
+  /// Returns the group's current status, or `nil` if the group is not open. Call on the apply
+  /// thread.
   package func status(of group: GroupID) -> GroupStatus? { groups[group]?.status }
 
-  /// A saga whose home the group is that has not ended, or a key of the group that one has marked,
-  /// in words; `nil`: there is neither. On the applying thread.
+  /// Describes an unfinished saga that this group coordinates, or a key of this group that has a
+  /// write intent. Returns `nil` if there is neither. Call on the apply thread.
   package func sagaInProgress(of group: GroupID) -> String? { groups[group]?.sagas.inProgress }
 
-  /// Approximate bytes of all groups' state, in files and memory tables.
+  /// Approximate size of the state of all groups, in files and memtables.
   package var approximateStateBytes: Int {
     store.approximateBytes(from: Bytes([0]), to: Bytes([0xFF]))
   }
 
-  /// The same of one partition, in both planes.
+  /// Approximate size of one partition's state, including both its cp and ap data.
   package func approximateBytes(of partition: PartitionID) -> Int {
     StateKey.ranges(of: partition).reduce(0) {
       $0 + store.approximateBytes(from: $1.from, to: $1.to)
@@ -217,8 +222,8 @@ package final class StateMachines<Store: StateStore> {
     published.withLock { $0.set(state.group, to: entry) }
   }
 
-  /// Range deletes slow reads down until they are compacted away: none is written without need, as
-  /// far as the tier can tell.
+  /// Deletes a key range, unless a check in `tier` shows that the range is empty. Unnecessary range
+  /// deletes are avoided because they slow down reads until they are compacted away.
   func deleteRange(
     from: Bytes, to: Bytes, lookingIn tier: ReadTier
   ) throws(StorageError) {
@@ -237,6 +242,6 @@ package final class StateMachines<Store: StateStore> {
   }
 }
 
-/// What other threads may call touches only the store, which may be shared, and `published`, which
-/// is locked; the rest belongs to the applying thread.
+/// The methods that other threads may call access only the store, which is thread-safe, and
+/// `published`, which is locked. All other state belongs to the apply thread.
 extension StateMachines: @unchecked Sendable where Store: Sendable {}

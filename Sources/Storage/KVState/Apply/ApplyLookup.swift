@@ -1,35 +1,37 @@
 package import KVBase
 internal import KVCommand
 
-/// Applying without waiting for files.
+/// Entries whose application is deferred until the records that they need have been read from disk.
 ///
-/// A conditional write, an add or a delete depends on the record that is there, which may be in a
-/// file only. The thread that applies must not wait for it. So `applyInMemory` applies each group's
-/// entries up to the first one whose record is not in memory, and answers the rest as a
-/// `ParkedApply`, with the keys of the records that its first entries need. Any thread reads those
-/// (`lookUp`); then the rest is given to `applyInMemory` again, with what was read.
+/// A conditional write, an add or a delete depends on the current record, which may exist only in a
+/// file. The apply thread must not wait for file I/O. `applyInMemory` therefore applies each
+/// group's entries up to the first one whose record is not in memory. It returns the remaining
+/// entries as a `ParkedApply`, together with the keys that the first of them need. Any thread can
+/// read those keys with `lookUp`. The remaining entries are then passed to `applyInMemory` again,
+/// along with the records that were read.
 ///
-/// What was read stays true meanwhile: the records of a group change by its own entries only, and
-/// those wait. Entries of a batch see what earlier ones of it wrote before they see what was read.
-/// So a group's state is that of its entries in their order, wherever its records were found, and
-/// other groups go on.
+/// The records cannot become stale in the meantime, because only the group's own entries change
+/// them, and those entries are parked. Within a batch, the writes of earlier entries take
+/// precedence over the records that were read. The group's state is therefore the result of
+/// applying its entries in order, wherever the records came from. Other groups keep applying while
+/// one group is parked.
 package struct ParkedApply: Sendable {
-  /// The entries that are left.
+  /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// Keys of the store; at most `Limits.applyLookups`.
+  /// The store keys to read; at most `Limits.applyLookups`.
   package let keys: [Bytes]
 }
 
-/// What `applyInMemory` came to: results for requests of which any entry was applied, and those of
-/// which some were not.
+/// The outcome of `applyInMemory`: a result for each request that had entries applied, and a
+/// `ParkedApply` for each request that has entries left.
 package struct ApplyOutcome: Sendable {
   package var results: [ApplyResult] = []
   package var parked: [ParkedApply] = []
 }
 
-/// Records that were read for entries that are to be applied, by key of the store.
+/// Records that were read from disk for parked entries, indexed by store key.
 package struct LookedUpRecords: Sendable {
-  /// As stored; `nil`: absent. For look-up only.
+  /// The stored bytes, or `nil` if the record is absent. Used only for lookups, never iterated.
   private var records: [Bytes: Bytes?] = [:]
 
   package init() {}
@@ -44,8 +46,8 @@ package struct LookedUpRecords: Sendable {
 }
 
 extension StateMachines {
-  /// Reads records of parked entries from files, or as many of them as may be held at one time, and
-  /// at least one; the others are asked for again. On any thread.
+  /// Reads the records of parked entries from disk. Stops at the memory limit, but reads at least
+  /// one record; the remaining keys are requested again later. May be called on any thread.
   package func lookUp(_ keys: ArraySlice<Bytes>) throws(StorageError) -> LookedUpRecords {
     var found = LookedUpRecords()
     var bytes = 0
@@ -62,7 +64,8 @@ extension StateMachines {
     return found
   }
 
-  /// Whether entries of this generation of a group can be applied. On the applying thread.
+  /// Whether this generation of the group is open, so that entries can be applied to it. Call on
+  /// the apply thread.
   package func isOpen(_ group: GroupID, _ generation: Generation) -> Bool {
     groups[group]?.generation == generation
   }

@@ -1,21 +1,23 @@
 package import KVBase
 
-/// Parked applies: those whose records are being read, a few groups at one time, and those that
-/// wait for that. A group has one at most, unless a snapshot took the place of its state: then what
-/// was read for the old one is dropped when it is there.
+/// Schedules the disk reads for parked applies. A few groups read at a time, and the others wait in
+/// a queue. A group has at most one parked apply, unless a snapshot has replaced its state. In that
+/// case the records read for the old state are discarded when they arrive.
 ///
-/// What is read for all of them is bounded: each part counts from its begin for the most that it
-/// may bring, until its group's entries go on to be applied.
+/// The total memory for these reads is bounded. The keys of each parked apply are split into parts.
+/// From the moment a part starts until the group's entries are resumed, it is charged the maximum
+/// size that it can return.
 package struct ApplyLookups: Sendable {
   private struct Reading: Sendable {
     var request: ApplyRequest
-    /// Parts that are not there yet.
+    /// Number of parts that are still being read.
     var parts: Int
-    /// What it counts for.
+    /// Bytes charged against the node's lookup limit.
     let bytes: Int
   }
 
-  /// `StateMachines.lookUp` ends a part with the record that brings it to its bound.
+  /// Maximum size of one part. `StateMachines.lookUp` stops after the record that reaches its
+  /// limit, so a part can exceed that limit by one value.
   private static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
 
   private var waiting: [ParkedApply] = []
@@ -25,7 +27,8 @@ package struct ApplyLookups: Sendable {
 
   package mutating func append(_ parked: ParkedApply) { waiting.append(parked) }
 
-  /// What is to be read now.
+  /// Returns the next parked request to read for, with its keys split into parts, or `nil` if none
+  /// can start now.
   package mutating func next() -> (request: ApplyRequest, parts: [ArraySlice<Bytes>])? {
     guard reading.count < Limits.applyLookupGroups,
       let at = waiting.firstIndex(where: { parked in
@@ -44,7 +47,7 @@ package struct ApplyLookups: Sendable {
     return (request, parts)
   }
 
-  /// A part is there; the request, where it was the last one.
+  /// Records the result of one part. Returns the request if all of its parts have now been read.
   package mutating func received(
     _ records: LookedUpRecords, for group: GroupID
   ) -> ApplyRequest? {

@@ -2,28 +2,29 @@ internal import KVBase
 internal import KVCommand
 internal import KVSaga
 
-/// One call of `StateMachines.apply`: entries become changes of group states in memory and of one
-/// batch for the store. It owns what a call needs and the next one uses again.
+/// Executes one call of `StateMachines.apply`, turning log entries into changes to the in-memory
+/// group states and one batch for the store. Its buffers are reused across calls.
 ///
-/// Steps, for each entry: the group's progress moves to it; its command is decoded; the session
-/// says whether the command is carried out or was answered before; a mutation reads its record
-/// where it needs to, from this batch first, then from what was looked up for it, then from the
-/// store; its change goes into the batch
-/// and its result into the session. At the end each group that had entries adds its rows.
+/// For each entry, the group's progress advances and the command is decoded. The client session
+/// determines whether the command is executed or already has a result. A mutation that needs the
+/// current record looks first in this batch, then in the records read for a parked apply, and then
+/// in the store. The change goes into the batch and the result into the session. Finally, each
+/// group that had entries adds its own rows to the batch.
 struct ApplyTurn<Store: StateStore> {
-  /// What to write.
   private var batch = Store.Batch()
-  /// Slots of the groups that have rows to write, each once.
+  /// Slots of the groups that have rows to write, without duplicates.
   private(set) var touched: [Int] = []
   private var requests: [ApplyRequest] = []
   private var writes = BatchWrites()
   private var scratch = RowScratch()
   private var digestScratch = ByteWriter(capacity: 1024)
-  /// Where records may be read: with `.memory`, an entry whose record is elsewhere is left.
+  /// The tier that records may be read from. With `.memory`, an entry whose record is not in memory
+  /// is parked.
   private var tier = ReadTier.all
-  /// The record that the present entry depends on, where it was read before anything was changed.
+  /// The record that the current entry depends on, if it was read before the entry changed
+  /// anything.
   private var found: Record??
-  /// A command, and the entry about a saga that it may be.
+  /// A decoded command, with its decoded `SagaEntry` if it is a saga command.
   private struct Decoded {
     var command: Command
     var saga: SagaEntry?
@@ -35,7 +36,7 @@ struct ApplyTurn<Store: StateStore> {
     var replayedThrough: [GroupID: LogIndex] = [:]
   #endif
 
-  /// Fills the batch: `write` and `end` follow.
+  /// Fills the batch. The caller then calls `write` and `end`.
   mutating func apply(
     _ requests: [ApplyRequest], to groups: inout GroupSlots<GroupState>, of store: Store,
     tier: ReadTier
@@ -67,7 +68,7 @@ struct ApplyTurn<Store: StateStore> {
 
   mutating func write(to store: Store) throws(StorageError) { try store.write(&batch) }
 
-  /// Forgets the batch; what it held on to is released.
+  /// Clears the batch and releases the buffers that it references.
   mutating func end() {
     batch.removeAll()
     touched.removeAll(keepingCapacity: true)
@@ -113,7 +114,7 @@ struct ApplyTurn<Store: StateStore> {
     return result
   }
 
-  /// `nil`: it is no command.
+  /// Returns `nil` if the entry is not a command.
   private func decode(
     _ entry: LogEntry, of state: GroupState
   ) throws(StorageError) -> Decoded? {
@@ -127,8 +128,8 @@ struct ApplyTurn<Store: StateStore> {
     }
   }
 
-  /// Reads the record that a command depends on, before it changes anything. False where it is in
-  /// no tier that may be read.
+  /// Reads the record that a command depends on, before the command changes anything. Returns false
+  /// if the record is not available in the permitted tier.
   private mutating func isReady(
     _ command: Decoded?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
   ) throws(StorageError) -> Bool {
@@ -145,7 +146,7 @@ struct ApplyTurn<Store: StateStore> {
     }
   }
 
-  /// The record that a command depends on.
+  /// Returns the keyspace and key of the record that a command depends on, if any.
   private static func recordNeeded(by decoded: Decoded?) -> (KeyspaceID, Bytes)? {
     if case .message(let message, _)? = decoded?.saga {
       return (message.operation.keyspace, message.operation.key)
@@ -156,7 +157,8 @@ struct ApplyTurn<Store: StateStore> {
     return (keyspace, key)
   }
 
-  /// What is left of a request, and the records that its first entries need.
+  /// Returns the unapplied entries of a request and the keys of the records that the first of them
+  /// need.
   private mutating func park(
     _ request: ApplyRequest, after applied: Int, _ state: GroupState
   ) throws(StorageError) -> ParkedApply {
@@ -199,7 +201,7 @@ struct ApplyTurn<Store: StateStore> {
     return try applyOnce(command, of: entry, position, to: &state, store)
   }
 
-  /// Carries a command out, unless its session says that it was carried out before or can't be.
+  /// Executes a command, unless its session shows that it was already executed or must be rejected.
   private mutating func applyOnce(
     _ decoded: Decoded, of entry: LogEntry, _ position: BatchWrites.Position,
     to state: inout GroupState, _ store: Store
@@ -268,10 +270,11 @@ struct ApplyTurn<Store: StateStore> {
       state.sessions.expire(
         throughMilliseconds: time, logTimeMilliseconds: state.progress.logTimeMilliseconds)
       return .done
-    // Nobody leaves where the command names no client.
+    // Only reached if the command has no client, so there is no session to end.
     case .endSession: return .done
     case .meta(let command):
-      // A group without a map has nothing that such a command could name.
+      // Only the meta group has a cluster map. In any other group the command has nothing to act
+      // on.
       guard let before = state.meta?.epoch else { return .noSuchKeyspace }
       let result = state.meta?.apply(command) ?? .noSuchKeyspace
       if state.meta?.epoch != before { state.changed.insert(.map) }
@@ -279,7 +282,7 @@ struct ApplyTurn<Store: StateStore> {
     }
   }
 
-  /// Carries out a mutation that depends on the record that is there.
+  /// Executes a mutation that depends on the current record.
   private mutating func execute(
     _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
     on state: inout GroupState, _ store: Store
@@ -303,7 +306,7 @@ struct ApplyTurn<Store: StateStore> {
 
   // MARK: Sagas
 
-  /// A client asks a saga's home for something.
+  /// Executes a client's request to a saga's coordinator partition.
   private mutating func request(
     _ name: Bytes, _ mutation: KeyMutation, at index: LogIndex, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
@@ -345,7 +348,7 @@ struct ApplyTurn<Store: StateStore> {
     writeSagas(of: &state, at: index)
   }
 
-  /// A write that is no saga's has changed a record.
+  /// Tells the saga table that a write outside any saga changed a record.
   private mutating func noteWrite(
     _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
     on state: inout GroupState
@@ -373,7 +376,7 @@ struct ApplyTurn<Store: StateStore> {
       key: Bytes(scratch.key.bytes), header: Bytes(scratch.value.bytes), value: record.value)
   }
 
-  /// The record that the present entry finds.
+  /// Returns the record as the current entry sees it.
   private mutating func current(
     _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState, _ store: Store
   ) throws(StorageError) -> Record? {
@@ -389,7 +392,7 @@ struct ApplyTurn<Store: StateStore> {
     case inFiles
   }
 
-  /// The record as this batch has left it so far.
+  /// Looks up a record, taking into account the earlier writes of this batch.
   private mutating func lookUp(
     _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState, _ records: LookedUpRecords,
     _ store: Store, tier: ReadTier
@@ -415,7 +418,7 @@ struct ApplyTurn<Store: StateStore> {
     }
   }
 
-  /// False where there is nothing to write.
+  /// Adds a change to the batch. Returns false if there is nothing to write.
   private mutating func write(
     _ change: MutationEffect.Change, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
     on state: GroupState
@@ -454,7 +457,7 @@ struct ApplyTurn<Store: StateStore> {
 }
 
 extension RecordFormat {
-  /// The same, where bytes that make no sense are damage.
+  /// Decodes a stored record, and throws `.damaged` if it is malformed.
   static func record(
     _ stored: Bytes, of group: GroupID, _ key: Bytes
   ) throws(StorageError) -> Record {

@@ -1,11 +1,11 @@
 internal import KVBase
 internal import KVCommand
 
-/// What one apply batch has written so far: its reads see its own earlier writes.
+/// Tracks the writes of one apply batch, so that later entries in the batch can read them.
 ///
-/// A mutation that needs no record (a plain put) reads nothing, and most batches hold nothing else.
-/// So of such a write only its entry is noted. The first read of a batch decodes those entries
-/// again and files what they wrote by key.
+/// A mutation that needs no record (a plain put) reads nothing, and most batches contain only such
+/// mutations. For these writes only the entry's position is recorded. When the batch needs a read,
+/// those entries are decoded again and their writes are indexed by key.
 struct BatchWrites {
   private struct Target: Hashable {
     var group: GroupID
@@ -13,31 +13,31 @@ struct BatchWrites {
     var key: Bytes
   }
 
-  /// An entry by its positions in the requests of the batch.
+  /// Identifies an entry by its request's index in the batch and its index in that request.
   struct Position {
     var request: Int
     var entry: Int
   }
 
   private var unread: [Position] = []
-  /// `nil`: deleted.
+  /// The latest write to each key. A `nil` value means that the key was deleted.
   private var latest: [Target: Record?] = [:]
 
-  /// Forgets the writes; what they held on to is released.
+  /// Clears the writes and releases the buffers that they reference.
   mutating func removeAll() {
     unread.removeAll(keepingCapacity: true)
     if !latest.isEmpty { latest.removeAll(keepingCapacity: latest.count < 4096) }
   }
 
-  /// Notes a write of a mutation that needed no record.
+  /// Records the write of a mutation that did not read its record.
   mutating func note(_ position: Position) { unread.append(position) }
 
-  /// Notes what a mutation wrote that has looked its key up in this batch.
+  /// Records the write of a mutation that has already looked up its key in this batch.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
     latest[Target(group: group, keyspace: keyspace, key: key)] = .some(record)
   }
 
-  /// What this batch left of a key; `.none` where it did not write it.
+  /// Returns this batch's latest write to a key, or `.none` if the batch has not written the key.
   mutating func lookup(
     _ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, in requests: [ApplyRequest]
   ) throws(WireError) -> Record?? {

@@ -1,10 +1,10 @@
 package import KVBase
 
 /// The chained hash of a group's entries: XXH3-64 of u64 previous digest, u64 index, u64 term, u8
-/// kind, u64 log time, payload. Replicas that applied the same entries have the same digest, so
-/// one that differs has diverged.
+/// kind, u64 log time, payload. Replicas that applied the same entries have the same digest, so a
+/// different digest shows that a replica has diverged.
 package enum EntryDigest {
-  /// `scratch` is overwritten; it is used again from entry to entry.
+  /// Returns the digest after `entry`. `scratch` is a reusable buffer and is overwritten.
   package static func chain(
     _ previous: UInt64, _ entry: LogEntry, scratch: inout ByteWriter
   ) -> UInt64 {

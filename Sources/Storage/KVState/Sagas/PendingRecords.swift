@@ -2,14 +2,15 @@ internal import KVBase
 internal import KVCommand
 internal import KVSaga
 
-/// What a saga has made of a record that it has locked; `nil`: it has deleted it.
+/// The value that a saga has written to a key that it has locked. `record` is `nil` if the saga
+/// deleted the key.
 struct PendingRecord {
   var key: Bytes
   var record: Record?
 }
 
-/// What sagas have written under their locks, as a view of the store has it: it stands in what they
-/// have left at their keys (`SagaTable`).
+/// Reads the values that sagas have written under their locks from a view of the store. Each value
+/// is stored in the key's saga state row (see `SagaTable`).
 struct PendingRecords<View: StateView> {
   private let view: View
   private let stateKey: StateKey
@@ -19,14 +20,14 @@ struct PendingRecords<View: StateView> {
     self.stateKey = stateKey
   }
 
-  /// `nil`: nothing is pending there.
+  /// Returns `.none` if the key has no pending write.
   func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record?? {
     let name = SagaRowName.of(keyspace, key)
     guard let stored = try view.get(stateKey.record(.sagaState, name)) else { return nil }
     return try pending(in: stored, key)
   }
 
-  /// In the order of the scan.
+  /// Returns the pending writes in the scan's range, in scan order.
   func all(in scan: ScanCommand) throws(StorageError) -> [PendingRecord] {
     let first = SagaRowName.of(scan.keyspace, scan.from)
     let end =
@@ -38,7 +39,7 @@ struct PendingRecords<View: StateView> {
       descending: scan.descending
     ) {
       let name = StateKey.userKey(in: $0)
-      // Without kind and keyspace.
+      // Strip the kind byte and the keyspace ID.
       rows.append((name[5..<name.count], $1))
       return true
     }

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVSaga
 
-/// The keys of the records in the keyspace `sagaState`: what sagas have left in a group.
+/// Builds the record keys of the internal keyspace `sagaState`, which holds a group's saga
+/// bookkeeping.
 enum SagaRowName {
   enum Kind: UInt8 {
     case key = 1
@@ -10,7 +11,7 @@ enum SagaRowName {
     case floor = 4
   }
 
-  /// Of what sagas have left at a key.
+  /// The key of the row that holds the write intents on a user key.
   static func of(_ keyspace: KeyspaceID, _ key: Bytes) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.key.rawValue)
@@ -19,7 +20,7 @@ enum SagaRowName {
     return writer.take()
   }
 
-  /// Of what is known to have ended.
+  /// The key of the row that holds a coordinator partition's watermark of ended sagas.
   static func ofWatermark(_ home: GroupID) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.watermark.rawValue)
@@ -27,7 +28,7 @@ enum SagaRowName {
     return writer.take()
   }
 
-  /// Of a step.
+  /// The key of the row that holds the state of one step.
   static func of(_ run: SagaRun, _ number: Int) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.step.rawValue)

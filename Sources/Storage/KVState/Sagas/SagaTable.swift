@@ -2,19 +2,19 @@ package import KVBase
 internal import KVCommand
 package import KVSaga
 
-/// What entries of a group have done to sagas, for whoever leads it.
+/// The saga changes caused by a group's entries. The group's leader acts on them.
 package struct SagaUpdates: Sendable {
-  /// `records` are all that have not ended: a new leader begins with them.
+  /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
   package var isWhole = false
-  /// Those of this home that have changed, or have ended.
+  /// The sagas coordinated by this group that changed or ended.
   package var records: [SagaRecord] = []
-  /// To homes of sagas that have keys here.
+  /// Responses to send to the coordinator partitions of sagas that use keys in this group.
   package var answers: [SagaAnswer] = []
-  /// Homes of whose sagas steps are remembered here; `nil`: as before.
+  /// Coordinator partitions that have step rows in this group, or `nil` if the list is unchanged.
   package var remembered: [GroupID]?
-  /// Groups that want to know which sagas of this home have ended.
+  /// Participant groups that have asked which of this group's sagas have ended.
   package var reminders: [GroupID] = []
-  /// Homes that have answered a reminder.
+  /// Coordinator partitions that have responded to a reminder.
   package var reminded: [GroupID] = []
 
   package init() {}
@@ -25,20 +25,22 @@ package struct SagaUpdates: Sendable {
   }
 }
 
-/// What sagas have in a group: those whose home it is, and what any of them have left at its keys.
+/// A group's saga state, both as a coordinator partition and as a participant.
 ///
-/// All of it is in memory, and each change is written, in the batch of its entry, as a record of
-/// one of two keyspaces that no map has: `sagas`, by id, which clients read; and `sagaState`, whose
-/// keys are u8 kind and what the kind has: 1 a marked key, by u32 keyspace and key; 2 a step, by
-/// its run and u8 number; 3 a watermark, by u32 home; 4 the creation time up to which unknown ids
-/// are refused.
+/// All of it is held in memory. Each change is also written, in the same batch as its entry, to one
+/// of two keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by
+/// clients. The keys of `sagaState` are a u8 kind followed by the fields of that kind:
+/// - 1: a key with write intents; u32 keyspace, key
+/// - 2: a step; its attempt, u8 number
+/// - 3: a watermark; u32 coordinator group
+/// - 4: the creation time up to which unknown saga IDs are rejected
 struct SagaTable {
   private struct Target: Hashable {
     var keyspace: KeyspaceID
     var key: Bytes
   }
 
-  /// A record to be written, or deleted.
+  /// A record to write, or to delete if `value` is `nil`.
   struct Change {
     var keyspace: KeyspaceID
     var key: Bytes
@@ -46,14 +48,14 @@ struct SagaTable {
   }
 
   private var home: SagaHome
-  /// For look-up only.
+  /// Write intents by key. Used only for lookups.
   private var keys: [Target: SagaKey] = [:]
-  /// By home, run and number.
+  /// Step rows by coordinator partition, attempt and step number.
   private var steps: [GroupID: [SagaRun: [Int: SagaRow]]] = [:]
   private var watermarks = SagaWatermarks()
-  /// There are steps of another home, or one has said which sagas have ended.
+  /// Whether the set of coordinator partitions with step rows must be reported again.
   private var haveHomesChanged = false
-  /// Of values that are kept for an undo.
+  /// Total size of the values kept for compensation and of the values written under locks.
   private var imageBytes = 0
   private var changes: [Change] = []
   private var updates = SagaUpdates()
@@ -62,7 +64,8 @@ struct SagaTable {
     home = SagaHome(group, liveLimit: Limits.liveSagas, keptLimit: Limits.keptSagas)
   }
 
-  /// A saga that has not ended, or else a key with marks, in words; `nil`: there is neither.
+  /// Describes an unfinished saga or, if there is none, a key with write intents. `nil` if there is
+  /// neither.
   var inProgress: String? {
     if let record = home.live.first {
       return "'\(record.id)' has not ended: run \(record.runs), \(record.state)"
@@ -70,9 +73,9 @@ struct SagaTable {
     return keys.first.map { "\($0.key.key) has \($0.value)" }
   }
 
-  // MARK: Writes that are no saga's
+  // MARK: Writes outside sagas
 
-  /// The saga that has locked the key.
+  /// Returns the saga that has locked the key, if any.
   func lock(_ keyspace: KeyspaceID, _ key: Bytes) -> SagaID? {
     guard !keys.isEmpty else { return nil }
     return keys[Target(keyspace: keyspace, key: key)]?.lock?.saga
@@ -88,7 +91,7 @@ struct SagaTable {
     set(marked, at: target)
   }
 
-  /// A keyspace is gone, and with it the marks on its keys. What was done in it is remembered.
+  /// Removes the write intents on the keys of a dropped keyspace. The step rows are kept.
   mutating func drop(_ keyspace: KeyspaceID) {
     for target in keys.keys where target.keyspace == keyspace { set(nil, at: target) }
   }
@@ -110,10 +113,10 @@ struct SagaTable {
     mutating func forgetSteps() { steps = [:] }
   #endif
 
-  // MARK: What sagas ask of keys
+  // MARK: Participant
 
-  /// Carries out a message, and answers what readers find of the record from now on. `record`: what
-  /// they have found so far.
+  /// Executes a saga message against its key. `record` is the record that readers currently see.
+  /// Returns the record that they see afterwards.
   mutating func carryOut(
     _ message: SagaMessage, _ watermark: SagaWatermark, record: Record?, isDropped: Bool,
     at index: LogIndex
@@ -128,7 +131,8 @@ struct SagaTable {
     let body: SagaAnswer.Body
     switch message.body {
     case .step(let age, let attempt):
-      // Those past their pivot must go on, or nobody would give anything back.
+      // Only limit compensatable steps. Sagas past their pivot must be able to continue, or the
+      // stored values would never be released.
       let isFull =
         imageBytes >= Limits.sagaImageBytes && message.operation.role == .compensatable
         && steps[run.home]?[run]?[number] == nil
@@ -144,7 +148,7 @@ struct SagaTable {
     case .end(let isFinal):
       if !hasEnded { participant.end(run, of: message.saga, isFinal: isFinal) }
       body = .end(isFinal: isFinal)
-    // No log has them.
+    // These messages are never written to a Raft log.
     case .version, .write: return record
     }
     updates.answers.append(SagaAnswer(run, message.saga, number: number, body))
@@ -164,7 +168,8 @@ struct SagaTable {
     change(SagaRowName.of(run, number)) { row.encode(into: &$0) }
   }
 
-  /// Nothing undoes the steps of a run that has ended.
+  /// Closes the step rows of an attempt that has ended, because its steps can no longer be
+  /// compensated.
   private mutating func close(_ run: SagaRun) {
     for (number, row) in (steps[run.home]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
       var closed = row
@@ -173,7 +178,7 @@ struct SagaTable {
     }
   }
 
-  /// The steps of runs that have ended are forgotten.
+  /// Advances a coordinator partition's watermark and deletes the step rows of ended attempts.
   private mutating func noteEnds(_ watermark: SagaWatermark, of home: GroupID) {
     guard watermarks.note(watermark, of: home) else { return }
     change(SagaRowName.ofWatermark(home)) { watermark.encode(into: &$0) }
@@ -189,24 +194,25 @@ struct SagaTable {
     haveHomesChanged = true
   }
 
-  /// A home has been reminded.
+  /// Handles a coordinator partition's response to a reminder.
   mutating func ended(_ watermark: SagaWatermark, of home: GroupID) {
     noteEnds(watermark, of: home)
     updates.reminded.append(home)
   }
 
-  /// Another group remembers steps of this home's sagas.
+  /// Handles a reminder from a participant that still stores step rows of this group's sagas.
   mutating func reminded(by group: GroupID) { updates.reminders.append(group) }
 
-  // MARK: The home
+  // MARK: Coordinator
 
-  /// What a client asks.
+  /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
     _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64
   ) -> CommandResult {
     switch request {
     case .start(let plan):
-      // Its id would start another one when this one is forgotten.
+      // Reject a creation time in the future. Otherwise the same ID could start a second saga after
+      // this one has been purged.
       guard plan.createdMilliseconds <= milliseconds else {
         return .sagaAhead(milliseconds: milliseconds)
       }
@@ -257,7 +263,7 @@ struct SagaTable {
     forget(at: milliseconds)
   }
 
-  /// A saga of this home has changed.
+  /// Stores and reports the changed record of a saga that this group coordinates.
   private mutating func note(_ record: SagaRecord) {
     var writer = ByteWriter()
     record.encode(into: &writer)
@@ -274,7 +280,7 @@ struct SagaTable {
     change(Bytes([SagaRowName.Kind.floor.rawValue])) { $0.append(floor) }
   }
 
-  // MARK: What goes out
+  // MARK: Outputs
 
   private mutating func change(_ key: Bytes, _ encode: (inout ByteWriter) -> Void) {
     var writer = ByteWriter()
@@ -282,21 +288,22 @@ struct SagaTable {
     changes.append(Change(keyspace: .sagaState, key: key, value: writer.take()))
   }
 
-  /// What the entry has changed.
+  /// Returns and clears the record changes made by the current entry.
   mutating func takeChanges() -> [Change] {
     guard !changes.isEmpty else { return [] }
     defer { changes = [] }
     return changes
   }
 
-  /// Another replica may lead from now on.
+  /// Called at the first entry of a new term. The group may have a new leader, so the next update
+  /// reports the full state.
   mutating func termBegan() {
     updates.isWhole = true
     updates.records = home.live
     haveHomesChanged = true
   }
 
-  /// What the batch has changed; `nil`: nothing.
+  /// Returns and clears the updates of the current batch, or returns `nil` if there are none.
   mutating func takeUpdates() -> SagaUpdates? {
     if haveHomesChanged {
       updates.remembered = steps.keys.sorted()
@@ -311,7 +318,7 @@ struct SagaTable {
 // MARK: Loading
 
 extension SagaTable {
-  /// What a view of the store holds of a generation.
+  /// Loads the saga state of a generation from a view of the store.
   static func load<View: StateView>(
     _ key: StateKey, from view: View
   ) throws(StorageError) -> SagaTable {
@@ -339,7 +346,7 @@ extension SagaTable {
         throw .damaged("what sagas have left in \(key.group): \(error)")
       }
     }
-    // A record was last changed by its end.
+    // A saga's record is last written when the saga ends, so version order is completion order.
     table.home.restore(
       live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), floorMilliseconds: floor)
     return table

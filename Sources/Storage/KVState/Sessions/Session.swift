@@ -1,30 +1,31 @@
 package import KVBase
 package import KVCommand
 
-/// A result that a client has not acknowledged.
+/// A cached result that the client has not acknowledged yet.
 package struct KeptResult: Hashable, Sendable {
   package var sequence: UInt64
-  /// Of the command that it belongs to: another one that comes under its sequence is a fault of the
-  /// client, and is not answered with it.
+  /// Fingerprint of the command that produced the result. A different command with the same
+  /// sequence number is a client bug and must not receive this result.
   package var fingerprint: UInt64
   package var result: CommandResult
 }
 
-/// What a group remembers of one client, so that its retries take effect once.
+/// The state that a group keeps for one client, so that the client's retries take effect once.
 package struct Session: Sendable {
   package let client: ClientID
-  /// The highest watermark that the client sent: what is below is forgotten and refused. The
-  /// highest number of all where the client has left.
+  /// The highest acknowledgement watermark that the client has sent. Results below it are
+  /// discarded, and commands below it are rejected. `UInt64.max` if the client has ended the
+  /// session.
   package private(set) var lowestUnacknowledged: UInt64
-  /// The last entry of this client.
+  /// Index of this client's most recent entry.
   package private(set) var lastUse: LogIndex
-  /// By rising sequence, none below the watermark.
+  /// Sorted by sequence number. All are at or above `lowestUnacknowledged`.
   package private(set) var results: [KeptResult]
-  /// Results of the present batch, in the order of its entries.
+  /// The results added by the current batch, in entry order.
   private(set) var fresh: [KeptResult] = []
-  /// The present batch changed it.
+  /// Whether the current batch changed this session.
   var isChanged = false
-  /// It differs from its row; the journal has what the row lacks.
+  /// Whether this session differs from its stored row. The missing changes are in the journal.
   var isDirty = false
 
   init(
@@ -36,20 +37,20 @@ package struct Session: Sendable {
     self.results = results
   }
 
-  /// The watermark of a client that has left.
+  /// The value of `lowestUnacknowledged` for a session that has ended.
   static let ended = UInt64.max
 
-  /// The session with the lowest goes first: those that have ended, then those not used for
-  /// longest. Log time never falls from one entry to the next, so the order of last uses in log
-  /// time is that of their entries, and no two are equal.
+  /// Eviction priority; the lowest rank is evicted first. Ended sessions come first, then the least
+  /// recently used. Log time never decreases, so ordering by entry index is the same as ordering by
+  /// log time, and it has no ties.
   var rank: UInt64 {
     lastUse.rawValue | (lowestUnacknowledged == Self.ended ? 0 : 1 << 63)
   }
 
-  /// An entry of the client has come.
+  /// Records that the client's entry at `index` was applied.
   mutating func use(at index: LogIndex) { lastUse = index }
 
-  /// Forgets what the client no longer waits for.
+  /// Discards the results that the client has acknowledged.
   mutating func acknowledge(below watermark: UInt64) {
     guard watermark > lowestUnacknowledged else { return }
     lowestUnacknowledged = watermark
@@ -77,7 +78,8 @@ package struct Session: Sendable {
     isChanged = false
   }
 
-  /// The first result at or above `sequence`. Most are asked for at the end.
+  /// Returns the position of the first result at or above `sequence`. Checks the end first, because
+  /// most lookups are for a new sequence number.
   private func position(of sequence: UInt64) -> Int {
     guard let last = results.last, last.sequence >= sequence else { return results.count }
     var low = 0
@@ -90,7 +92,7 @@ package struct Session: Sendable {
   }
 }
 
-/// What one batch did to a session, as the journal has it.
+/// The changes that one batch made to a session, as stored in the session journal.
 package struct SessionChange: Hashable, Sendable {
   package var client: ClientID
   package var lowestUnacknowledged: UInt64

@@ -1,15 +1,17 @@
 package import KVBase
 internal import KVCommand
 
-/// The one owner of a session row's value: u8 version 2, u64 lowest unacknowledged sequence (the
-/// highest number: its client has left), u64 index of its last use, u32 count, then for each
-/// result, by rising sequence: u64 sequence, u64 fingerprint of the command, result; and of a
-/// session's change in the journal: u64 created, u64 random, u64 lowest unacknowledged sequence,
-/// u64 index of its last use, u32 count, then the results that are new, in the order in which they
-/// came.
+/// The encodings of a session row and of a session change in the journal.
+///
+/// Session row: u8 version 2, u64 lowest unacknowledged sequence (`UInt64.max` if the session has
+/// ended), u64 index of its last use, u32 count, then for each result in ascending sequence order:
+/// u64 sequence, u64 fingerprint of the command, result.
+///
+/// Session change: u64 created, u64 random, u64 lowest unacknowledged sequence, u64 index of its
+/// last use, u32 count, then the new results in the order in which they were added.
 package enum SessionFormat {
   package static let formatVersion: UInt8 = 2
-  /// Of a result: sequence, fingerprint, and its kind.
+  /// Minimum encoded size of a result: its sequence number, fingerprint and kind.
   private static let smallestResult = 17
 
   package static func encode(_ session: Session, into writer: inout ByteWriter) {
@@ -56,11 +58,11 @@ package enum SessionFormat {
       client: client, lowestUnacknowledged: lowest, lastUse: lastUse, results: results)
   }
 
-  /// Bytes of a change before its results.
+  /// Encoded size of a session change without its results.
   static let changeHeadSize = 36
 
-  /// What a batch did to the session: its watermark, its last use, and its new results that are
-  /// still wanted.
+  /// Encodes the current batch's changes to the session: its acknowledgement watermark, its last
+  /// use, and the new results that are still unacknowledged.
   package static func encodeChange(_ session: Session, into writer: inout ByteWriter) {
     let countOffset = writer.count + 32
     unsafe writer.append(fixed: changeHeadSize) { head in

@@ -1,26 +1,26 @@
 internal import KVBase
 internal import KVCommand
 
-/// How a group's progress and its sessions reach the store.
+/// Persists a group's progress and client sessions.
 ///
-/// A session row for each client of each batch would be half of all that a small put writes. So a
-/// batch writes what it changed of sessions into its progress row, and a session's own row is
-/// written only at a checkpoint. The progress rows of a group are a ring of slots: each batch takes
-/// the next slot, a checkpoint the first. The row with the highest index is the present one, and
-/// those after `sessionsThrough` are the journal: what a start must repeat.
+/// Writing a session row for every client in every batch would account for half of the bytes that a
+/// small put writes. Instead, a batch stores its session changes in its progress row, and the
+/// session rows are written only at checkpoints. A group's progress rows form a ring of slots: each
+/// batch uses the next slot, and a checkpoint uses the first. The row with the highest index is the
+/// current one. The rows after `sessionsThrough` form the journal, which is replayed at startup.
 struct SessionJournal {
-  /// Batches between two checkpoints, and progress rows of a group.
+  /// Number of progress rows per group, and so the maximum number of batches between checkpoints.
   private static let slots: UInt8 = 128
 
-  /// Of the present progress row; a new state begins with a checkpoint.
+  /// Slot of the current progress row. The initial value makes the first batch a checkpoint.
   private var slot = SessionJournal.slots - 1
-  /// Session rows hold everything up to this entry.
+  /// The session rows are up to date through this index.
   private var sessionsThrough = LogIndex.zero
-  /// Clients whose sessions differ from their rows, each once.
+  /// Clients whose sessions differ from their stored rows, without duplicates.
   private var dirty: [ClientID] = []
 
-  /// Adds the progress row of a batch, and at a checkpoint the session rows. With it the batch's
-  /// changes of `sessions` end.
+  /// Adds a batch's progress row and, at a checkpoint, the session rows. Then clears the per-batch
+  /// change tracking in `sessions`.
   mutating func write<Batch: StateBatch>(
     _ progress: GroupProgress, _ sessions: inout SessionTable, key: StateKey,
     into batch: inout Batch, scratch: inout RowScratch
@@ -29,7 +29,7 @@ struct SessionJournal {
       guard let position = sessions.index(of: client) else { continue }
       if sessions.markDirty(at: position) { dirty.append(client) }
     }
-    // The journal has no way to say that a client was forgotten.
+    // The journal cannot record an eviction, so an eviction forces a checkpoint.
     let isCheckpoint = slot + 1 >= Self.slots || !sessions.forgotten.isEmpty
     if isCheckpoint {
       writeRows(&sessions, key, into: &batch, scratch: &scratch)
@@ -69,8 +69,8 @@ struct SessionJournal {
     dirty.removeAll(keepingCapacity: true)
   }
 
-  /// Finds the present progress row among all, which are not none, and repeats in `sessions`, as
-  /// their rows have them, what those rows lack.
+  /// Finds the current progress row in `rows`, which must not be empty, and replays the journal
+  /// into `sessions`. `sessions` must already contain the stored session rows.
   mutating func restore(
     _ rows: [(suffix: Bytes, value: Bytes)], _ sessions: inout SessionTable
   ) throws(WireError) -> GroupProgress {
@@ -100,7 +100,7 @@ struct SessionJournal {
   }
 }
 
-/// Buffers for a row's key and value, used again from row to row.
+/// Reusable buffers for encoding a row's key and value.
 struct RowScratch {
   var key = ByteWriter(capacity: 256)
   var value = ByteWriter(capacity: 256)

@@ -1,57 +1,61 @@
 internal import KVBase
 internal import KVCommand
 
-/// A command of a session, as its entry has it.
+/// The session-related details of a command's log entry.
 struct SessionUse {
   var stamp: SessionStamp
   var fingerprint: UInt64
   var index: LogIndex
-  /// Of the group, with this entry.
+  /// The group's log time as of this entry.
   var logTimeMilliseconds: UInt64
 }
 
-/// Whether a command of a session is to be carried out.
+/// The decision whether to execute a command that belongs to a client session.
 enum Admission {
-  /// By the session at this position.
+  /// Execute the command. `position` is the session's position in the table.
   case execute(position: Int)
-  /// A retry, or a refusal: nothing is to be done.
+  /// Do not execute the command, because it is a retry or is rejected. Return this result instead.
   case answer(CommandResult)
 }
 
-/// The sessions of one group, and which of them the present batch changed. A function of the
-/// group's entries alone: equal on all replicas.
+/// The client sessions of one group, and which of them the current batch changed. The table depends
+/// only on the group's entries, so it is identical on all replicas.
 ///
-/// For each command: `admit`, then, where that says so, the command is carried out and its result
-/// is kept. At the end of a batch `SessionJournal` writes what changed and calls `batchEnded`.
+/// For each command, the caller calls `admit`. If the command is admitted, the caller executes it
+/// and caches its result. At the end of a batch, `SessionJournal` writes the changes and calls
+/// `batchEnded`.
 ///
-/// **Why a retry never takes effect again.** A client that the table has is answered from its
-/// session. One that it lacks is new, or was evicted. Eviction raises the floor to the creation
-/// time of whom it evicts, so whoever is above the floor was never evicted, and is new.
+/// **A retry never takes effect twice.** A client in the table gets the result cached in its
+/// session. A client that is not in the table is either new or was evicted. Eviction raises the
+/// session floor to the evicted client's creation time, so a client created after the floor was
+/// never evicted and must be new.
 ///
-/// **Why nobody is locked out.** The floor never passes log time, since a session whose creation
-/// time is ahead of log time is not evicted; and of those there is never more than a part
-/// (`Limits.sessionsAhead`), so there is always another one to evict. Hence a client that is
-/// created anew, just above the floor or at log time, is admitted: a refusal names that time
+/// **No client is locked out.** The floor never passes log time, because a session whose creation
+/// time is ahead of log time is not evicted. Such sessions may fill only part of the table
+/// (`Limits.sessionsAhead`), so there is always another session to evict. A new client ID created
+/// just above the floor or at log time is therefore admitted, and a rejection reports that time
 /// (`renewAt`).
 struct SessionTable {
-  /// Clients created at or before this and unknown here are refused.
+  /// The session floor. Unknown clients created at or before this time are rejected.
   var floorMilliseconds: UInt64 = 0
-  /// Sorted, and beside each its session: a search touches this array only.
+  /// Sorted, and parallel to `sessions`, so that a search reads only this array.
   private(set) var clients: [ClientID] = []
   private(set) var sessions: [Session] = []
-  /// Beside each its `Session.rank`: eviction touches this array only.
+  /// Each session's `Session.evictionRank`, parallel to `sessions`, so that choosing a session to
+  /// evict reads only this array.
   private var ranks: [UInt64] = []
   private let limit: Int
   private let resultLimit: Int
-  /// Of all sessions.
+  /// Total number of cached results in all sessions.
   private var resultCount = 0
   #if PlantedFaults
     var plantedFault: PlantedFault?
   #endif
 
-  /// Clients whose sessions the present batch changed, each once; it may have evicted some of them.
+  /// Clients whose sessions the current batch changed, without duplicates. The batch may also have
+  /// evicted some of them.
   private(set) var changed: [ClientID] = []
-  /// Clients that the present batch evicted.
+  /// Clients that the current batch evicted.
   private(set) var forgotten: [ClientID] = []
 
   init(limit: Int = Limits.sessionsPerGroup, resultLimit: Int = Limits.resultsPerGroup) {
@@ -73,20 +77,20 @@ struct SessionTable {
     return low
   }
 
-  /// `nil` where there is no session of `client`.
+  /// Returns the position of the client's session, or `nil` if it has none.
   func index(of client: ClientID) -> Int? {
     let position = position(of: client)
     return position < clients.count && clients[position] == client ? position : nil
   }
 
-  /// How many were created at or before `time`: they are the first.
+  /// Returns the number of clients created at or before `time`. They form a prefix of `clients`.
   private func countCreated(through time: UInt64) -> Int {
     time == .max ? count : position(of: ClientID(createdMilliseconds: time + 1, random: 0))
   }
 
   // MARK: Commands
 
-  /// Judges a command by its stamp, and forgets what its client acknowledges with it.
+  /// Checks a command's session stamp, and discards the results that the stamp acknowledges.
   mutating func admit(_ use: SessionUse) -> Admission {
     let stamp = use.stamp
     guard let position = index(of: stamp.client) else { return admitUnknown(use) }
@@ -114,7 +118,7 @@ struct SessionTable {
     let stamp = use.stamp
     let created = stamp.client.createdMilliseconds
     let logTime = use.logTimeMilliseconds
-    // Above the floor, and, where that is possible, not ahead of log time.
+    // A creation time that is above the floor and, if possible, not ahead of log time.
     let renewAt = max(floorMilliseconds &+ 1, logTime)
     guard created > floorMilliseconds else { return .answer(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .answer(.sequenceTooLow) }
@@ -130,8 +134,8 @@ struct SessionTable {
     return .execute(position: insert(session))
   }
 
-  /// Keeps the result of a command that was admitted at `position`. The command may have expired
-  /// sessions, its own among them: then nothing is kept.
+  /// Caches the result of a command that was admitted at `position`. Caches nothing if the command
+  /// expired its own session.
   mutating func keep(_ result: CommandResult, of use: SessionUse, admittedAt position: Int) {
     var position = position
     if position >= clients.count || clients[position] != use.stamp.client {
@@ -143,29 +147,30 @@ struct SessionTable {
         sequence: use.stamp.sequence, fingerprint: use.fingerprint, result: result))
     resultCount += 1
     noteChange(position)
-    // Clients that were killed leave theirs behind.
+    // Clients that were killed never acknowledge their results, so enforce a total limit.
     while resultCount > resultLimit {
       guard evictFirst(asOf: use.logTimeMilliseconds) else { return }
     }
   }
 
-  /// The client has left: it is the first to be evicted, and until then what still arrives of it is
-  /// refused. A client that is unknown here leaves nothing.
+  /// Ends a client's session. An ended session is evicted first; until then, the client's commands
+  /// are rejected. Does nothing for an unknown client.
   mutating func end(_ client: ClientID, at index: LogIndex) {
     guard let position = self.index(of: client) else { return }
     noteUse(position, at: index, acknowledgingBelow: Session.ended)
   }
 
-  /// Forgets clients created at or before a time, log time at most, and raises the floor to it.
+  /// Evicts the clients created at or before `time`, capped at log time, and raises the floor to
+  /// that time.
   mutating func expire(throughMilliseconds time: UInt64, logTimeMilliseconds: UInt64) {
     let time = min(time, logTimeMilliseconds)
     floorMilliseconds = max(floorMilliseconds, time)
     for position in (0..<countCreated(through: time)).reversed() { evict(position) }
   }
 
-  /// Evicts the session of the lowest rank whose creation time log time has reached. False: there
-  /// is none. A search through all: 4,096 numbers beside each other take some microseconds, and
-  /// only a client that is new waits for it.
+  /// Evicts the lowest-ranked session whose creation time is not ahead of log time. Returns false
+  /// if there is none. A linear search is acceptable: scanning 4,096 contiguous numbers takes a few
+  /// microseconds, and only a new client waits for it.
   private mutating func evictFirst(asOf logTime: UInt64) -> Bool {
     let end = countCreated(through: logTime)
     guard end > 0 else { return false }
@@ -175,7 +180,8 @@ struct SessionTable {
     return true
   }
 
-  /// The floor rises to what is evicted, so that its client can't be taken for a new one.
+  /// Raises the floor to the evicted client's creation time, so that the client cannot be mistaken
+  /// for a new one.
   private mutating func evict(_ position: Int) {
     let client = clients.remove(at: position)
     resultCount -= sessions.remove(at: position).results.count
@@ -208,9 +214,9 @@ struct SessionTable {
     changed.append(clients[position])
   }
 
-  // MARK: Rows
+  // MARK: Persistence
 
-  /// False where its row was known to differ before.
+  /// Marks a session as differing from its stored row. Returns false if it was already marked.
   mutating func markDirty(at position: Int) -> Bool {
     guard !sessions[position].isDirty else { return false }
     sessions[position].isDirty = true
@@ -219,7 +225,7 @@ struct SessionTable {
 
   mutating func markClean(at position: Int) { sessions[position].isDirty = false }
 
-  /// The batch is written: from now on its changes are those of the past.
+  /// Clears the per-batch change tracking once the batch has been written.
   mutating func batchEnded() {
     for client in changed {
       if let position = index(of: client) { sessions[position].batchEnded() }
@@ -237,7 +243,8 @@ struct SessionTable {
     }
   #endif
 
-  /// Repeats a change that the rows do not have yet; the position of its session.
+  /// Replays a journal change that the session rows do not include yet. Returns the session's
+  /// position.
   mutating func replay(_ change: SessionChange) throws(WireError) -> Int {
     let position =
       index(of: change.client)
@@ -260,7 +267,7 @@ struct SessionTable {
     return position
   }
 
-  /// The position that it has now.
+  /// Inserts a session and returns its position.
   mutating func insert(_ session: Session) -> Int {
     let position = position(of: session.client)
     clients.insert(session.client, at: position)

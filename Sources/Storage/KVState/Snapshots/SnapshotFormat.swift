@@ -1,8 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// What a snapshot says of the state as a whole: a group's status without the generation, which is
-/// a matter of the node that holds it.
+/// The header of a snapshot: the group's status without the generation, which is local to each
+/// node.
 package struct SnapshotHead: Hashable, Sendable {
   package var progress: GroupProgress
   package var configuration: GroupConfiguration
@@ -14,35 +14,39 @@ package struct SnapshotHead: Hashable, Sendable {
 /// One chunk of a snapshot.
 package struct SnapshotChunk: Sendable {
   package var group: GroupID
-  /// The last entry in the image, and its term.
+  /// Index of the last entry that the snapshot includes. `term` is that entry's term.
   package var index: LogIndex
   package var term: Term
-  /// 0, 1, 2, …
+  /// The chunk's number, starting at 0.
   package var sequence: UInt32
-  /// The chained hash of the chunks before this one: chunks of two readings never mix.
+  /// Chained hash of the preceding chunks. It prevents mixing chunks from different reads of the
+  /// state.
   package var digestBefore: UInt64
-  /// In the first chunk.
+  /// Present only in the first chunk.
   package var head: SnapshotHead?
   package var records: [(suffix: Bytes, value: Bytes)]
-  /// In the last chunk: how many records the snapshot has.
+  /// Total number of records in the snapshot. Present only in the last chunk.
   package var total: UInt64?
   /// The chained hash of the chunks up to and including this one.
   package var digest: UInt64
 }
 
-/// The one owner of the bytes of a snapshot's chunks:
+/// The encoding of a snapshot chunk:
 ///
-/// u8 version 1, u8 flags (1: has a head, 2: is the last), u32 group, u64 index, u64 term, u32
-/// sequence, u64 digest of the chunks before; where there is a head: progress, configuration,
-/// dropped keyspaces, flag and map, u32 count of sessions; u32 count of records, and for each: u16
-/// length and suffix of the key, u32 length and value; in the last: u64 count of all records; then
-/// u64 XXH3-64 of all before it, which, seeded with the digest before, is the digest up to here.
+/// - u8 version 1, u8 flags (1: has a header, 2: last chunk), u32 group, u64 index, u64 term, u32
+///   sequence, u64 digest of the preceding chunks
+/// - if there is a header: progress, configuration, dropped keyspaces, flag and cluster map, u32
+///   count of sessions
+/// - u32 count of records, and for each: u16 length and key suffix, u32 length and value
+/// - in the last chunk: u64 count of all records
+/// - u64 XXH3-64 of all preceding bytes, seeded with the digest of the preceding chunks. This is
+///   also the chained digest through this chunk.
 package enum SnapshotFormat {
   package static let formatVersion: UInt8 = 1
   private static let hasHead: UInt8 = 1
   private static let isLast: UInt8 = 2
 
-  /// Writes a chunk while its records are being read.
+  /// Encodes a chunk incrementally as its records are read.
   package struct Writer {
     private var writer: ByteWriter
     private let countOffset: Int
@@ -67,8 +71,8 @@ package enum SnapshotFormat {
       self.digestBefore = digestBefore
     }
 
-    /// False, and nothing is done, where the chunk would grow beyond `maxBytes`; one record is
-    /// always accepted.
+    /// Appends a record. Returns false and appends nothing if the chunk would exceed `maxBytes`.
+    /// The first record is always accepted.
     package mutating func append(suffix: Bytes, value: Bytes, maxBytes: Int) -> Bool {
       guard count == 0 || writer.count + suffix.count + value.count + 22 <= maxBytes else {
         return false
@@ -81,7 +85,8 @@ package enum SnapshotFormat {
 
     package var recordCount: UInt64 { UInt64(count) }
 
-    /// The chunk and the digest up to it; `total` where it is the last.
+    /// Returns the encoded chunk and the chained digest through it. Pass `total` only for the last
+    /// chunk.
     package mutating func finish(total: UInt64?) -> (bytes: Bytes, digest: UInt64) {
       writer.overwrite(count, at: countOffset)
       if let total {
@@ -96,7 +101,8 @@ package enum SnapshotFormat {
     }
   }
 
-  /// The chained hash up to the end of a chunk, as the chunk itself says: 0 where it is none.
+  /// Returns the chained digest stored at the end of a chunk, without verifying it. Returns 0 if
+  /// `bytes` is too short to hold one.
   package static func digest(ofChunk bytes: Bytes) -> UInt64 {
     bytes.count < 8 ? 0 : bytes.load(UInt64.self, at: bytes.count - 8)
   }
@@ -131,7 +137,7 @@ package enum SnapshotFormat {
     return chunk
   }
 
-  /// A record with its header, or a session with all its results.
+  /// Large enough for a record with its header, or a session with all of its results.
   private static var maximumValueBytes: Int { Limits.valueBytes + 65_536 }
 
   private static func checkDigest(_ bytes: Bytes, _ chunk: inout SnapshotChunk) throws(WireError) {
@@ -164,13 +170,14 @@ package enum SnapshotFormat {
   }
 }
 
-/// Where a reading of a snapshot goes on: u8 version 1, u32 sequence of the next chunk, u64 records
-/// before it, u64 digest of the chunks before it, then the suffix of its first key.
+/// The point at which reading a snapshot continues. Encoding: u8 version 1, u32 sequence of the
+/// next chunk, u64 number of preceding records, u64 digest of the preceding chunks, then the suffix
+/// of the next chunk's first key.
 struct SnapshotCursor {
   var sequence: UInt32 = 0
   var recordCount: UInt64 = 0
   var digest: UInt64 = 0
-  /// Empty: from the first.
+  /// Empty at the start of the snapshot.
   var suffix = Bytes()
 
   init() {}

@@ -1,15 +1,16 @@
 package import KVBase
 internal import KVCommand
 
-/// An image of one group's state, read chunk by chunk; the image lives as long as this does. May be
-/// read on another thread than it was begun on.
+/// Reads a snapshot of one group's state chunk by chunk. The snapshot stays available for the
+/// lifetime of this object. It may be read on a different thread from the one that created it.
 package final class SnapshotReader<View: StateView> {
   package let group: GroupID
   package let status: GroupStatus
   private let view: View
   private let key: StateKey
   private let head: SnapshotHead
-  /// By client. Their rows may lack what the journal has, so they are read from the table.
+  /// Sessions are read from this table, in client order, because the stored session rows may lack
+  /// changes that are in the journal.
   private let sessions: SessionTable
   #if PlantedFaults
     var plantedFault: PlantedFault?
@@ -26,9 +27,10 @@ package final class SnapshotReader<View: StateView> {
       meta: state.meta, sessionCount: UInt32(sessions.count))
   }
 
-  /// The chunk at `cursor` (empty: the first) of about `maxBytes` at most, and at least one record;
-  /// with it the cursor of the next, `nil` after the last. The same cursor and size give the same
-  /// bytes. A cursor that this reader did not give throws `.misuse`.
+  /// Returns the chunk at `cursor` and the cursor of the next chunk, which is `nil` after the last
+  /// chunk. An empty cursor selects the first chunk. A chunk is at most about `maxBytes` long but
+  /// holds at least one record. The same cursor and size always produce the same bytes. Throws
+  /// `.misuse` for a cursor that did not come from this reader.
   package func chunk(
     at cursor: Bytes, maxBytes: Int
   ) throws(StorageError) -> (bytes: Bytes, next: Bytes?) {
@@ -57,7 +59,7 @@ package final class SnapshotReader<View: StateView> {
     return (bytes, next.encoded)
   }
 
-  /// What the first chunk begins with.
+  /// The header to send in the first chunk.
   private var firstHead: SnapshotHead {
     #if PlantedFaults
       if plantedFault == .snapshotLacksVoter {
@@ -71,7 +73,8 @@ package final class SnapshotReader<View: StateView> {
     return head
   }
 
-  /// Appends sessions from `suffix` on, and answers the suffix of the first that has no room.
+  /// Appends sessions starting at `suffix`. Returns the suffix of the first session that did not
+  /// fit, if any.
   private func appendSessions(
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
@@ -96,7 +99,8 @@ package final class SnapshotReader<View: StateView> {
     return nil
   }
 
-  /// The same of records.
+  /// Appends records starting at `suffix`. Returns the suffix of the first record that did not fit,
+  /// if any.
   private func appendRecords(
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
@@ -116,12 +120,12 @@ package final class SnapshotReader<View: StateView> {
   }
 }
 
-/// Nothing in it changes, and its sessions are its own.
+/// The reader is immutable and has its own copy of the sessions.
 extension SnapshotReader: @unchecked Sendable where View: Sendable {}
 
 extension StateMachines {
-  /// Begins to read a consistent image of a group's state as of now. `nil` where the group is not
-  /// open here: it was removed meanwhile. May be called on any thread.
+  /// Takes a consistent snapshot of the group's current state. Returns `nil` if the group is not
+  /// open on this node because it has been removed. May be called on any thread.
   package func beginSnapshot(
     _ group: GroupID
   ) throws(StorageError) -> SnapshotReader<Store.View>? {
@@ -130,7 +134,7 @@ extension StateMachines {
       forgettingSessions = plantedFault == .forgetSessionsInSnapshot
     #endif
     while let seen = published.withLock({ $0[group] }) {
-      // Everything is read from the view: what is in memory may be a batch ahead of it.
+      // Load everything from the view, because the in-memory state may be one batch ahead of it.
       let view = try store.makeView()
       if let state = try load(group, seen.generation, from: view) {
         let reader = SnapshotReader(state, view: view, forgettingSessions: forgettingSessions)
@@ -139,7 +143,7 @@ extension StateMachines {
         #endif
         return reader
       }
-      // A switch of generation came between; otherwise the rows are gone that must be there.
+      // Retry if the generation was switched in the meantime. Otherwise, required rows are missing.
       let after = published.withLock { $0[group] }
       guard after?.generation != seen.generation else {
         throw .damaged("no state of \(group), generation \(seen.generation)")

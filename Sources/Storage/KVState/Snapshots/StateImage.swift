@@ -1,13 +1,13 @@
 package import KVBase
 package import KVCommand
 
-/// The state of one group as of one entry, row by row, in a form that is the same bytes wherever
-/// the same entries were applied: whatever the replica's generation, and however much of its
-/// sessions is in rows of their own or still in the journal.
+/// A canonical copy of one group's state as of one entry, row by row. Replicas that applied the
+/// same entries produce identical bytes, regardless of their generation and of whether their
+/// sessions are in session rows or still in the journal.
 ///
-/// Rows are named as a snapshot names them, by what follows the generation in a key: progress,
-/// configuration, dropped keyspaces and map, then sessions, then records. For checks from outside:
-/// the whole state is read.
+/// As in a Raft snapshot, each row is identified by the part of its key after the generation. The
+/// order is progress, configuration, dropped keyspaces, cluster map, sessions, records. Intended
+/// for external checks, because it reads the entire state.
 package struct StateImage: Hashable, Sendable {
   package struct Row: Hashable, Sendable {
     package var suffix: Bytes
@@ -15,7 +15,7 @@ package struct StateImage: Hashable, Sendable {
   }
 
   package let index: LogIndex
-  /// By rising suffix.
+  /// Sorted by suffix.
   package let rows: [Row]
 
   init<View: StateView>(_ state: GroupState, _ view: View) throws(StorageError) {
@@ -49,7 +49,7 @@ package struct StateImage: Hashable, Sendable {
     self.rows = rows
   }
 
-  /// Every record, with the keyspace and the key that it is of.
+  /// Returns every record with its keyspace and key.
   package func records() throws(WireError) -> [(keyspace: KeyspaceID, key: Bytes, Record)] {
     var records: [(keyspace: KeyspaceID, key: Bytes, Record)] = []
     for row in rows where row.suffix[0] == StateKey.Kind.record.rawValue {
@@ -61,7 +61,7 @@ package struct StateImage: Hashable, Sendable {
     return records
   }
 
-  /// The first row that is not the same in both, in words; `nil` where all are.
+  /// Describes the first row that differs from `other`, or returns `nil` if all rows are equal.
   package func difference(from other: StateImage) -> String? {
     var at = 0
     while at < rows.count, at < other.rows.count, rows[at] == other.rows[at] { at += 1 }
@@ -100,13 +100,14 @@ package struct StateImage: Hashable, Sendable {
 }
 
 extension StateMachines {
-  /// What a group's state is; `nil` where it is not open. On the applying thread.
+  /// Returns a copy of the group's state, or `nil` if the group is not open. Call on the apply
+  /// thread.
   package func image(of group: GroupID) throws(StorageError) -> StateImage? {
     guard let state = groups[group] else { return nil }
     return try StateImage(state, try store.makeView())
   }
 
-  /// The same as a node would find it that starts from the store as it is.
+  /// Returns the state that a node would load if it started from the store's current contents.
   package func storedImage(of group: GroupID) throws(StorageError) -> StateImage? {
     guard let generation = groups[group]?.generation else { return nil }
     let view = try store.makeView()

@@ -1,8 +1,8 @@
 package import KVBase
 internal import KVCommand
 
-/// How far a group's state has come: the row that every apply batch writes, beside the data that
-/// it describes.
+/// How far a group's log has been applied. Every apply batch writes this row together with the data
+/// that it describes.
 package struct GroupProgress: Hashable, Sendable {
   package var index: LogIndex = .zero
   package var term: Term = .zero
@@ -13,27 +13,27 @@ package struct GroupProgress: Hashable, Sendable {
   package init() {}
 }
 
-/// A progress row, with its part of the journal of sessions (`SessionJournal`).
+/// A progress row, including its part of the session journal (`SessionJournal`).
 package struct ProgressRow: Hashable, Sendable {
   package var progress: GroupProgress
-  /// Session rows hold everything up to this entry.
+  /// The session rows are up to date through this index.
   package var sessionsThrough: LogIndex
   package var changes: [SessionChange]
 }
 
-/// The one owner of the values of meta rows. Each begins with a version byte.
+/// The encodings of the meta rows' values. Each starts with a version byte.
 ///
 /// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor; then the
-///   journal: u64 index through which the session rows are up to date, u32 count, and the changes
-///   of sessions that this batch made (`SessionFormat`)
-/// - configuration: as `GroupConfiguration` has it
+///   journal: u64 index through which the session rows are up to date, u32 count, and the session
+///   changes that this batch made (`SessionFormat`)
+/// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
-/// - map: as `ClusterMap` has it
+/// - cluster map: see `ClusterMap`
 package enum GroupMetaFormat {
   package static let formatVersion: UInt8 = 2
 
   package static func encode(_ progress: GroupProgress, into writer: inout ByteWriter) {
-    // One append for all: every batch writes this for each of its groups.
+    // Use a single append for speed, because every batch writes this row for each of its groups.
     unsafe writer.append(fixed: 41) { row in
       unsafe row.storeBytes(of: formatVersion, as: UInt8.self)
       unsafe row.storeBytes(of: progress.index.rawValue.bigEndian, toByteOffset: 1, as: UInt64.self)
@@ -57,7 +57,8 @@ package enum GroupMetaFormat {
     return progress
   }
 
-  /// The whole of a progress row but for the changes, of which there are `changeCount`.
+  /// Encodes a progress row up to its session changes. The caller appends the `changeCount`
+  /// changes.
   package static func encode(
     _ progress: GroupProgress, sessionsThrough: LogIndex, changeCount: Int,
     into writer: inout ByteWriter
@@ -80,7 +81,7 @@ package enum GroupMetaFormat {
     return ProgressRow(progress: progress, sessionsThrough: through, changes: changes)
   }
 
-  /// Of the row of dropped keyspaces. Version 1 was a list of ids.
+  /// Format version of the dropped keyspaces row. Version 1 was a list of IDs.
   private static let droppedVersion: UInt8 = 2
 
   package static func encode(dropped: KeyspaceIDSet, into writer: inout ByteWriter) {

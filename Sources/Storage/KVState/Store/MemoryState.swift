@@ -1,6 +1,6 @@
 package import KVBase
 
-/// Changes for `MemoryState`; keys and values are copied, as RocksDB copies them.
+/// A write batch for `MemoryState`. Keys and values are copied, as they are in RocksDB.
 package struct MemoryBatch: StateBatch, Sendable {
   enum Operation: Sendable {
     case put(key: Bytes, value: Bytes)
@@ -29,15 +29,15 @@ package struct MemoryBatch: StateBatch, Sendable {
   package var isEmpty: Bool { operations.isEmpty }
 }
 
-/// The in-memory twin of `KVRocks.RocksStore`, for tests and the simulator.
+/// An in-memory substitute for `KVRocks.RocksStore`, for tests and the simulator.
 package final class MemoryState: StateStore, Sendable {
   private struct Contents: Sendable {
     var current = OrderedMap()
-    /// What a crash leaves at least.
+    /// The contents that are guaranteed to survive a crash.
     var flushed = OrderedMap()
-    /// Written since, in order.
+    /// The batches written since the last flush, in order.
     var unflushed: [[MemoryBatch.Operation]] = []
-    /// What is on its way to files, with how many of `unflushed` are in it.
+    /// The contents being flushed, and how many of the `unflushed` batches they include.
     var flushing: (map: OrderedMap, batches: Int)?
     var isUnderPressure = false
     var missesMemory = false
@@ -98,7 +98,7 @@ package final class MemoryState: StateStore, Sendable {
     }
   }
 
-  /// As a test or the simulator sets it.
+  /// Set by a test or the simulator.
   package var isUnderPressure: Bool {
     get { contents.withLock { $0.isUnderPressure } }
     set { contents.withLock { $0.isUnderPressure = newValue } }
@@ -114,9 +114,9 @@ package final class MemoryState: StateStore, Sendable {
   }
 }
 
-/// What a test or the simulator does to it.
+/// Controls for tests and the simulator.
 extension MemoryState {
-  /// `flush` as it takes time: what was written before `beginFlush` is durable after `endFlush`.
+  /// Starts a flush that takes time. Data written before `beginFlush` is durable after `endFlush`.
   package func beginFlush() {
     contents.withLock { $0.flushing = ($0.current, $0.unflushed.count) }
   }
@@ -131,10 +131,11 @@ extension MemoryState {
     }
   }
 
-  /// Batches that a crash may lose.
+  /// Number of batches that a crash may lose.
   package var unflushedBatches: Int { contents.withLock { $0.unflushed.count } }
 
-  /// What is found after a crash that kept the oldest `count` of the unflushed batches.
+  /// Returns the store as it would be after a crash in which the oldest `count` unflushed batches
+  /// survived.
   package func crash(keeping count: Int) -> MemoryState {
     contents.withLock { contents in
       precondition(
@@ -146,13 +147,13 @@ extension MemoryState {
     }
   }
 
-  /// While true, reads of tier `memory` answer `incomplete`.
+  /// While true, reads from the `memory` tier return `incomplete`.
   package var missesMemory: Bool {
     get { contents.withLock { $0.missesMemory } }
     set { contents.withLock { $0.missesMemory = newValue } }
   }
 
-  /// From now on, writes and flushes throw this.
+  /// Makes all later writes and flushes throw `error`.
   package func fail(with error: StorageError) {
     contents.withLock { $0.failure = error }
   }

@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// A sorted map of bytes to bytes in leaves of bounded size. A copy shares all leaves and costs one
-/// array; a later change copies the leaf that it touches.
+/// A sorted map from bytes to bytes, stored in leaves of bounded size. Copying the map shares all
+/// leaves and costs one array. A later change copies only the leaf that it modifies.
 struct OrderedMap: Sendable {
   struct Record: Sendable {
     var key: Bytes
@@ -10,7 +10,7 @@ struct OrderedMap: Sendable {
 
   private static var leafLimit: Int { 64 }
 
-  /// None is empty; all keys of a leaf are below those of the next.
+  /// No leaf is empty, and all keys in a leaf are less than the keys in the next leaf.
   private var leaves: [[Record]] = []
   private(set) var count = 0
 
@@ -39,7 +39,7 @@ struct OrderedMap: Sendable {
   }
 
   private mutating func split(_ leaf: Int) {
-    // Keys often come in order: a full last leaf is left nearly full.
+    // Keys are often inserted in order, so splitting the last leaf leaves it nearly full.
     let kept = leaf == leaves.count - 1 ? Self.leafLimit : Self.leafLimit / 2
     let moved = Array(leaves[leaf][kept...])
     leaves[leaf].removeSubrange(kept...)
@@ -75,7 +75,7 @@ struct OrderedMap: Sendable {
     count -= removed
   }
 
-  /// Visits `from` ≤ key < `to` until `visit` answers false.
+  /// Visits the records with `from` ≤ key < `to` until `visit` returns false.
   func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) {
@@ -95,7 +95,7 @@ struct OrderedMap: Sendable {
     }
   }
 
-  /// The first record at or above `key`; `nil` where all are below.
+  /// Returns the position of the first record at or above `key`, or `nil` if there is none.
   private func find(_ key: Bytes) -> (leaf: Int, slot: Int)? {
     var low = 0
     var high = leaves.count

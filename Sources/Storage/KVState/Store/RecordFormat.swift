@@ -1,8 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// The one owner of a stored record's value: u8 version 1, u64 key version (the index of the entry
-/// that wrote it), u64 expiry in milliseconds of log time (0: none), then the user's value.
+/// The encoding of a stored record: u8 version 1, u64 key version (the index of the entry that
+/// wrote it), u64 expiry in milliseconds of log time (0: none), then the user's value.
 package enum RecordFormat {
   package static let formatVersion: UInt8 = 1
   package static let headerSize = 17
@@ -17,7 +17,7 @@ package enum RecordFormat {
     }
   }
 
-  /// The record's value is a slice of `stored`.
+  /// Decodes a stored record without copying: the returned value is a slice of `stored`.
   package static func decode(_ stored: Bytes) throws(WireError) -> Record {
     var reader = ByteReader(stored)
     let format = try reader.read(UInt8.self)

@@ -1,31 +1,32 @@
 package import KVBase
 internal import KVQuorum
 
-/// The one owner of the keys of the state store, format 1. All integers are big-endian, so that
-/// the order of the bytes is the order of the numbers:
+/// Builds and parses the keys of the state store (format 1). All integers are big-endian, so that
+/// byte order matches numeric order:
 ///
-/// | bytes | what |
+/// | bytes | field |
 /// | --- | --- |
 /// | 1 | plane: `c` or `a` |
 /// | 4 | group |
 /// | 4 | generation |
 /// | 1 | kind: 1 meta, 2 session, 3 record, 4 hint, 5 due |
-/// | 1–2 | meta: row, and slot where the row is progress of a cp replica |
+/// | 1–2 | meta: row, plus the slot for a cp replica's progress row |
 /// | 16 | session: u64 created, u64 random |
 /// | 4 + … | record: u32 keyspace, user key |
-/// | 8, or 12 + … | hint: u64 replica; of a key also u32 keyspace, user key |
+/// | 8, or 12 + … | hint: u64 replica; for a hinted key also u32 keyspace, user key |
 /// | 12 + … | due: u32 keyspace, u64 time, user key |
 ///
-/// A replica of the ap plane has the group of its partition, and one generation. It has no
-/// sessions, and one of the cp plane has neither hints nor due rows.
+/// An ap replica uses its partition's group ID and a single generation, and has no session rows. A
+/// cp replica has no hint rows and no due rows.
 ///
-/// One replica's state is one contiguous range. What follows the generation is the key's suffix: a
-/// snapshot carries suffixes, since another node has another generation. The format's version is
-/// the plane: another layout takes another letter.
+/// Each replica's state is one contiguous key range. The part of a key after the generation is its
+/// suffix. Snapshots contain only suffixes, because generations differ between nodes. The plane
+/// letter also serves as the format version: a new layout must use a new letter.
 package struct StateKey: Hashable, Sendable {
-  /// Bytes before the suffix.
+  /// Size of the part of a key that precedes the suffix.
   package static let prefixSize = 9
-  /// Of a record: that of a key that a saga has marked names its keyspace, too.
+  /// Maximum size of a record's suffix. The longest is the saga state row for a user key, which
+  /// also contains that key's keyspace.
   package static let longestSuffix = 10 + Limits.keyBytes
 
   package enum Kind: UInt8, Sendable {
@@ -36,7 +37,7 @@ package struct StateKey: Hashable, Sendable {
     case due = 5
   }
 
-  /// Rows of kind `meta`; their values belong to `GroupMetaFormat` and `QuorumRowFormat`.
+  /// The rows of kind `meta`. `GroupMetaFormat` and `APRowFormat` encode their values.
   package enum MetaRow: UInt8, Sendable, CaseIterable {
     case progress = 1
     case configuration = 2
@@ -48,21 +49,21 @@ package struct StateKey: Hashable, Sendable {
   package let group: GroupID
   package let generation: Generation
 
-  /// Of a cp replica.
+  /// Creates the key builder for a cp replica.
   package init(_ group: GroupID, _ generation: Generation) {
     plane = .cp
     self.group = group
     self.generation = generation
   }
 
-  /// Of an ap replica.
+  /// Creates the key builder for an ap replica.
   package init(_ partition: PartitionID) {
     plane = .ap
     group = GroupID(partition: partition)
     generation = Generation(1)
   }
 
-  /// Plane, group and generation.
+  /// The encoded plane, group and generation.
   package var prefix: [UInt8] {
     var writer = ByteWriter(capacity: Self.prefixSize)
     unsafe writer.append(fixed: Self.prefixSize) { unsafe storePrefix(in: $0) }
@@ -75,7 +76,7 @@ package struct StateKey: Hashable, Sendable {
     unsafe bytes.storeBytes(of: generation.rawValue.bigEndian, toByteOffset: 5, as: UInt32.self)
   }
 
-  /// Of a row of a cp group.
+  /// Parses the group and generation from the key of a cp row.
   package init(cpRow row: Bytes) throws(WireError) {
     var reader = ByteReader(row)
     guard try reader.read(UInt8.self) == Plane.cp.rawValue else {
@@ -84,7 +85,7 @@ package struct StateKey: Hashable, Sendable {
     self.init(GroupID(try reader.read(UInt32.self)), Generation(try reader.read(UInt32.self)))
   }
 
-  /// Every row of a cp group, of whatever generation.
+  /// The key range of all rows of a cp group, across all generations.
   package static func range(of group: GroupID) -> (from: Bytes, to: Bytes) {
     (
       Bytes(StateKey(group, Generation(0)).prefix),
@@ -92,32 +93,32 @@ package struct StateKey: Hashable, Sendable {
     )
   }
 
-  /// Every row of a partition, in both planes.
+  /// The key ranges of all cp and ap rows of a partition.
   package static func ranges(of partition: PartitionID) -> [(from: Bytes, to: Bytes)] {
     [range(of: GroupID(partition: partition)), StateKey(partition).range]
   }
 
-  /// Every row of this generation.
+  /// The key range of all rows of this generation.
   package var range: (from: Bytes, to: Bytes) { (Bytes(prefix), end) }
 
-  /// After every row of this generation.
+  /// A key that sorts after every row of this generation.
   package var end: Bytes { Bytes(prefix + [0xFF]) }
 
-  /// Before every row of `kind`.
+  /// A key that sorts before every row of `kind`.
   package func start(of kind: Kind) -> Bytes { Bytes(prefix + [kind.rawValue]) }
 
   package func meta(_ row: MetaRow) -> Bytes {
     Bytes(prefix + [Kind.meta.rawValue, row.rawValue])
   }
 
-  /// Batches write the slots of the progress row in turn.
+  /// The key of one progress row. Successive batches write the slots in rotation.
   package func progress(slot: UInt8) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 3)
     appendProgress(slot: slot, to: &writer)
     return writer.take()
   }
 
-  /// The same into a writer that is used again: every batch has one.
+  /// Appends a progress row's key to a reusable writer. Every batch needs this key.
   func appendProgress(slot: UInt8, to writer: inout ByteWriter) {
     unsafe writer.append(fixed: Self.prefixSize + 3) { bytes in
       unsafe storePrefix(in: bytes)
@@ -142,7 +143,7 @@ package struct StateKey: Hashable, Sendable {
     return writer.take()
   }
 
-  /// The same into a writer that is used again, for the path of a put.
+  /// Appends a record's key to a reusable writer. Used on the hot path of a put.
   func appendRecord(_ keyspace: KeyspaceID, _ key: Bytes, to writer: inout ByteWriter) {
     unsafe writer.append(fixed: Self.prefixSize + 5) { bytes in
       unsafe storePrefix(in: bytes)
@@ -153,7 +154,7 @@ package struct StateKey: Hashable, Sendable {
     writer.append(raw: key)
   }
 
-  /// Every record of a keyspace.
+  /// The key range of all records of a keyspace.
   package func records(of keyspace: KeyspaceID) -> (from: Bytes, to: Bytes) {
     let from = record(keyspace, Bytes())
     guard keyspace.rawValue < .max else {
@@ -162,16 +163,17 @@ package struct StateKey: Hashable, Sendable {
     return (from, record(KeyspaceID(keyspace.rawValue + 1), Bytes()))
   }
 
-  // MARK: The ap plane
+  // MARK: Keys of ap replicas
 
-  /// The name in a key of kind `record`.
+  /// Extracts the keyspace and user key from a key of kind `record`.
   static func recordName(in key: Bytes) throws(StorageError) -> KeyName {
     let start = prefixSize + 1
     guard key.count >= start + 4 else { throw .damaged("a record's key of \(key.count) bytes") }
     return KeyName(KeyspaceID(key.load(UInt32.self, at: start)), userKey(in: key))
   }
 
-  /// Since when a replica is owed anything; the first of its rows.
+  /// The key of the row that stores since when `replica` has had pending hints. It sorts before the
+  /// replica's other hint rows.
   package func hints(for replica: ReplicaID) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 9)
     appendHint(replica, to: &writer)
@@ -186,7 +188,7 @@ package struct StateKey: Hashable, Sendable {
     return writer.take()
   }
 
-  /// All rows of what a replica is owed.
+  /// The key range of all hint rows for `replica`.
   package func hints(of replica: ReplicaID) -> (from: Bytes, to: Bytes) {
     let from = hints(for: replica)
     return (from, Self.end(ofRowsWith: from))
@@ -197,7 +199,8 @@ package struct StateKey: Hashable, Sendable {
     return (from, Self.end(ofRowsWith: from))
   }
 
-  /// After all keys that begin with `prefix`, which begins with the plane.
+  /// Returns a key that sorts after all keys with the given `prefix`. The prefix must start with
+  /// the plane byte.
   private static func end(ofRowsWith prefix: Bytes) -> Bytes {
     var end = prefix.array
     while end.last == .max { end.removeLast() }
@@ -211,7 +214,8 @@ package struct StateKey: Hashable, Sendable {
     writer.append(replica.rawValue)
   }
 
-  /// The replica, and the key where it is the row of one.
+  /// Parses a hint row's suffix into the target replica and, if the row is for a specific key, that
+  /// key.
   static func hint(inSuffix suffix: Bytes) throws(WireError) -> (ReplicaID, KeyName?) {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
@@ -224,7 +228,8 @@ package struct StateKey: Hashable, Sendable {
     return (replica, KeyName(keyspace, reader.readRest()))
   }
 
-  /// Of a key whose record holds nothing any more once the replica is stable through `time`.
+  /// The key of a due row, which marks a record that becomes empty once the replica's stable time
+  /// reaches `time`.
   package func due(_ keyspace: KeyspaceID, _ time: HybridTime, _ key: Bytes) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 13 + key.count)
     writer.append(raw: prefix)
@@ -235,7 +240,7 @@ package struct StateKey: Hashable, Sendable {
     return writer.take()
   }
 
-  /// All of these rows of a keyspace.
+  /// The key range of all due rows of a keyspace.
   package func due(_ keyspace: KeyspaceID) -> (from: Bytes, to: Bytes) {
     let from = due(keyspace, .zero, Bytes())
     return (from, Self.end(ofRowsWith: from[0..<Self.prefixSize + 5]))
@@ -252,15 +257,15 @@ package struct StateKey: Hashable, Sendable {
     return (KeyName(keyspace, reader.readRest()), time)
   }
 
-  /// What follows plane, group and generation.
+  /// Returns the part of a key after the plane, group and generation.
   package static func suffix(of key: Bytes) -> Bytes { key[min(prefixSize, key.count)..<key.count] }
 
-  /// The user's key in a key of kind `record`.
+  /// Extracts the user key from a key of kind `record`.
   package static func userKey(in key: Bytes) -> Bytes {
     key[min(prefixSize + 5, key.count)..<key.count]
   }
 
-  /// The client in a suffix of kind `session`.
+  /// Extracts the client ID from a suffix of kind `session`.
   package static func client(inSuffix suffix: Bytes) throws(WireError) -> ClientID {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
@@ -273,7 +278,8 @@ package struct StateKey: Hashable, Sendable {
     return client
   }
 
-  /// Throws where a suffix from outside is not that of a record with a key that may be stored.
+  /// Validates a suffix received from another node. Throws unless it is a record's suffix with a
+  /// valid key length.
   package static func checkRecord(suffix: Bytes) throws(WireError) {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)

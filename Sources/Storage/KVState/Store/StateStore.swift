@@ -1,81 +1,88 @@
 package import KVBase
 
-/// What a point read found.
+/// The result of a point read.
 package enum StateLookup: Sendable, Hashable {
   case value(Bytes)
   case absent
-  /// The answer is not in memory; ask again with `.all` where waiting for a file is allowed.
+  /// The result cannot be determined from memory. Retry with `.all` on a thread that may block on
+  /// file I/O.
   case incomplete
 }
 
+/// Which layers of the store a read may access.
 package enum ReadTier: Sendable {
-  /// What is in memory only: for the loop thread, which waits for no file.
+  /// Only data in memory. For the event loop thread, which must not block on file I/O.
   case memory
   case all
-  /// What is in files and survives a crash.
+  /// Only data that is in files and would survive a crash.
   case persisted
 }
 
-/// Changes that take effect together.
+/// A set of changes that the store applies atomically.
 package protocol StateBatch {
   init()
-  /// The key is `key`; the value is `header` followed by `value` (two parts, so that nobody joins
-  /// them before the store does).
+  /// Sets `key` to `header` followed by `value`. The value is passed in two parts so that callers
+  /// need not concatenate them first.
   mutating func put(key: Bytes, header: Bytes, value: Bytes)
   mutating func delete(key: Bytes)
-  /// Deletes `from` ≤ key < `to`.
+  /// Deletes the keys with `from` ≤ key < `to`.
   mutating func deleteRange(from: Bytes, to: Bytes)
   mutating func removeAll()
   var isEmpty: Bool { get }
 }
 
-/// Writes many rows in the order of their keys, at less cost than batches. Used by one thread at a
-/// time, which may wait for files.
+/// Bulk-loads rows in key order, more cheaply than batches can. Only one thread at a time may use a
+/// loader, and that thread may block on file I/O.
 ///
-/// Its rows are outside the order of batches: after a crash they may be there while an earlier
-/// batch of other keys is not. They are durable after the `flush` that follows `ingest`.
+/// Loaded rows are not ordered with respect to batches: after a crash they may be present while an
+/// earlier batch of other keys is missing. They are durable after the `flush` that follows
+/// `ingest`.
 package protocol StateLoader: AnyObject {
-  /// Keys rise. The store shows nothing of them before `ingest`.
+  /// Adds a row. Keys must be in ascending order. The rows are not visible in the store until
+  /// `ingest`.
   func append(key: Bytes, value: Bytes) throws(StorageError)
-  /// The rows become part of the store, all or none.
+  /// Atomically adds the rows to the store.
   func ingest() throws(StorageError)
-  /// Drops what was not ingested.
+  /// Discards the rows that have not been ingested.
   func discard()
 }
 
-/// An ordered map of bytes to bytes, without a log of its own: after a crash it holds the effect of
-/// a prefix of the batches that were written, and `flush` moves the end of that prefix.
+/// An ordered map from bytes to bytes that has no write-ahead log of its own. After a crash it
+/// contains a prefix of the written batches, and `flush` extends that prefix.
 ///
-/// The real one is `KVRocks.RocksStore`, its twin in memory `MemoryState`; `StateStoreContract` in
-/// the tests runs over both. `read`, `scan` and views may be used by another thread while one
-/// thread writes.
+/// `KVRocks.RocksStore` is the real implementation and `MemoryState` is the in-memory one. The
+/// tests run `StateStoreContract` against both. Other threads may read, scan and use views while
+/// one thread writes.
 package protocol StateStore: AnyObject {
   associatedtype Batch: StateBatch
   associatedtype View: StateView
   associatedtype Loader: StateLoader
 
   func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup
-  /// Takes the changes over, all or none. The batch is left as it was.
+  /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
-  /// False where no key is in `from` ≤ key < `to`. Of what is in memory only, where the tier says
-  /// so: then true also where files would have to be read in order to know.
+  /// Returns false if the store has no key with `from` ≤ key < `to`. With the `memory` tier, also
+  /// returns true if the answer would require reading files.
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
-  /// A view of the state as it is now, unchanged by later writes, until it is released.
+  /// Returns a point-in-time view of the store. Later writes do not affect the view.
   func makeView() throws(StorageError) -> View
-  /// Touches no file.
+  /// Creates a loader without doing any file I/O.
   func makeLoader() -> Loader
-  /// Returns when everything written before is durable. Blocks.
+  /// Blocks until all earlier writes are durable.
   func flush() throws(StorageError)
-  /// True while writes would stall or be slowed: proposals must be pushed back until it is false.
+  /// True while writes would be stalled or slowed. Callers must apply backpressure to proposals
+  /// until it is false.
   var isUnderPressure: Bool { get }
-  /// Approximate bytes of `from` ≤ key < `to`; those not yet in files may be left out.
+  /// Approximate size of the rows with `from` ≤ key < `to`. Rows that are not yet in files may be
+  /// omitted.
   func approximateBytes(from: Bytes, to: Bytes) -> Int
 }
 
+/// A read-only, point-in-time view of a `StateStore`.
 package protocol StateView: AnyObject {
   func get(_ key: Bytes) throws(StorageError) -> Bytes?
-  /// Visits records with `from` ≤ key < `to` in order, or in descending order, until `visit`
-  /// answers false.
+  /// Visits the records with `from` ≤ key < `to`, in ascending or descending order, until `visit`
+  /// returns false.
   func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError)
