@@ -1,7 +1,7 @@
 internal import KVBase
 
 extension HistoryOperation {
-  /// The operation as one line of JSON, without the line's end.
+  /// The operation as one line of JSON, without a trailing newline.
   package var jsonLine: String {
     var line = "{\"process\":\(process),\"op\":\"\(kind.rawValue)\",\"key\":"
     line += JSON.quoted(key)

@@ -1,39 +1,41 @@
-/// One operation of a recorded history, as ARCHITECTURE.md ("Histories") describes the format.
+/// One operation of a recorded history. docs/testing/histories.md describes the format.
 ///
-/// An unknown operation may take effect once at any time after its start, or never. Intervals are
-/// closed: operations that touch at one instant are concurrent.
+/// An operation with an unknown outcome may take effect once at any time after its start, or never.
+/// Intervals are closed: if one operation ends at the instant another starts, the two are
+/// concurrent.
 package struct HistoryOperation: Hashable, Sendable {
   package enum Kind: String, Sendable, CaseIterable {
-    /// `value` is what was read; `nil`: absent. A list or a set is a `.list`, a bank a `.map`.
+    /// `value` is the value read, or `nil` if the key was absent. A list or a set is read as a
+    /// `.list`, a bank as a `.map`.
     case read
-    /// `value` is written.
+    /// `value` is the value written.
     case write
-    /// `value` replaces `expected` (`nil`: absent).
+    /// Compare-and-set: `value` replaces `expected`. A `nil` value means that the key is absent.
     case cas
     case delete
-    /// Counter: `value` is the number added, `result` the sum that was answered. Set: `value` is
-    /// the element added.
+    /// For a counter, `value` is the number added and `result` is the sum returned. For a set,
+    /// `value` is the element added.
     case add
-    /// `value` is the element put at the end of the list.
+    /// `value` is the element appended to the list.
     case append
-    /// `value` has the fields `from`, `to`, `amount`. Of a workflow, whose id the key is, it has
-    /// what is added to each counter and the records that are made, and `result` says how it has
-    /// ended.
+    /// For a bank, `value` has the fields `from`, `to` and `amount`. For a workflow, `key` is the
+    /// workflow ID, `value` holds the amount added to each counter and the records created, and
+    /// `result` is the workflow's final state.
     case transfer
-    /// `value` is the list of the keys found under the prefix `key`, in order.
+    /// `value` is the sorted list of keys found under the prefix `key`.
     case scan
-    /// `value` is the id that was handed out.
+    /// `value` is the generated ID.
     case generate
-    /// `result` is the fencing token of the lock `key`, taken by this process.
+    /// The process acquires the lock `key`. `result` is the fencing token.
     case acquire
     case release
   }
 
   package enum Outcome: Hashable, Sendable {
     case ok
-    /// A `cas` that found something else than `expected`: an observation.
+    /// A `cas` found a value other than `expected`. This counts as an observation of the register.
     case mismatch
-    /// The system refused it, and it did not happen.
+    /// The system rejected the operation, so it did not take effect.
     case refused(String)
     case unknown
   }
@@ -45,14 +47,15 @@ package struct HistoryOperation: Hashable, Sendable {
   package var expected: HistoryValue?
   package var result: HistoryValue?
   package var startNanoseconds: UInt64
-  /// `nil`: no answer came.
+  /// `nil` if no response arrived.
   package var endNanoseconds: UInt64?
   package var outcome: Outcome
-  /// Further fields, which decide nothing: the node that answered, where the call said so.
+  /// The node that served the request, if the client reported it. Like `index` and `served`, this
+  /// field does not affect linearizability checking.
   package var node: UInt32?
-  /// A version or index that the answer named: higher is newer, for one key.
+  /// The version or log index in the response. For a given key, a higher number is newer.
   package var index: UInt64?
-  /// How the answer was served (`commit`, `read-index`, `lease`, `session`, `stale`).
+  /// How the request was served: `commit`, `read-index`, `lease`, `session` or `stale`.
   package var served: String?
 
   package init(

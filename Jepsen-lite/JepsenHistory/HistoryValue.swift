@@ -1,10 +1,10 @@
-/// A value in a history. What was absent is `nil` around it.
+/// A value in a history. An absent value is represented by a `nil` optional.
 package enum HistoryValue: Hashable, Sendable {
   case text(String)
   case integer(Int64)
-  /// What a read of a list or a set found, or the keys that a scan found.
+  /// The elements of a list or a set, or the keys returned by a scan.
   case list([HistoryValue])
-  /// Accounts and their balances, or the fields of a transfer; by rising name.
+  /// Account balances or the fields of a transfer, sorted by name.
   case map([Field])
 
   package struct Field: Hashable, Sendable {
@@ -21,9 +21,8 @@ package enum HistoryValue: Hashable, Sendable {
     }
   }
 
-  /// Texts are the same where their bytes are. (Swift's own comparison takes other bytes for the
-  /// same text where they are one text to a reader, as an accent written in two ways. A store does
-  /// not.)
+  /// Compares strings byte by byte, as the store does. Swift's own comparison treats canonically
+  /// equivalent strings as equal, such as two encodings of the same accented letter.
   package static func == (one: HistoryValue, other: HistoryValue) -> Bool {
     switch (one, other) {
     case (.text(let one), .text(let other)): one.hasSameBytes(as: other)
@@ -34,12 +33,12 @@ package enum HistoryValue: Hashable, Sendable {
     }
   }
 
-  /// The text of a `.text`.
+  /// The string of a `.text` value; `nil` for other cases.
   package var text: String? {
     if case .text(let text) = self { text } else { nil }
   }
 
-  /// An integer, or a text that is one.
+  /// The value as an integer. A `.text` value is parsed as a decimal number.
   package var integer: Int64? {
     switch self {
     case .integer(let number): number
@@ -55,13 +54,14 @@ extension HistoryValue: ExpressibleByStringLiteral, ExpressibleByIntegerLiteral 
 }
 
 extension String {
-  /// Equal texts of equal bytes. What is not equal to Swift has other bytes, too.
+  /// Returns whether the UTF-8 bytes are equal. Testing `==` first is safe because strings that
+  /// Swift considers different always have different bytes.
   func hasSameBytes(as other: String) -> Bool {
     self == other && utf8.elementsEqual(other.utf8)
   }
 }
 
-/// A name that is another where its bytes are, to look things up by.
+/// A string that is compared and ordered by its UTF-8 bytes, for use as a dictionary key.
 struct ExactText: Hashable, Comparable {
   let text: String
 

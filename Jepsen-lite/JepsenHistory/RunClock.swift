@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// Time since the load of a run began, in nanoseconds. One clock for history, faults and states.
+/// Measures nanoseconds since a run's load started. The history, the faults and the node states all
+/// use the same clock.
 package struct RunClock: Sendable {
   private let beganNanoseconds: UInt64
 

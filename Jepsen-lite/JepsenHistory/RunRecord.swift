@@ -1,32 +1,32 @@
-/// All that is known of a run when it has been judged; what a report is made from. Times are
-/// nanoseconds since the load began, as in the history.
+/// The settings, history and verdicts of a checked run; the input for reports. As in the history,
+/// times are nanoseconds since the load started.
 package struct RunRecord: Sendable {
-  /// The system's name and version: `kvnode 0.2.0`, `etcd 3.5.1`.
+  /// Name and version of the system under test, such as `kvnode 0.2.0` or `etcd 3.5.1`.
   package var system: String
   package var workload: String
   package var nemeses: [String]
   package var seed: UInt64
   package var seconds: Double
-  /// Operations a second asked for; 0: as many as the clients get through.
+  /// Target rate in operations per second; 0 means as fast as the clients can go.
   package var rate: Int
   package var clients: Int
   package var nodes: Int
-  /// The whole command that does the same again.
+  /// The full command line that repeats the run.
   package var command: String
-  /// Further settings worth knowing, by name: `linearizable-reads: lease`.
+  /// Additional settings to show in reports, such as `linearizable-reads: lease`.
   package var settings: [(name: String, value: String)]
-  /// When the load began, as text: `2026-01-31 12:00:00 UTC`.
+  /// Wall-clock start time of the load, such as `2026-01-31 12:00:00 UTC`.
   package var startedAt: String
   package var loadEndNanoseconds: UInt64
-  /// From when on everything was read once more.
+  /// Start time of the final reads, which read every key once more.
   package var finalNanoseconds: UInt64 = 0
-  /// Everything that clients did, by start.
+  /// All client operations, sorted by start time.
   package var history: [HistoryOperation]
   package var faults: [FaultRecord]
   package var nodeStates: [NodeState]
-  /// In the order in which they should be read.
+  /// The verdicts, in display order.
   package var verdicts: [Verdict]
-  /// Those of them that can't be told from the history alone.
+  /// The subset of `verdicts` that cannot be recomputed from the history alone.
   package var asked: [Verdict] = []
 
   package init(
@@ -51,12 +51,13 @@ package struct RunRecord: Sendable {
     verdicts = []
   }
 
-  /// The worst of the verdicts: violated, invalid, unknown, passed.
+  /// The worst status among the verdicts. From worst to best: violated, invalid, unknown, passed.
   package var status: Verdict.Status { Verdict.Status(of: verdicts) }
 }
 
 extension Verdict.Status {
-  /// The worst of them: violated, invalid, unknown, passed. What was not promised counts for none.
+  /// Picks the worst status among `verdicts`. From worst to best: violated, invalid, unknown,
+  /// passed. Verdicts on properties that the system does not guarantee are ignored.
   package init(of verdicts: [Verdict]) {
     let all = verdicts.filter(\.isPromised).map(\.status)
     let worst = [Verdict.Status.violated, .invalid, .unknown].first { all.contains($0) }
@@ -64,25 +65,26 @@ extension Verdict.Status {
   }
 }
 
-/// A fault that was injected, and what shows that it was.
+/// An injected fault and the evidence that it took effect.
 package struct FaultRecord: Hashable, Sendable {
-  /// As on the command line: `isolate-leader`.
+  /// The nemesis name as given on the command line, such as `isolate-leader`.
   package var nemesis: String
-  /// What was done, to whom: `n2 cut off from n1, n3`.
+  /// Description of the fault and its targets, such as `n2 cut off from n1, n3`.
   package var what: String
-  /// The nodes that it was done to.
+  /// The target nodes.
   package var nodes: [Int]
-  /// Why it was done to these.
+  /// Why these nodes were chosen.
   package var reason: String
   package var startNanoseconds: UInt64
   package var endNanoseconds: UInt64
-  /// What was measured: `12,345 bytes blocked on n1→n2`, `clock read back: +5.0 s`.
+  /// The measured effect, such as `12,345 bytes blocked on n1→n2` or `clock read back: +5.0 s`.
   package var proof: String
-  /// Whether that shows that the fault had an effect.
+  /// Whether `proof` shows that the fault took effect.
   package var didBite: Bool
-  /// The same fault as a schedule has it, victims by name; empty where nothing was done.
+  /// The fault as a line of a schedule, with its targets named explicitly. Empty if nothing was
+  /// injected.
   package var order = ""
-  /// A node joined, left, or was replaced.
+  /// Whether the fault is a membership change: a node joined, left or was replaced.
   package var changesMembers = false
 
   package init(
@@ -100,17 +102,17 @@ package struct FaultRecord: Hashable, Sendable {
   }
 }
 
-/// A stretch of time that a node was in a state.
+/// An interval during which a node stayed in one state.
 package struct NodeState: Hashable, Sendable {
   package enum Condition: String, Hashable, Sendable {
-    /// Runs, and leads the group that is watched (or most of the groups).
+    /// The node is running and leads the monitored group (or most of the groups).
     case leader
     case follower
-    /// Runs, and its role is not known.
+    /// The node is running, but its role is unknown.
     case running
     case paused
     case down
-    /// It has not joined yet, or has left.
+    /// The node has not joined the cluster yet, or has left it.
     case absent
   }
 

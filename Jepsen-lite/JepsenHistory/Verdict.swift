@@ -1,24 +1,26 @@
-/// What a check says of a run or of a history.
+/// The result of one check on a run or a history.
 package struct Verdict: Hashable, Sendable {
   package enum Status: String, Hashable, Sendable {
     case passed
     case violated
-    /// The check was given up: nothing may be concluded.
+    /// The check could not reach a decision, so nothing can be concluded.
     case unknown
-    /// The run was no test: a fault did not bite, too little was done, it did not heal.
+    /// The run proves nothing: a fault had no effect, too few operations succeeded, or the cluster
+    /// did not recover.
     case invalid
   }
 
-  /// What was checked: `linearizability of registers`, `no acknowledged write lost`, `convergence`.
+  /// Name of the check, such as `linearizability of registers`, `no acknowledged write lost` or
+  /// `convergence`.
   package var name: String
   package var status: Status
-  /// How it was decided: `zones`, `just-in-time search`, `depth-first search`, `counting`, ….
+  /// The algorithm that decided the check, such as `zones`, `depth-first search` or `counting`.
   package var method: String
-  /// One or more sentences: what was found, with numbers.
+  /// The findings in one or more sentences, with numbers.
   package var text: String
-  /// Operations that no order explains, none of which can be left out.
+  /// A minimal set of operations that no linearization explains.
   package var witness: Witness?
-  /// False: the system has not promised it, and the run says how it was.
+  /// False if the system does not guarantee this property. The verdict is then informational.
   package var isPromised = true
 
   package init(
@@ -31,18 +33,18 @@ package struct Verdict: Hashable, Sendable {
     self.witness = witness
   }
 
-  /// The status as people read it: what was not promised may be broken.
+  /// The status for display. A violation of a property that is not guaranteed reads `allowed`.
   package var word: String {
     status == .violated && !isPromised ? "allowed" : status.rawValue
   }
 }
 
-/// Few operations that show a violation by themselves.
+/// A small set of operations that is sufficient to demonstrate a violation.
 package struct Witness: Hashable, Sendable {
   package var key: String
-  /// By their start.
+  /// Sorted by start time.
   package var operations: [HistoryOperation]
-  /// Why no order explains them, step by step, in plain sentences.
+  /// Sentences that explain, step by step, why the operations cannot be linearized.
   package var explanation: [String]
 
   package init(key: String, operations: [HistoryOperation], explanation: [String]) {

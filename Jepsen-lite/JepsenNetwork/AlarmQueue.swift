@@ -1,15 +1,15 @@
-/// When a direction of a connection is to be looked at again.
+/// A time at which one direction of a connection must be serviced again.
 struct Alarm {
   var time: UInt64
-  /// `nil`: a delayed datagram is due.
+  /// `nil` if the alarm is for a delayed datagram.
   var connection: ConnectionID?
   var isForward: Bool
 }
 
-/// Alarms, the earliest first: a binary heap.
+/// A binary min-heap of alarms, ordered by time.
 struct AlarmQueue {
   private var heap: [Alarm] = []
-  /// What the timer is set to.
+  /// The time for which the poller's timer is currently set.
   private var armed = UInt64.max
 
   mutating func insert(_ alarm: Alarm) {
@@ -35,12 +35,13 @@ struct AlarmQueue {
       heap.swapAt(at, least)
       at = least
     }
-    // The timer has rung for it, or soon will for nothing.
+    // The timer has already fired for this alarm, or is about to fire needlessly, so treat it as
+    // unset.
     armed = .max
     return first
   }
 
-  /// The earliest time, where the timer is not yet set to it.
+  /// Returns the earliest alarm time if the timer must be reset to it, and otherwise `nil`.
   mutating func newFirst() -> UInt64? {
     guard let first = heap.first, first.time != armed else { return nil }
     armed = first.time

@@ -1,10 +1,10 @@
 internal import KVBase
 
-/// Forwards UDP datagrams under the rules of their links.
+/// Forwards UDP datagrams according to the rules of their links.
 ///
-/// Each port serves one direction: an answer is sent to the port of the reverse link. Unlike the
-/// bytes of a connection, a datagram that meets a cut or an exhausted throttle is dropped, and
-/// jitter may reorder datagrams.
+/// Each port serves one direction, so a reply is sent to the port of the reverse link. Unlike TCP
+/// bytes, a datagram is dropped if the link is cut or its throttle is exhausted, and jitter may
+/// reorder datagrams.
 struct DatagramRelay {
   private struct Port {
     let descriptor: Int32
@@ -19,20 +19,21 @@ struct DatagramRelay {
   }
 
   private var ports: [Port] = []
-  /// The earliest first.
+  /// Sorted by due time, earliest first.
   private var delayed: [Delayed] = []
   private var random: SeededRandom
   private var buffer = [UInt8](repeating: 0, count: NetworkLimits.datagramBytes)
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-  /// Takes ownership of a bound socket, and returns its slot.
+  /// Takes ownership of a bound socket and returns its slot.
   mutating func add(_ descriptor: Int32, _ link: Link, target: UInt16) -> Int {
     ports.append(Port(descriptor: descriptor, link: link, target: target))
     return ports.count - 1
   }
 
-  /// Reads what has arrived at a slot, and sets an alarm for each datagram that is delayed.
+  /// Reads the datagrams that have arrived on the socket in `slot`, and sets an alarm for each one
+  /// that is delayed.
   mutating func receive(at slot: Int, now: UInt64, _ alarms: inout AlarmQueue) {
     let port = ports[slot]
     for _ in 0..<NetworkLimits.readyPerTurn {
@@ -87,7 +88,8 @@ struct DatagramRelay {
 
   private mutating func draws(_ perThousand: Int) -> Bool { random.below(1000) < perThousand }
 
-  /// The link may have been cut while the datagram was delayed.
+  /// Sends a datagram unless its link is cut. The link may have been cut while the datagram was
+  /// delayed.
   private func forward(_ bytes: [UInt8], _ port: Port) {
     if !port.link.rule.isCut, Descriptor.send(port.descriptor, datagram: bytes, to: port.target) {
       port.link.counters.forwardedDatagrams += 1

@@ -1,8 +1,8 @@
 internal import CEpoll
 internal import Glibc
 
-/// Calls to the system about sockets of this machine. Descriptors are bare numbers here; each has
-/// one owner, which closes it.
+/// System calls for loopback sockets. File descriptors are plain integers; each has exactly one
+/// owner, which closes it.
 enum Descriptor {
   enum Transfer {
     case moved(Int)
@@ -11,9 +11,9 @@ enum Descriptor {
     case failed
   }
 
-  /// Both ends of a connection as the system's tables name it.
+  /// The local and remote address of a connection, as the kernel's connection tables list them.
   struct Addresses: Hashable, Sendable {
-    /// In network order, as they lie in memory.
+    /// IP addresses are in network byte order.
     var localAddress: UInt32
     var localPort: UInt16
     var remoteAddress: UInt32
@@ -21,11 +21,12 @@ enum Descriptor {
   }
 
   private static let loopback: UInt32 = 0x7f00_0001
-  /// Connections onward come from here: they then take no port that a node listens on, and a port
-  /// that nobody listens on can't be connected to itself.
+  /// Source address for upstream connections (127.0.0.2). A separate address keeps them from
+  /// occupying a port that a node listens on, and prevents a self-connect to a port without a
+  /// listener.
   private static let ownLoopback: UInt32 = 0x7f00_0002
 
-  /// `IP_BIND_ADDRESS_NO_PORT`: the port is chosen when the connection is made.
+  /// `IP_BIND_ADDRESS_NO_PORT`: defers choosing the source port until `connect`.
   private static let bindAddressNoPort: Int32 = 24
 
   private static func tcp() -> Int32 {
@@ -52,7 +53,7 @@ enum Descriptor {
       descriptor, level, option, &on, socklen_t(MemoryLayout<Int32>.size))
   }
 
-  /// A listener on a free port.
+  /// Opens a TCP listener on a free port.
   static func listen() throws(NetworkError) -> (descriptor: Int32, port: UInt16) {
     let made = tcp()
     guard made >= 0 else { throw NetworkError("can't make a socket", error: errno) }
@@ -67,7 +68,7 @@ enum Descriptor {
     return (made, port)
   }
 
-  /// A listener and a UDP socket with the same port number.
+  /// Opens a TCP listener and a UDP socket with the same port number.
   static func listenWithDatagrams() throws(NetworkError) -> (
     listener: Int32, datagrams: Int32, port: UInt16
   ) {
@@ -79,7 +80,7 @@ enum Descriptor {
     throw NetworkError("no port on 127.0.0.1 is free for both TCP and UDP")
   }
 
-  /// A UDP socket; `nil` where the port is taken.
+  /// Opens a UDP socket bound to `port`. Returns `nil` if the port is in use.
   static func bindDatagrams(to port: UInt16) -> Int32? {
     let kind = SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
     let made = socket(AF_INET, Int32(kind), 0)
@@ -94,7 +95,7 @@ enum Descriptor {
       == datagram.count
   }
 
-  /// The next connection of a listener; with why there is none.
+  /// Accepts the next connection. On failure, returns descriptor -1 and the `errno` value.
   static func accept(_ listener: Int32) -> (descriptor: Int32, error: Int32) {
     let flags = Int32(SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     let accepted = accept4(listener, nil, nil, flags)
@@ -103,8 +104,8 @@ enum Descriptor {
     return (accepted, 0)
   }
 
-  /// A connection under way; it is there, or has failed, when it can be written. -1 where it failed
-  /// at once.
+  /// Starts a non-blocking connect. The socket becomes writable once the attempt has succeeded or
+  /// failed. Returns -1 if it failed immediately.
   static func connect(to port: UInt16) -> Int32 {
     let made = tcp()
     guard made >= 0 else { return -1 }
@@ -119,7 +120,7 @@ enum Descriptor {
     return made
   }
 
-  /// The error that a socket has met; 0 for none.
+  /// Returns the socket's pending error (`SO_ERROR`), or 0 if it has none.
   static func error(of descriptor: Int32) -> Int32 {
     var error: Int32 = 0
     var size = socklen_t(MemoryLayout<Int32>.size)
@@ -143,12 +144,12 @@ enum Descriptor {
 
   static func endSending(_ descriptor: Int32) { _ = shutdown(descriptor, Int32(SHUT_WR)) }
 
-  /// A descriptor that does nothing but be there.
+  /// Opens `/dev/null`, only to reserve a file descriptor.
   static func spare() -> Int32 { unsafe open("/dev/null", O_RDONLY | O_CLOEXEC) }
 
   static func close(_ descriptor: Int32) { Glibc.close(descriptor) }
 
-  /// Closes so that the other side sees a reset.
+  /// Closes the socket so that the peer sees a connection reset.
   static func reset(_ descriptor: Int32) {
     var remaining = linger(l_onoff: 1, l_linger: 0)
     _ = unsafe setsockopt(
@@ -156,7 +157,7 @@ enum Descriptor {
     Glibc.close(descriptor)
   }
 
-  /// The remote end is zero for a listener.
+  /// Returns the socket's addresses. For a listener, the remote address and port are zero.
   static func addresses(of descriptor: Int32) -> Addresses? {
     var local = sockaddr_in()
     var remote = sockaddr_in()
@@ -179,7 +180,7 @@ enum Descriptor {
   }
 }
 
-/// Nanoseconds that only go forward.
+/// Returns the monotonic clock, in nanoseconds.
 func monotonicNanoseconds() -> UInt64 {
   var time = timespec()
   _ = unsafe clock_gettime(CLOCK_MONOTONIC, &time)

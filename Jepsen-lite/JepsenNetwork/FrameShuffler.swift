@@ -1,25 +1,26 @@
 internal import KVBase
 
-/// Sends frames of one direction of a connection twice, or in another order, by its link's rule.
-/// The first frame is left alone, so that connections come to be; and so is everything in a stream
-/// that is none of frames.
+/// Duplicates or reorders the frames in one direction of a connection, according to the link's
+/// rule. The first frame is never touched, so that connections can be established. A stream that
+/// does not consist of frames passes unchanged.
 struct FrameShuffler {
   private(set) var tracker = FrameTracker()
-  /// What is there of the frame being gathered.
+  /// The bytes received so far of the frame being buffered.
   private var frame: [UInt8] = []
   private var isGathering = false
-  /// The frame that goes after the next one.
+  /// A frame held back to be sent after the next frame.
   private var late: [UInt8] = []
   private(set) var reorderDeadline: UInt64?
 
-  /// Nothing of the stream is kept back here.
+  /// Whether no bytes are being held back.
   var isEmpty: Bool { frame.isEmpty && late.isEmpty }
   var count: Int { frame.count + late.count }
 
-  /// Bytes pass unchanged; only where frames begin is kept in mind.
+  /// Tracks the frame boundaries in bytes that are forwarded unchanged.
   mutating func pass(_ bytes: UnsafeRawBufferPointer) { unsafe tracker.pass(bytes) }
 
-  /// What goes on of these bytes, and of those kept back.
+  /// Consumes `bytes` and returns the bytes to forward now, which may include frames held back
+  /// earlier.
   mutating func shuffle(
     _ bytes: UnsafeRawBufferPointer, _ link: Link, now: UInt64, _ random: inout SeededRandom
   ) -> [UInt8] {
@@ -48,7 +49,7 @@ struct FrameShuffler {
     return out
   }
 
-  /// Decides where the gathered frame goes.
+  /// Decides whether to duplicate the buffered frame, and whether to emit it or hold it back.
   private mutating func schedule(
     _ link: Link, now: UInt64, _ random: inout SeededRandom, into out: inout [UInt8]
   ) {
@@ -72,7 +73,7 @@ struct FrameShuffler {
     frame.removeAll(keepingCapacity: frame.capacity <= 1 << 16)
   }
 
-  /// Gives up what is kept back, in the order in which it came.
+  /// Moves all held bytes to `out`, in their original order.
   mutating func surrender(into out: inout [UInt8]) {
     out += late
     out += frame
@@ -82,7 +83,7 @@ struct FrameShuffler {
     isGathering = false
   }
 
-  /// The frame for whose successor the time is over.
+  /// Returns the held-back frame if no later frame arrived before the reorder deadline.
   mutating func overdue(now: UInt64) -> [UInt8] {
     guard let end = reorderDeadline, end <= now else { return [] }
     reorderDeadline = nil

@@ -1,22 +1,23 @@
 internal import KVBase
 
-/// Where frames begin and end in a stream: a big-endian `u32` length of what follows, and that.
+/// Tracks frame boundaries in a byte stream. A frame is a big-endian `u32` length followed by that
+/// many bytes.
 struct FrameTracker {
   private var header: UInt32 = 0
   private var headerBytes = 0
   private var left = 0
-  /// Frames that are whole.
+  /// Number of complete frames seen.
   private(set) var completed = 0
-  /// The stream is none of frames, or has lost its way; it is looked at no more.
+  /// True if the stream is not framed or the tracker has lost synchronization. Tracking then stops.
   private(set) var isLost = false
 
-  /// Between two frames.
+  /// Whether the stream is between two frames.
   var isAtBoundary: Bool { headerBytes == 0 }
-  /// The length of the frame being read, its length field included; `nil` until that is known.
+  /// Length of the current frame including its length field, or `nil` until that field is complete.
   var frameLength: Int? { headerBytes == 4 ? Int(header) + 4 : nil }
 
-  /// Passes over the rest of the current frame, as far as it is there.
-  /// - Returns: how many bytes that were, and whether the frame is whole with them.
+  /// Consumes as much of the current frame as `bytes` contains.
+  /// - Returns: The number of bytes consumed, and whether they completed the frame.
   mutating func step(_ bytes: UnsafeRawBufferPointer, from start: Int) -> (count: Int, ends: Bool) {
     precondition(start < bytes.count, "step from \(start) of \(bytes.count)")
     guard !isLost else { return (bytes.count - start, false) }

@@ -1,17 +1,17 @@
 internal import KVBase
 
-/// From one endpoint to another.
+/// Identifies a directed link by its two endpoints.
 struct LinkName: Hashable, Sendable {
   var from: Endpoint
   var to: Endpoint
   var reversed: LinkName { LinkName(from: to, to: from) }
 }
 
-/// What holds for a directed link, whatever connections carry it.
+/// The rule, counters and throttle of a directed link, shared by all connections that use it.
 final class Link {
   let name: LinkName
   private(set) var rule = LinkRule.open
-  /// The rule lets bytes pass as they come.
+  /// True if the rule forwards bytes immediately and unchanged.
   private(set) var isPlain = true
   var counters = LinkCounters()
   var bucket = TokenBucket()
@@ -26,7 +26,8 @@ final class Link {
     isPlain = rule.isPlain
   }
 
-  /// When bytes that arrived then may go on; never before those that came before them.
+  /// Returns the time at which bytes that arrived at `arrival` may be forwarded. The result is
+  /// never earlier than `last`, the release time of the preceding bytes.
   func release(of arrival: UInt64, after last: UInt64, _ random: inout SeededRandom) -> UInt64 {
     var time = arrival
     if rule.delayNanoseconds > 0 { time += rule.delayNanoseconds }
@@ -34,7 +35,7 @@ final class Link {
     return max(time, last)
   }
 
-  /// Bytes of one direction of a connection that may wait.
+  /// Maximum number of bytes buffered for one direction of a connection, under the current rule.
   var waitingBytes: Int {
     if rule.isCut { return NetworkLimits.heldBytes }
     if rule.bytesPerSecond > 0 { return NetworkLimits.throttledBytes(rate: rule.bytesPerSecond) }
@@ -42,13 +43,13 @@ final class Link {
   }
 }
 
-/// Lets bytes pass at a rate, in bursts of at most a twentieth of a second.
+/// Limits a link to a byte rate, with bursts of at most 50 ms worth of bytes.
 struct TokenBucket {
   private var rate = 0.0
   private var tokens = 0.0
   private var filled: UInt64 = 0
 
-  /// Lets everything pass.
+  /// Creates a bucket without a rate limit.
   init() {}
 
   init(rate: Int, now: UInt64) {
@@ -58,7 +59,8 @@ struct TokenBucket {
 
   private var capacity: Double { max(1, rate / 20) }
 
-  /// How many of these may pass now; `consume` says how many did.
+  /// Returns how many of `count` bytes may be sent now. Call `consume` with the number actually
+  /// sent.
   mutating func allowance(of count: Int, now: UInt64) -> Int {
     guard rate > 0 else { return count }
     if now > filled {
@@ -72,7 +74,8 @@ struct TokenBucket {
     if rate > 0 { tokens -= Double(count) }
   }
 
-  /// When it is worth asking again: for a packet, or for what the bucket holds.
+  /// Returns when to retry: the time at which the bucket will allow `count` bytes, one packet or
+  /// its full capacity, whichever is smallest.
   func nextTime(for count: Int) -> UInt64 {
     let worth = min(Double(count), 1460, capacity)
     return filled + UInt64(max(0, worth - tokens) / rate * 1e9) + 1

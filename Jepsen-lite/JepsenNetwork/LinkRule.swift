@@ -1,26 +1,26 @@
-/// What happens to bytes on their way from one endpoint to another. Several can hold at once.
+/// The faults applied to bytes sent from one endpoint to another. Several can be active at once.
 package struct LinkRule: Hashable, Sendable {
-  /// Nothing passes: bytes are held back, as by a firewall that drops packets, and what was held
-  /// back is lost when the connection ends. New connections get no answer.
+  /// Blocks all traffic, like a firewall that drops packets. Bytes are held back, and are lost if
+  /// the connection ends. New connections get no response.
   package var isCut = false
-  /// With `isCut`: connections are reset instead, and new ones refused.
+  /// If `isCut` is also set, existing connections are reset and new ones are refused instead.
   package var resets = false
   package var delayNanoseconds: UInt64 = 0
-  /// Added to the delay, uniformly at random up to this.
+  /// Maximum additional delay, drawn uniformly at random.
   package var jitterNanoseconds: UInt64 = 0
-  /// 0: no limit.
+  /// Bandwidth limit; 0 means unlimited.
   package var bytesPerSecond: Int = 0
-  /// Of a thousand frames, so many are sent twice; only on framed links.
+  /// Frames sent twice, per 1,000 frames. Applies only to framed links.
   package var duplicatePerThousand: Int = 0
-  /// Of a thousand frames, so many change places with the next one; only on framed links.
+  /// Frames swapped with the next frame, per 1,000 frames. Applies only to framed links.
   package var reorderPerThousand: Int = 0
-  /// Of a thousand pieces of a stream, in so many one bit is flipped.
+  /// Chunks of the stream in which one bit is flipped, per 1,000 chunks.
   package var flipPerThousand: Int = 0
 
-  /// Whether bytes pass as they come.
+  /// Whether the rule forwards bytes immediately and unchanged.
   var isPlain: Bool { self == .open }
   var resetsNow: Bool { isCut && resets }
-  /// Whether frames must be told apart.
+  /// Whether the rule duplicates or reorders frames, which requires finding their boundaries.
   var movesFrames: Bool { duplicatePerThousand > 0 || reorderPerThousand > 0 }
 
   package static let open = LinkRule()
@@ -33,22 +33,22 @@ package struct LinkRule: Hashable, Sendable {
   package init() {}
 }
 
-/// What a link has done so far.
+/// Cumulative traffic and fault counters of a link.
 package struct LinkCounters: Hashable, Sendable {
   package var forwardedBytes: UInt64 = 0
-  /// Arrived while the link was cut, or lost with a connection.
+  /// Bytes that arrived while the link was cut, or were lost when a connection ended.
   package var blockedBytes: UInt64 = 0
-  /// New connections that got no answer while the link was cut.
+  /// New connections that got no response because the link was cut.
   package var heldConnections: UInt64 = 0
-  /// New connections that were reset at once.
+  /// New connections that were reset immediately.
   package var refusedConnections: UInt64 = 0
   package var resetConnections: UInt64 = 0
-  /// Bytes that waited for a delay or a throttle.
+  /// Bytes that had to wait because of a delay or a throttle.
   package var delayedBytes: UInt64 = 0
   package var duplicatedFrames: UInt64 = 0
   package var reorderedFrames: UInt64 = 0
   package var flippedBits: UInt64 = 0
-  /// Datagrams are counted here only; the other counters are about connections.
+  /// Only the two datagram counters cover UDP. All other counters are for TCP connections.
   package var forwardedDatagrams: UInt64 = 0
   package var droppedDatagrams: UInt64 = 0
 
@@ -58,8 +58,8 @@ package struct LinkCounters: Hashable, Sendable {
 /// One end of a link.
 package enum Endpoint: Hashable, Sendable {
   case node(Int)
-  /// All clients, as one.
+  /// All clients, treated as a single endpoint.
   case clients
-  /// Clients that are where a node is: they reach what that one reaches.
+  /// The clients colocated with a node. They can reach exactly the endpoints that the node can.
   case clientsBeside(Int)
 }

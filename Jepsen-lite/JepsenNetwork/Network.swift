@@ -1,12 +1,12 @@
 package import Glibc
 internal import KVBase
 
-/// Proxies on the loopback interface, one for every directed link between the endpoints of a
-/// cluster, so that each link can be cut, slowed or garbled by itself. All bytes pass through one
-/// thread.
+/// Loopback proxies for a test cluster, one for each directed link between its endpoints, so that
+/// every link can be cut, slowed or corrupted independently. A single thread forwards all bytes.
 ///
-/// A rule from a to b governs the bytes that a sends to b, whoever opened the connection. When
-/// `set` has returned, no byte is forwarded any more under the rule before it.
+/// The rule for the link from a to b applies to the bytes that a sends to b, regardless of which
+/// side opened the connection. Once `set` returns, no more bytes are forwarded under the previous
+/// rule.
 package final class Network: Sendable {
   private let core: NetworkCore
   private let thread: NetworkThread
@@ -14,9 +14,9 @@ package final class Network: Sendable {
   private let finder = Locked<NetworkThread?>(nil)
 
   /// - Parameters:
-  ///   - isFramed: streams are frames, each a big-endian `u32` length of what follows, and that:
-  ///     then frames can be sent twice or in another order.
-  ///   - seed: decides jitter, and which frames and bits are touched.
+  ///   - isFramed: True if streams consist of frames, each a big-endian `u32` length followed by
+  ///     that many bytes. Required for duplicating and reordering frames.
+  ///   - seed: Seeds the jitter and the choice of frames and bits to tamper with.
   package init(isFramed: Bool, seed: UInt64 = 1) throws {
     let core = try NetworkCore(isFramed: isFramed, seed: seed)
     self.core = core
@@ -30,8 +30,8 @@ package final class Network: Sendable {
 
   deinit { close() }
 
-  /// A port on 127.0.0.1 at which `from` reaches `to`, which listens on `target`.
-  /// It forwards both TCP connections and UDP datagrams.
+  /// Opens a proxy through which `from` reaches `to`, which listens on port `target`. Returns the
+  /// proxy's port on 127.0.0.1. The proxy forwards both TCP connections and UDP datagrams.
   package func openLink(from: Endpoint, to: Endpoint, target: UInt16) throws -> UInt16 {
     let made = try Descriptor.listenWithDatagrams()
     let listener = Listener(descriptor: made.listener, to: to, target: target, from: from)
@@ -41,12 +41,13 @@ package final class Network: Sendable {
     return made.port
   }
 
-  /// A port on 127.0.0.1 at which everybody reaches `to`. Who opened a connection is told by the
-  /// process that holds its other end: an endpoint by `source`, or else `.clients`.
+  /// Opens a proxy through which every endpoint reaches `to`, and returns its port on 127.0.0.1.
+  /// The source of each connection is identified by the process that owns the connecting socket:
+  /// `source` maps that process to an endpoint, with `.clients` as the fallback.
   ///
   /// - Parameters:
-  ///   - candidates: the processes to look at; by default all that may be looked at.
-  ///   - source: called on a thread of the proxies' own.
+  ///   - candidates: The processes to inspect; by default, all visible processes.
+  ///   - source: Called on one of the network's own threads.
   package func openLinkIdentifyingSource(
     to: Endpoint, target: UInt16,
     candidates: @escaping @Sendable () -> [pid_t] = { SourceSearch.allProcesses() },
@@ -71,8 +72,8 @@ package final class Network: Sendable {
     }
   }
 
-  /// Takes effect at once, for all bytes that are not yet forwarded. Frames that were doubled,
-  /// moved or garbled before, and wait, stay so.
+  /// Sets a link's rule. It applies immediately to all bytes not yet forwarded. Queued frames that
+  /// were already duplicated, reordered or corrupted stay that way.
   package func set(_ rule: LinkRule, from: Endpoint, to: Endpoint) {
     let name = LinkName(from: from, to: to)
     core.board.withLock { $0.set(rule, for: name, now: monotonicNanoseconds()) }
@@ -88,10 +89,10 @@ package final class Network: Sendable {
     return core.board.withLock { $0.link(name).counters }
   }
 
-  /// Connections that are open now.
+  /// Number of currently open connections.
   package var openConnections: Int { core.board.withLock { $0.openConnections } }
 
-  /// Resets all connections, and ends the thread. Counters can still be read.
+  /// Resets all connections and stops the threads. The counters remain readable.
   package func close() {
     isClosed.withLock { isClosed in
       guard !isClosed else { return }

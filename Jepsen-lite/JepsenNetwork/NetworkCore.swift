@@ -2,7 +2,7 @@ internal import Glibc
 internal import KVBase
 internal import Synchronization
 
-/// What the threads share.
+/// The state shared by the network's threads.
 final class NetworkCore: Sendable {
   let poller: Poller
   let board: Locked<Switchboard>
@@ -22,7 +22,7 @@ final class NetworkCore: Sendable {
       Switchboard(poller: poller, isFramed: isFramed, seed: seed), isFair: true)
   }
 
-  /// The proxies' thread.
+  /// The event loop of the proxy thread.
   func run() {
     var ready: [Readiness] = []
     ready.reserveCapacity(NetworkLimits.readyPerTurn)
@@ -32,8 +32,8 @@ final class NetworkCore: Sendable {
     }
   }
 
-  /// The thread that finds out whose a connection is: that reads tables of the system, for which
-  /// bytes must not wait.
+  /// The loop of the thread that identifies the source of each connection. It is a separate thread
+  /// because it reads kernel tables, which must not delay forwarding.
   func runFinder() {
     while true {
       finderBell.wait()
@@ -46,9 +46,10 @@ final class NetworkCore: Sendable {
     }
   }
 
-  /// The system's table of connections is not read at one instant, and a process may be younger
-  /// than what is known of it: whoever is not found is looked for again before it counts as a
-  /// client, since a node's connection would else get past every rule.
+  /// Identifies the source of each connection. A lookup can miss, because the kernel's connection
+  /// table is not read atomically and the list of processes may be out of date. A miss is retried
+  /// before the source is assumed to be a client, since a node's connection would otherwise bypass
+  /// every rule.
   private func find(_ all: [UnidentifiedConnection]) {
     var left = all
     for turn in 1...NetworkLimits.sourceSearches where !left.isEmpty {
@@ -76,7 +77,7 @@ final class NetworkCore: Sendable {
     finderBell.ring()
   }
 
-  /// To be called once, when no thread uses them any more.
+  /// Closes all file descriptors. Call this once, after all threads have stopped using them.
   func closeDescriptors() {
     board.withLock { $0.close() }
     poller.close()

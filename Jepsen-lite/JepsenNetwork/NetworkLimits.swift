@@ -1,40 +1,46 @@
-/// The limits of the proxies. What happens at a limit is said with it.
+/// Resource limits of the proxies. Each comment also states the behavior at the limit.
 package enum NetworkLimits {
-  /// Connections at one time; one more is reset, and counted as refused.
+  /// Maximum number of concurrent connections. Additional connections are reset and counted as
+  /// refused.
   package static var connections: Int { 4096 }
-  /// Bytes of one direction of a connection that wait to be forwarded; then the sender is read no
-  /// further. Bounds what a delay lets through: 4 MiB in each delay.
+  /// Maximum number of bytes buffered for one direction of a connection. At the limit, the proxy
+  /// stops reading from the sender. This caps the throughput of a delayed link at 4 MiB per delay
+  /// period.
   package static var waitingBytes: Int { 4 << 20 }
-  /// The same while the direction is cut.
+  /// Replaces `waitingBytes` while the link is cut.
   package static var heldBytes: Int { 256 << 10 }
-  /// The same while the direction is throttled, so that a slow link is no long queue as well.
+  /// Replaces `waitingBytes` while the link is throttled, so that a slow link does not also build
+  /// up a long queue.
   package static func throttledBytes(rate: Int) -> Int {
     min(waitingBytes, max(16 << 10, rate / 4))
   }
-  /// Pieces in which those bytes arrived; then the sender is read no further.
+  /// Maximum number of chunks buffered for one direction of a connection. At the limit, the proxy
+  /// stops reading from the sender.
   package static var waitingPieces: Int { 16_384 }
-  /// One read of a socket.
+  /// Maximum size of one socket read, in bytes.
   package static var readBytes: Int { 256 << 10 }
-  /// A longer frame is neither sent twice nor moved.
+  /// Frames longer than this are never duplicated or reordered.
   package static var movedFrameBytes: Int { 2 << 20 }
-  /// A frame that is to change places with the next one goes alone where none comes for so long.
+  /// A frame held back for reordering is sent anyway if no later frame arrives within this time.
   package static var reorderTimeoutNanoseconds: UInt64 { 100_000_000 }
-  /// The longest datagram that UDP carries.
+  /// Maximum size of a UDP datagram, in bytes.
   package static var datagramBytes: Int { 65_535 }
-  /// Delayed datagrams of all links; one more is dropped.
+  /// Maximum number of delayed datagrams across all links. Additional datagrams are dropped.
   package static var delayedDatagrams: Int { 4096 }
-  /// TCP ports that are tried for one whose UDP port is free too; then the link is not opened.
+  /// Number of attempts to find a port that is free for both TCP and UDP. If all fail, the link is
+  /// not opened.
   package static var portAttempts: Int { 16 }
-  /// Sockets that one turn serves before the rules may change.
+  /// Maximum number of sockets served in one event loop iteration, after which rules may change.
   package static var readyPerTurn: Int { 64 }
   package static var listenBacklog: Int { 1024 }
-  /// Times that the opener of a connection is looked for; then it counts as a client.
+  /// Number of attempts to identify the source of a connection. If all fail, the source is assumed
+  /// to be a client.
   package static var sourceSearches: Int { 4 }
-  /// Between two of them.
+  /// Pause between attempts to identify the source of a connection.
   package static var sourceSearchMicroseconds: UInt32 { 10_000 }
 }
 
-/// Why the proxies could not be set up.
+/// An error in setting up the proxies.
 package struct NetworkError: Error, CustomStringConvertible {
   package let description: String
 

@@ -2,7 +2,7 @@ internal import CEpoll
 internal import Glibc
 internal import Synchronization
 
-/// A thread of the system, with a name that debuggers show. It may be joined, once.
+/// A POSIX thread with a name that is visible in debuggers. It may be joined at most once.
 final class NetworkThread: Sendable {
   private final class Start: Sendable {
     let body: @Sendable () -> Void

@@ -2,12 +2,12 @@ internal import KVBase
 
 /// One end of a proxied connection.
 final class Socket {
-  /// -1 once closed.
+  /// -1 once the socket is closed.
   private(set) var descriptor: Int32
   let token: UInt64
-  /// What the poller watches it for; 0: it does not.
+  /// The epoll events for which the socket is registered; 0 if it is not registered.
   var watched: UInt32 = 0
-  /// It takes no more bytes for now.
+  /// True while the socket's send buffer is full.
   var isFull = false
 
   init(_ descriptor: Int32, token: UInt64) {
@@ -22,29 +22,30 @@ final class Socket {
     self.descriptor = descriptor
   }
 
-  /// Gives the descriptor up, to be closed by the caller.
+  /// Transfers ownership of the descriptor to the caller, which must close it.
   func release() -> Int32 {
     defer { descriptor = -1 }
     return descriptor
   }
 }
 
-/// Bytes that wait to be forwarded, or the end of a stream.
+/// A chunk of bytes waiting to be forwarded, or an end-of-stream marker.
 struct Piece {
   var bytes: [UInt8]
-  /// So many of them are gone.
+  /// Number of leading bytes already sent.
   var sent = 0
   var arrival: UInt64
   var release: UInt64
   var isEnd = false
-  /// Counted as blocked, and as delayed.
+  /// Whether the chunk has already been added to the link's `blockedBytes` and `delayedBytes`
+  /// counters, respectively.
   var isBlocked = false
   var isDelayed = false
 
   var left: Int { bytes.count - sent }
 }
 
-/// One direction of a connection: what is on its way over one link.
+/// One direction of a connection, with the bytes in flight over its link.
 final class Pipe {
   let link: Link
   let source: Socket
@@ -53,11 +54,11 @@ final class Pipe {
   private(set) var waiting = 0
   private var lastRelease: UInt64 = 0
   var shuffler = FrameShuffler()
-  /// The source has said that no more comes.
+  /// Whether the source has reached end of stream.
   var hasEnded = false
-  /// That has been passed on.
+  /// Whether the end of stream has been forwarded to the sink.
   var isFinished = false
-  /// The next time at which the pipe is to be looked at.
+  /// The time of the pipe's next alarm.
   var alarm = UInt64.max
 
   init(link: Link, from source: Socket, to sink: Socket) {
@@ -66,12 +67,12 @@ final class Pipe {
     self.sink = sink
   }
 
-  /// How many bytes more may wait.
+  /// Number of additional bytes that can be buffered.
   var room: Int {
     pieces.count < NetworkLimits.waitingPieces ? max(0, link.waitingBytes - waiting) : 0
   }
 
-  /// Nothing waits, so that a byte may go straight on.
+  /// Whether nothing is buffered, so that new bytes can be forwarded directly.
   var isIdle: Bool { pieces.isEmpty && shuffler.isEmpty }
 
   func append(_ bytes: [UInt8], isEnd: Bool = false, now: UInt64, _ random: inout SeededRandom) {
@@ -88,7 +89,7 @@ final class Pipe {
     waiting += bytes.count
   }
 
-  /// Bytes of the front piece are gone.
+  /// Records that `count` bytes of the first chunk were sent.
   func sent(_ count: Int) {
     pieces[0].sent += count
     waiting -= count
@@ -96,14 +97,14 @@ final class Pipe {
     if pieces[0].left == 0 { _ = pieces.popFirst() }
   }
 
-  /// The front piece waits for a delay or a throttle.
+  /// Counts the first chunk as held up by a delay or a throttle, at most once.
   func delayFront() {
     guard !pieces[0].isDelayed else { return }
     pieces[0].isDelayed = true
     link.counters.delayedBytes += UInt64(pieces[0].left)
   }
 
-  /// Puts times and counts right after the rule has changed.
+  /// Recomputes the release times and updates the counters after the link's rule has changed.
   func ruleChanged(_ random: inout SeededRandom) {
     lastRelease = 0
     for at in 0..<pieces.count {
@@ -117,7 +118,7 @@ final class Pipe {
     }
   }
 
-  /// Nothing of it will arrive any more.
+  /// Discards all buffered bytes and counts them as blocked.
   func lose() {
     while let piece = pieces.popFirst() {
       if !piece.isBlocked { link.counters.blockedBytes += UInt64(piece.left) }

@@ -1,20 +1,21 @@
 internal import CEpoll
 internal import Glibc
 
-/// What a socket is ready for.
+/// The epoll events reported for one socket.
 struct Readiness: Sendable {
   var token: UInt64
   var events: UInt32
 
   static let readable = EPOLLIN.rawValue
   static let writable = EPOLLOUT.rawValue
-  /// The other side sends no more.
+  /// The peer has shut down its sending side.
   static let peerEnded = EPOLLRDHUP.rawValue
   static let failed = EPOLLERR.rawValue | EPOLLHUP.rawValue
 }
 
-/// Waits for sockets, for a time, or for a call from another thread. Every call may come from any
-/// thread, except `wait`, which is the proxies' thread's, and `close`, after it has ended.
+/// Waits for socket events, a timer, or a wakeup from another thread. Methods may be called from
+/// any thread, with two exceptions: only the proxy thread calls `wait`, and `close` is called after
+/// that thread has ended.
 final class Poller: Sendable {
   private let epoll: Int32
   private let bell: Int32
@@ -57,23 +58,24 @@ final class Poller: Sendable {
     _ = control(EPOLL_CTL_DEL, descriptor, 0, 0)
   }
 
-  /// Ends a wait, or the next one.
+  /// Interrupts the current call to `wait`, or the next one if none is in progress.
   func ring() {
     var one: UInt64 = 1
     _ = unsafe write(bell, &one, MemoryLayout<UInt64>.size)
   }
 
-  /// Ends a wait at that time on the monotonic clock.
+  /// Makes `wait` return at the given time on the monotonic clock.
   func wakeUp(at nanoseconds: UInt64) {
     var time = itimerspec()
-    // 0 would stop the timer.
+    // A value of 0 would disarm the timer.
     let nanoseconds = max(nanoseconds, 1)
     time.it_value.tv_sec = Int(nanoseconds / 1_000_000_000)
     time.it_value.tv_nsec = Int(nanoseconds % 1_000_000_000)
     _ = unsafe timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &time, nil)
   }
 
-  /// Waits; `ready` gets the sockets that are ready, none where it was a time or a call.
+  /// Blocks until an event occurs, and fills `ready` with the ready sockets. `ready` is empty if
+  /// only the timer fired or `wake()` was called.
   func wait(into ready: inout [Readiness]) {
     ready.removeAll(keepingCapacity: true)
     unsafe withUnsafeTemporaryAllocation(

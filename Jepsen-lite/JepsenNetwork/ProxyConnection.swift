@@ -1,11 +1,11 @@
-/// A connection that somebody opened to a proxy, and the one onward.
+/// A connection accepted by a proxy, paired with the upstream connection to its target.
 final class ProxyConnection {
   enum Phase {
-    /// Whose it is is being found out.
+    /// The source of the connection is being identified.
     case identifying
-    /// A cut link keeps it from going on.
+    /// A cut link prevents the proxy from connecting upstream.
     case held
-    /// The connection onward is under way.
+    /// The upstream connection is being established.
     case connecting
     case open
   }
@@ -14,9 +14,10 @@ final class ProxyConnection {
   let target: UInt16
   var phase = Phase.identifying
   let opener: Socket
-  /// Closed until the connection onward has begun.
+  /// The upstream socket. It is closed until the proxy starts connecting to the target.
   let onward: Socket
-  /// From the opener, and back to it; there once the source is known.
+  /// The pipes from the opener to the target and back. Both are `nil` until the source is
+  /// identified.
   var forward: Pipe?
   var backward: Pipe?
 
@@ -27,7 +28,7 @@ final class ProxyConnection {
     onward = Socket(-1, token: id.token(of: .onward))
   }
 
-  /// The pipe that takes bytes from this end.
+  /// Returns the pipe that reads from `end`.
   func pipe(from end: Socket) -> Pipe? { end === opener ? forward : backward }
   func pipe(to end: Socket) -> Pipe? { end === opener ? backward : forward }
   func other(than end: Socket) -> Socket { end === opener ? onward : opener }
@@ -37,14 +38,14 @@ final class ProxyConnection {
   }
 }
 
-/// Names a connection for as long as the proxies live: its slot, and which use of the slot it is.
+/// Identifies a connection for the lifetime of the network, by its slot and the slot's generation.
 struct ConnectionID: Hashable, Sendable {
   enum End: UInt64 {
     case opener = 0
     case onward = 1
-    /// Not a connection: the slot is that of a listener.
+    /// The slot refers to a listener instead of a connection.
     case listener = 2
-    /// Not a connection: the slot is one of the `DatagramRelay`.
+    /// The slot refers to a `DatagramRelay` port instead of a connection.
     case datagrams = 3
   }
 
@@ -66,12 +67,12 @@ struct ConnectionID: Hashable, Sendable {
   }
 }
 
-/// Takes connections for an endpoint.
+/// A listening socket that accepts connections for an endpoint.
 struct Listener {
   var descriptor: Int32
   var to: Endpoint
   var target: UInt16
-  /// Who opens them; `nil`: found out for each.
+  /// The source of all accepted connections; `nil` if the source is identified per connection.
   var from: Endpoint?
   var search: SourceSearch?
 }

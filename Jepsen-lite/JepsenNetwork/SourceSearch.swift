@@ -1,7 +1,7 @@
 internal import CEpoll
 internal import Glibc
 
-/// Wakes one thread.
+/// An eventfd that wakes one waiting thread.
 final class Bell: Sendable {
   private let descriptor: Int32
 
@@ -15,7 +15,7 @@ final class Bell: Sendable {
     _ = unsafe write(descriptor, &one, MemoryLayout<UInt64>.size)
   }
 
-  /// Returns when it has rung since the last time.
+  /// Blocks until `signal()` has been called since the previous wait.
   func wait() {
     var count: UInt64 = 0
     while unsafe read(descriptor, &count, MemoryLayout<UInt64>.size) < 0, errno == EINTR {}
@@ -24,7 +24,7 @@ final class Bell: Sendable {
   func close() { Glibc.close(descriptor) }
 }
 
-/// A connection whose opener is not known yet.
+/// A connection whose source has not been identified yet.
 struct UnidentifiedConnection: Sendable {
   var id: ConnectionID
   var to: Endpoint
@@ -32,14 +32,15 @@ struct UnidentifiedConnection: Sendable {
   var search: SourceSearch
 }
 
-/// How to find out who opened a connection: the system's table of connections names the socket at
-/// its other end, and a process shows its sockets in `/proc/PID/fd`.
+/// Identifies the process that opened a connection. The kernel's connection table gives the inode
+/// of the connecting socket, and `/proc/PID/fd` lists the sockets of each process.
 struct SourceSearch: Sendable {
   let bell: Bell
   let candidates: @Sendable () -> [pid_t]
   let source: @Sendable (pid_t) -> Endpoint?
 
-  /// The endpoints that opened these connections; `nil` where none was found.
+  /// Returns the endpoint that opened each connection, or `nil` for a connection whose source was
+  /// not found.
   static func endpoints(
     of all: [UnidentifiedConnection]
   ) -> [(connection: UnidentifiedConnection, endpoint: Endpoint?)] {
@@ -55,7 +56,7 @@ struct SourceSearch: Sendable {
     }
   }
 
-  /// By our end of a connection: the inode of the socket at the other end.
+  /// Maps the proxy's side of each connection to the inode of the peer's socket.
   static func socketInodes(facing ours: [Descriptor.Addresses]) -> [Descriptor.Addresses: UInt64] {
     let searched = Set(ours)
     var inodes: [Descriptor.Addresses: UInt64] = [:]
@@ -85,7 +86,7 @@ struct SourceSearch: Sendable {
     }
   }
 
-  /// All processes that may be looked at.
+  /// Returns the IDs of all processes visible in `/proc`.
   static func allProcesses() -> [pid_t] { names(in: "/proc").compactMap { pid_t($0) } }
 
   static func names(in folder: String) -> [String] {
@@ -117,7 +118,7 @@ struct SourceSearch: Sendable {
 
 /// A line of `/proc/net/tcp` or `tcp6`.
 struct ConnectionTableEntry {
-  /// The connection as the other end names it.
+  /// The connection's addresses from the peer's point of view, with local and remote swapped.
   var facing: Descriptor.Addresses
   var inode: UInt64
 
@@ -133,8 +134,8 @@ struct ConnectionTableEntry {
     self.inode = inode
   }
 
-  /// The last four bytes of an address, which are all there is to an IPv4 address in IPv6, and the
-  /// port.
+  /// Parses an `address:port` field. Keeps only the last four bytes of the address, which hold the
+  /// whole IPv4 address even if it is mapped to IPv6.
   private static func address(_ field: ArraySlice<UInt8>) -> (address: UInt32, port: UInt16)? {
     let parts = field.split(separator: UInt8(ascii: ":"))
     guard parts.count == 2,

@@ -1,12 +1,12 @@
 internal import KVBase
 
-// How bytes move.
+// Forwards bytes between the two sockets of a connection.
 extension Switchboard {
   func serve(_ connection: ProxyConnection, _ end: Socket, _ events: UInt32, now: UInt64) {
     guard end.isOpen else { return }
     switch connection.phase {
     case .identifying, .held:
-      // The opener gives up.
+      // The opener closed the connection before it was established upstream.
       if events & (Readiness.peerEnded | Readiness.failed) != 0 {
         return drop(connection, resets: false)
       }
@@ -27,7 +27,7 @@ extension Switchboard {
       return drop(connection, resets: true)
     }
     connection.phase = .open
-    // What arrived while it was held goes first.
+    // First forward the bytes that arrived while the connection was held.
     if let pipe = connection.forward { pump(connection, pipe, now: now) }
     if isLive(connection) { watch(connection) }
   }
@@ -53,22 +53,23 @@ extension Switchboard {
       }
     } else if events & Readiness.failed != 0 {
       if Descriptor.error(of: end.descriptor) != 0 { return lost(connection, end) }
-      // Both directions have ended, and bytes still wait: nothing to watch until they have gone.
+      // Both directions are shut down, but bytes are still buffered. Stop polling this socket until
+      // they have been forwarded.
       stopWatching(end)
     }
   }
 
   private func mustRead(_ connection: ProxyConnection, _ pipe: Pipe) -> Bool {
-    // Bytes for an end that is gone are read to be lost.
+    // If the sink is closed, keep reading so that the bytes are discarded.
     !pipe.hasEnded && (pipe.room > 0 || (connection.phase == .open && !pipe.sink.isOpen))
   }
 
-  /// Reads once, and forwards what the rule lets through.
+  /// Reads from the pipe's source once, and forwards as much as the rule allows.
   private func receive(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     let isLost = connection.phase == .open && !pipe.sink.isOpen
     let room = isLost ? scratch.count : min(scratch.count, pipe.room)
     guard room > 0 else { return watch(connection) }
-    // The buffer is taken out while it is used, so that nothing else can touch it.
+    // Move the buffer out of `scratch` while it is in use, so that nothing else can access it.
     var buffer: [UInt8] = []
     swap(&buffer, &scratch)
     defer { swap(&buffer, &scratch) }
@@ -117,7 +118,7 @@ extension Switchboard {
     pump(connection, pipe, now: now)
   }
 
-  /// Sends bytes straight on; what the socket does not take waits.
+  /// Sends bytes directly to the sink, and buffers any that the socket does not accept.
   private func forward(
     _ connection: ProxyConnection, _ pipe: Pipe, _ bytes: UnsafeRawBufferPointer, now: UInt64
   ) {
@@ -138,7 +139,8 @@ extension Switchboard {
 
   private func ended(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     pipe.hasEnded = true
-    // Where both sides have ended, or one is gone, nobody is left to whom held bytes matter.
+    // Drop the connection if the sink is closed, or if it is cut and both sides have ended, because
+    // no receiver is left for the held bytes.
     let opposite = connection.pipe(to: pipe.source)
     if !pipe.sink.isOpen || (connection.isCut && opposite?.hasEnded == true) {
       return drop(connection, resets: false)
@@ -150,7 +152,7 @@ extension Switchboard {
     pump(connection, pipe, now: now)
   }
 
-  /// Forwards what waits, as far as rule and socket let it.
+  /// Forwards buffered bytes, as far as the rule and the sink socket allow.
   func pump(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     guard connection.phase == .open else { return }
     guard pipe.sink.isOpen, pipe.source.isOpen else { return resume(connection, pipe) }
@@ -181,7 +183,8 @@ extension Switchboard {
     watch(connection)
   }
 
-  /// - Returns: whether the connection still lives.
+  /// Sends up to `count` bytes of the first chunk.
+  /// - Returns: False if the send failed, which may have ended the connection.
   private func sendFront(
     _ connection: ProxyConnection, _ pipe: Pipe, _ front: Piece, _ count: Int
   ) -> Bool {
@@ -202,8 +205,8 @@ extension Switchboard {
     return true
   }
 
-  /// The sink takes no more: it has closed, without a word or with. What it said before may still
-  /// lie there, and is forwarded first.
+  /// Handles a failed send: the sink has closed, gracefully or not. Data that the sink sent earlier
+  /// may still be pending, and is forwarded before the connection is dropped.
   private func broke(_ connection: ProxyConnection, _ pipe: Pipe) {
     pipe.lose()
     pipe.hasEnded = true
@@ -216,7 +219,7 @@ extension Switchboard {
     }
   }
 
-  /// What the shuffler need not keep back any longer.
+  /// Queues the frames that the shuffler no longer needs to hold back.
   private func unshuffle(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     var out = pipe.shuffler.overdue(now: now)
     if !pipe.link.rule.movesFrames { pipe.shuffler.surrender(into: &out) }
@@ -224,7 +227,8 @@ extension Switchboard {
     if let end = pipe.shuffler.reorderDeadline { schedule(connection, pipe, at: end) }
   }
 
-  /// One end is gone; the other is told once the link lets it know.
+  /// Handles a pipe with one closed socket. If the source is closed, resets the other side as soon
+  /// as the link is not cut.
   private func resume(_ connection: ProxyConnection, _ pipe: Pipe) {
     if !pipe.source.isOpen, !pipe.link.rule.isCut {
       drop(connection, resets: true)
@@ -233,7 +237,7 @@ extension Switchboard {
     }
   }
 
-  /// Has the poller watch both ends for the events that matter now.
+  /// Registers both sockets with the poller for the events that they currently need.
   func watch(_ connection: ProxyConnection) {
     for end in [connection.opener, connection.onward] where end.isOpen {
       watch(end, for: wishes(connection, end))

@@ -1,11 +1,12 @@
 internal import Glibc
 
-// How connections begin and end.
+// Accepts, establishes and closes connections.
 extension Switchboard {
   func acceptAll(_ slot: Int, now: UInt64) {
     guard listeners.indices.contains(slot) else { return }
     let listener = listeners[slot]
-    // Bounded, so that a flood leaves time for others: what is left shows up in the next turn.
+    // Limit the number of accepts so that a flood cannot starve other sockets. The remaining
+    // connections are reported again in the next event loop iteration.
     for _ in 0..<NetworkLimits.readyPerTurn {
       let (descriptor, error) = Descriptor.accept(listener.descriptor)
       if error == EMFILE || error == ENFILE {
@@ -17,8 +18,8 @@ extension Switchboard {
     }
   }
 
-  /// Takes a connection with the spare descriptor, to reset it: else it would be reported again
-  /// and again.
+  /// Uses the spare descriptor to accept a connection and reset it. Otherwise epoll would report
+  /// the pending connection forever.
   private func refuseForLackOfDescriptors(_ listener: Listener) -> Bool {
     guard spare >= 0 else { return false }
     Descriptor.close(spare)
@@ -59,7 +60,7 @@ extension Switchboard {
     }
   }
 
-  /// The source of a connection is known, and so are its links.
+  /// Attaches a connection to its two links once its source is known.
   func identified(_ connection: ProxyConnection, from: Endpoint, to: Endpoint, now: UInt64) {
     let there = link(LinkName(from: from, to: to))
     let back = link(LinkName(from: to, to: from))
@@ -72,7 +73,7 @@ extension Switchboard {
     ruleChanged(connection, now: now)
   }
 
-  /// Begins the connection onward.
+  /// Starts the upstream connection to the target.
   private func goOn(_ connection: ProxyConnection) {
     let descriptor = Descriptor.connect(to: connection.target)
     guard descriptor >= 0 else { return drop(connection, resets: true) }
@@ -81,7 +82,7 @@ extension Switchboard {
     watch(connection)
   }
 
-  /// Does what a changed rule asks for.
+  /// Applies the current rules of its links to a connection.
   func ruleChanged(_ connection: ProxyConnection, now: UInt64) {
     guard let forward = connection.forward, let backward = connection.backward else { return }
     let resetting = [forward.link, backward.link].filter { $0.rule.resetsNow }
@@ -109,8 +110,8 @@ extension Switchboard {
     }
   }
 
-  /// One end is gone, without a word. The other learns of it by the same link as of bytes: not
-  /// while that is cut.
+  /// Handles a socket that failed abruptly. The other side learns of the failure over the same link
+  /// as data, so it is not reset while that link is cut.
   func lost(_ connection: ProxyConnection, _ end: Socket) {
     close(end, resets: false)
     connection.pipe(from: end)?.lose()
@@ -123,7 +124,7 @@ extension Switchboard {
     watch(connection)
   }
 
-  /// Ends a connection.
+  /// Closes both sockets of a connection and frees its slot.
   func drop(_ connection: ProxyConnection, resets: Bool) {
     guard connections[connection.id.slot] === connection else { return }
     connection.forward?.lose()
@@ -137,7 +138,7 @@ extension Switchboard {
 
   private func close(_ end: Socket, resets: Bool) {
     guard end.isOpen else { return }
-    // Closing takes it from the poller as well.
+    // Closing the descriptor also removes it from epoll.
     end.watched = 0
     let descriptor = end.release()
     if resets { Descriptor.reset(descriptor) } else { Descriptor.close(descriptor) }

@@ -1,7 +1,8 @@
 internal import KVBase
 
-/// All links, listeners and connections. Whoever calls holds the lock on it: the proxies' thread
-/// for a turn, others to change a rule, which then holds for every byte not yet forwarded.
+/// Owns all links, listeners and connections. Callers must hold its lock. The proxy thread holds
+/// the lock for one event loop iteration. Other threads take it to change a rule, which then
+/// applies to every byte not yet forwarded.
 final class Switchboard {
   let poller: Poller
   let isFramed: Bool
@@ -13,9 +14,10 @@ final class Switchboard {
   var freeSlots: [Int] = []
   var uses: [UInt32] = []
   var openConnections = 0
-  /// Connections whose source is to be found out.
+  /// Connections whose source still has to be identified.
   var unidentified: [UnidentifiedConnection] = []
-  /// Kept for the case that the system has no descriptor left, to refuse with.
+  /// A reserved file descriptor, released when descriptors run out so that a connection can still
+  /// be accepted and refused.
   var spare: Int32
   var alarms = AlarmQueue()
   var scratch: [UInt8]
@@ -37,7 +39,7 @@ final class Switchboard {
     return made
   }
 
-  // What other threads ask for.
+  // MARK: Called from other threads
 
   func listen(_ listener: Listener) throws(NetworkError) {
     guard !isClosed else {
@@ -52,7 +54,7 @@ final class Switchboard {
     listeners.append(listener)
   }
 
-  /// Owns both sockets from now on, also where it throws.
+  /// Registers a TCP listener and a UDP socket. Takes ownership of both sockets, even if it throws.
   func listen(_ listener: Listener, datagrams: Int32, from: Endpoint) throws(NetworkError) {
     do {
       try listen(listener)
@@ -93,9 +95,9 @@ final class Switchboard {
     spare = -1
   }
 
-  // The proxies' thread.
+  // MARK: Called from the proxy thread
 
-  /// Serves what is ready and what is due.
+  /// Runs one event loop iteration: serves the ready sockets, then the alarms that are due.
   func turn(_ ready: [Readiness], now: UInt64) {
     for readiness in ready where !isClosed {
       let id = ConnectionID(token: readiness.token)
@@ -135,7 +137,7 @@ final class Switchboard {
     pump(connection, pipe, now: now)
   }
 
-  /// Looks at a pipe again at that time.
+  /// Sets an alarm to service `pipe` at `time`, unless an earlier alarm is already set.
   func schedule(_ connection: ProxyConnection, _ pipe: Pipe, at time: UInt64) {
     guard time < pipe.alarm else { return }
     pipe.alarm = time

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// Charts over the whole run, faults shaded.
+/// Draws SVG charts that span the whole run, with the faults shaded.
 struct Charts {
   let run: RunRecord
   let analysis: RunAnalysis
@@ -25,7 +25,7 @@ struct Charts {
           + "\(Numbers.seconds(fault.startNanoseconds)) – "
           + "\(Numbers.seconds(fault.endNanoseconds))\n\(fault.proof)")
       guard isNamed else { continue }
-      // Names go to the first line that has room.
+      // Put the fault's label in the first row that has room for it.
       let row = ends.firstIndex { $0 + 6 < from } ?? ends.count
       guard row < 3 else { continue }
       let width = Double(fault.nemesis.count) * 6
@@ -74,7 +74,7 @@ struct Charts {
     return drawing.svg
   }
 
-  /// On a logarithmic scale from 0.1 ms.
+  /// Draws latency on a logarithmic scale that starts at 0.1 ms.
   func latency() -> String {
     let (top, bottom) = (10.0, 158.0)
     var drawing = Drawing(height: 180, label: "Latency over time")
@@ -123,7 +123,7 @@ struct Charts {
     return drawing.svg
   }
 
-  /// One lane a node: leading, following, paused, down.
+  /// Draws one lane per node, showing when it was leader, follower, paused or down.
   func nodes() -> String {
     let lane = 22.0
     let lanes = max(run.nodes, run.nodeStates.map(\.node).max() ?? 1)
@@ -150,7 +150,7 @@ struct Charts {
     return drawing.svg
   }
 
-  /// Decimal, by halving: the module has no library of functions.
+  /// Base-10 logarithm, computed bit by bit because this module imports no math library.
   private static func logarithm(_ value: Double) -> Double {
     guard value > 1 else { return 0 }
     var remaining = value

@@ -1,15 +1,16 @@
 internal import JepsenHistory
 
-/// How each keyspace of a comparison served, by phase and by side of the failure.
+/// Availability and latency of each keyspace in a comparison, broken down by phase and by side of
+/// the failure.
 package struct ComparisonAnalysis: Sendable {
-  /// Nodes, with the clients beside them, that saw the failure in the same way.
+  /// A group of nodes that the failure affected in the same way, together with their local clients.
   package struct Side: Hashable, Sendable {
     package var nodes: [Int]
-    /// `n1, n2`
+    /// The node names, such as `n1, n2`.
     package var name: String { nodes.map { "n\($0)" }.joined(separator: ", ") }
   }
 
-  /// Stretches of time, in nanoseconds since the load began.
+  /// A named set of time intervals, in nanoseconds since the load started.
   package struct Phase: Hashable, Sendable {
     package var name: String
     package var stretches: [Range<UInt64>]
@@ -17,16 +18,16 @@ package struct ComparisonAnalysis: Sendable {
     func has(_ time: UInt64) -> Bool { stretches.contains { $0.contains(time) } }
   }
 
-  /// How much of the time operations were answered: a client that waits for one in vain tries few
-  /// others, and counting operations would hardly show it. So each second of each client counts
-  /// alike: by the share of its operations that were answered.
+  /// Availability, weighted by time. A blocked client attempts few operations, so counting
+  /// operations would hide an outage. Instead, every second of every client has equal weight and
+  /// contributes the fraction of its operations that completed.
   package struct Share: Hashable, Sendable {
     package fileprivate(set) var tried = 0
     package fileprivate(set) var answered = 0
     private var seconds = 0
     private var sum = 0.0
 
-    /// `nil`: nothing was tried.
+    /// The availability from 0 to 1, or `nil` if no operation was attempted.
     package var part: Double? { seconds == 0 ? nil : sum / Double(seconds) }
 
     fileprivate mutating func add(secondWith answered: Int, of all: Int) {
@@ -45,10 +46,10 @@ package struct ComparisonAnalysis: Sendable {
 
   package let phases: [Phase]
   package let sides: [Side]
-  /// By keyspace, by phase, by side.
+  /// Indexed by keyspace, phase and side.
   package let cells: [[[Cell]]]
-  /// By keyspace and side: from the end of the last fault until answers came at three quarters of
-  /// the usual rate; `nil`: not seen.
+  /// For each keyspace and side, the nanoseconds from the end of the last fault until throughput
+  /// reached 75 % of its normal level; `nil` if it never did.
   package let recoveries: [[UInt64?]]
 
   package init(_ record: ComparisonRecord) {
@@ -95,7 +96,8 @@ package struct ComparisonAnalysis: Sendable {
     ]
   }
 
-  /// The nodes that faults were done to, and the others; all together where there are no others.
+  /// Splits the nodes into the untouched ones and the targets of faults. Returns a single side if
+  /// either group is empty.
   private static func sides(_ run: RunRecord) -> [Side] {
     let all = Array(1...max(1, run.nodes))
     let hit = Set(run.faults.flatMap(\.nodes)).intersection(all)
@@ -103,12 +105,13 @@ package struct ComparisonAnalysis: Sendable {
     return [Side(nodes: all.filter { !hit.contains($0) }), Side(nodes: hit.sorted())]
   }
 
-  /// The phase in which something was wrong.
+  /// Index of the phase during which faults were active.
   package var during: Int { phases.count == 3 ? 1 : 0 }
 
   // MARK: Cells
 
-  /// Nanoseconds; what is on its way when a failure ends may be answered a moment later.
+  /// Grace period in nanoseconds: an operation in flight when a failure ends still counts as
+  /// completed during the failure if it took no longer than this.
   private static let longWait: UInt64 = 100_000_000
 
   private struct Second: Hashable {
@@ -130,7 +133,7 @@ package struct ComparisonAnalysis: Sendable {
       guard let side = sides.firstIndex(where: { $0.nodes.contains(place) }) else { continue }
       let end = operation.endNanoseconds ?? start
       let isRead = operation.kind == .read
-      // Who waits until a failure is over was not served while it lasted.
+      // An operation that blocked until the failure ended does not count as served during it.
       let hasWaited =
         phases.count == 3 && phase == 1 && !phases[phase].has(end) && end - start > longWait
       let isAnswered = !hasWaited && (operation.outcome == .ok || operation.outcome == .mismatch)
@@ -165,7 +168,7 @@ package struct ComparisonAnalysis: Sendable {
     return cells
   }
 
-  /// The end of the stretch that a time lies in.
+  /// Returns the last instant of the phase's interval that contains `time`.
   private static func run(_ phase: Phase, _ time: UInt64) -> UInt64 {
     phase.stretches.first { $0.contains(time) }.map { $0.upperBound - 1 } ?? time
   }

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// A comparison as one page.
+/// Renders a comparison as one HTML page.
 struct ComparisonPage {
   private let record: ComparisonRecord
   private let analysis: ComparisonAnalysis
@@ -82,7 +82,8 @@ struct ComparisonPage {
   }
 }
 
-/// Answers over time on each side of the failure, a keyspace each.
+/// Draws one chart per keyspace, showing completed operations over time on each side of the
+/// failure.
 struct ComparisonCharts {
   private static let lane = 46.0
   private static let gap = 8.0
@@ -91,10 +92,10 @@ struct ComparisonCharts {
   private let analysis: ComparisonAnalysis
   private let axis: TimeAxis
   private let slot: UInt64
-  /// The same for all, so that heights can be compared.
+  /// The vertical scale, shared by all charts so that bar heights are comparable.
   private var most = 1
 
-  /// By keyspace, by side, by slot.
+  /// Indexed by keyspace, side and time slot.
   private var counts: [[[(answered: Int, others: Int)]]] = []
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
@@ -118,7 +119,7 @@ struct ComparisonCharts {
           own[side][at].others += 1
         }
       }
-      // The last slot is cut short.
+      // Ignore the last time slot, because it is only partial.
       for side in own {
         most = max(most, side.dropLast().map { $0.answered + $0.others }.max() ?? 1)
       }

@@ -1,21 +1,22 @@
 package import JepsenHistory
 
-/// One keyspace of a comparison: what its clients saw, and what became of it.
+/// The history and the results of one keyspace in a comparison.
 package struct ComparedKeyspace: Sendable {
   package var name: String
-  /// What it is, in a few words.
+  /// A short description of the keyspace.
   package var about: String
-  /// Of two clients that change one record at a time one may lose its change.
+  /// True if one of two concurrent updates to a record may be lost.
   package var lastWriteWins: Bool
-  /// What clients did while the load lasted.
+  /// The client operations issued during the load.
   package var history: [HistoryOperation]
   package var verdicts: [Verdict]
-  /// To sets that all clients share.
+  /// Counts of the additions to the sets that all clients share.
   package var additions: Promises.AdditionCounts
-  /// Of reads of these sets.
+  /// Staleness of the reads of the shared sets.
   package var staleness: Promises.Staleness
-  /// Records that were written during the faults, and when each node had all of them, counted from
-  /// the end of the last fault; `nil`: not in time.
+  /// `probeRecords` is the number of probe records written during the faults.
+  /// `convergenceNanoseconds` is the time from the end of the last fault until every node had all
+  /// of them, or `nil` if the wait timed out.
   package var marks: Int
   package var convergenceNanoseconds: UInt64?
 
@@ -37,9 +38,10 @@ package struct ComparedKeyspace: Sendable {
   }
 }
 
-/// Several keyspaces of one cluster under the same load and the same faults.
+/// The results of running the same load and the same faults against several keyspaces of one
+/// cluster.
 package struct ComparisonRecord: Sendable {
-  /// What they have in common; its history is empty.
+  /// The settings and faults that all keyspaces share. Its history is empty.
   package var run: RunRecord
   package var keyspaces: [ComparedKeyspace]
 
@@ -48,17 +50,19 @@ package struct ComparisonRecord: Sendable {
     self.keyspaces = keyspaces
   }
 
-  /// The node that a client is beside, counted from 1.
+  /// Returns the number of the node, counted from 1, with which `client` is colocated.
   package static func place(of client: Int, _ nodes: Int) -> Int { client % nodes + 1 }
 
-  /// A client whose operation ended unknown goes on as another process.
+  /// Returns the client that issued `operation`. A client continues under a new process number
+  /// after each operation with an unknown outcome.
   func client(of operation: HistoryOperation) -> Int { operation.process % (run.clients + 1) }
 
   func place(of operation: HistoryOperation) -> Int {
     Self.place(of: client(of: operation), run.nodes)
   }
 
-  /// An operation without an answer lasts until its client begins the next one.
+  /// Returns `history` with an end time for every operation. An operation without a response is
+  /// taken to last until its client starts the next one.
   func withEnds(_ history: [HistoryOperation]) -> [HistoryOperation] {
     var history = history
     var next = [UInt64](repeating: run.loadEndNanoseconds, count: run.clients + 1)

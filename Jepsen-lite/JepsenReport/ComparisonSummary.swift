@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// A comparison for programs: one JSON object.
+/// Renders a comparison as one JSON object.
 struct ComparisonSummary {
   let record: ComparisonRecord
 

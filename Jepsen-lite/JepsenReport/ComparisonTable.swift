@@ -1,9 +1,9 @@
 internal import JepsenHistory
 
-/// The numbers of a comparison: a line each, a column a keyspace.
+/// The measurements of a comparison, with one row per metric and one column per keyspace.
 struct ComparisonTable {
   struct Line {
-    /// Of several lines; `nil`: the same as that of the line before.
+    /// Heading of the group of rows that this row starts; `nil` continues the previous group.
     var group: String?
     var name: String
     var cells: [String]

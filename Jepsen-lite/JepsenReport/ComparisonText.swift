@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// A comparison in at most 80 columns.
+/// Renders a comparison as plain text, at most 80 columns wide.
 struct ComparisonText {
   private static let nameWidth = 20
   private static let cellWidth = 12

@@ -1,11 +1,11 @@
 internal import JepsenHistory
 
-/// What each keyspace gave and took, in sentences that follow from the numbers.
+/// Summarizes each keyspace's availability, lost writes, staleness and convergence in sentences.
 struct ComparisonWords {
   let record: ComparisonRecord
   let analysis: ComparisonAnalysis
 
-  /// `n3 cut off from n1, n2, for 60 s`
+  /// Describes the failure, as in `n3 cut off from n1, n2, for 60 s`.
   var failure: String {
     let faults = record.run.faults
     guard let first = faults.first else { return "no failure" }

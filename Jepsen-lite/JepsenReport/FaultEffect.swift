@@ -1,19 +1,20 @@
 internal import JepsenHistory
 
-/// How a fault was felt by clients.
+/// The impact of one fault on clients.
 package struct FaultEffect: Hashable, Sendable {
-  /// Of the operations begun while it lasted, the share that was answered.
+  /// Fraction of the operations started during the fault that completed.
   package var availability: Double?
-  /// The longest time without any answer that touches the fault.
+  /// The longest interval without a completed operation that overlaps the fault.
   package var longestGapNanoseconds: UInt64
-  /// From its end until answers came at three quarters of the usual rate again; `nil`: not seen.
+  /// Time from the end of the fault until throughput returned to 75 % of its normal level; `nil` if
+  /// it never did.
   package var recoveryNanoseconds: UInt64?
 }
 
-/// Answers over time, in slots of 100 ms.
+/// Counts completed operations over time, in slots of 100 ms.
 struct Service {
   private static let width: UInt64 = 100_000_000
-  /// Over so many slots the rate of answers is judged.
+  /// Number of consecutive slots over which throughput is measured.
   private static let window = 3
 
   private var answered: [Int]
@@ -74,13 +75,13 @@ struct Service {
     return nil
   }
 
-  /// The median of the slots that no fault touches.
+  /// Returns the normal throughput: the median count of the slots that no fault overlaps.
   private func usualPerSlot(without faults: [FaultRecord]) -> Double {
     var calm: [Int] = []
     for slot in answered.indices.dropLast() {
       let start = UInt64(slot) * Self.width
       let isTouched = faults.contains {
-        // A second after its end still counts as its own.
+        // Treat the second after a fault as part of the fault.
         start + Self.width > $0.startNanoseconds && start < $0.endNanoseconds + 1_000_000_000
       }
       if !isTouched { calm.append(answered[slot]) }

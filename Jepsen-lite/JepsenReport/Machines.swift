@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// The run for programs.
+/// Renders a run in machine-readable formats: JSON and JUnit XML.
 enum Machines {
   static func summaryJSON(_ run: RunRecord) -> String {
     let analysis = RunAnalysis(run)
@@ -44,8 +44,8 @@ enum Machines {
       """
   }
 
-  /// One test case a verdict, as continuous integration reads it: a violation is a failure, an
-  /// undecided or invalid one an error.
+  /// Returns JUnit XML for CI systems, with one test case per verdict. A violation is a failure; an
+  /// unknown or invalid verdict is an error.
   static func junit(_ run: RunRecord) -> String {
     let escaped = Markup.escaped
     let name = "jepsen-lite \(run.workload) \(run.nemeses.joined(separator: ","))"

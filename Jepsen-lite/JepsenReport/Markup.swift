@@ -1,4 +1,4 @@
-/// Text of a page.
+/// Escapes text for HTML, SVG and XML.
 enum Markup {
   static func escaped(_ text: String) -> String {
     var out = ""
@@ -8,7 +8,7 @@ enum Markup {
       case "<": out += "&lt;"
       case ">": out += "&gt;"
       case "\"": out += "&quot;"
-      // What XML can't hold at all.
+      // XML cannot represent these control characters, even when escaped.
       case _ where scalar.value < 32 && scalar != "\n" && scalar != "\t": out += "\u{FFFD}"
       default: out.unicodeScalars.append(scalar)
       }
@@ -17,10 +17,10 @@ enum Markup {
   }
 }
 
-/// A drawing of fixed width; heights are in the same unit.
+/// An SVG drawing of fixed width. Heights use the same units as `width`.
 struct Drawing {
   static let width = 1060.0
-  /// Room for the numbers at the left.
+  /// Left margin, which holds the axis labels.
   static let left = 64.0
   static let right = 12.0
 
@@ -77,11 +77,11 @@ struct Drawing {
   }
 }
 
-/// Time from left to right.
+/// Maps times to horizontal coordinates.
 struct TimeAxis {
   let startNanoseconds: UInt64
   let endNanoseconds: UInt64
-  /// Where lines begin: wider than the charts' where names stand at the left.
+  /// X coordinate at which the axis starts. Charts with names on the left use a wider margin.
   var left = Drawing.left
 
   func x(_ time: UInt64) -> Double {
@@ -91,7 +91,7 @@ struct TimeAxis {
     return left + share * (Drawing.width - left - Drawing.right)
   }
 
-  /// Marks and their times below a chart.
+  /// Draws the vertical grid lines, and their time labels below the chart.
   func draw(in drawing: inout Drawing, top: Double, bottom: Double) {
     let span = Double(endNanoseconds - startNanoseconds) / 1e9
     let step = Numbers.step(upTo: span, count: 10)

@@ -1,6 +1,6 @@
-/// Numbers as people read them. No locale: a report is the same everywhere.
+/// Formats numbers for display. Ignores the locale, so that a report is identical on every machine.
 enum Numbers {
-  /// `12,345`.
+  /// Formats an integer with thousands separators, as in `12,345`.
   static func grouped(_ number: Int) -> String {
     var digits = Array(String(number.magnitude))
     var position = digits.count - 3
@@ -11,7 +11,7 @@ enum Numbers {
     return (number < 0 ? "-" : "") + String(digits)
   }
 
-  /// With so many digits after the point.
+  /// Formats a number with `digits` decimal places.
   static func decimal(_ number: Double, _ digits: Int = 1) -> String {
     guard number.isFinite else { return "–" }
     var scale = 1.0
@@ -35,7 +35,7 @@ enum Numbers {
     decimal(Double(nanoseconds) / 1e9, digits) + " s"
   }
 
-  /// In the unit that fits: `850 µs`, `12.3 ms`, `4.5 s`.
+  /// Formats a duration in a suitable unit, as in `850 µs`, `12.3 ms` or `4.5 s`.
   static func duration(_ nanoseconds: UInt64) -> String {
     switch nanoseconds {
     case ..<1_000_000: decimal(Double(nanoseconds) / 1e3, 0) + " µs"
@@ -45,7 +45,7 @@ enum Numbers {
     }
   }
 
-  /// A round step that makes about `count` marks up to `high`.
+  /// Returns a round tick interval that gives about `count` ticks between 0 and `high`.
   static func step(upTo high: Double, count: Int) -> Double {
     guard high > 0 else { return 1 }
     let rough = high / Double(max(1, count))

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// The page: one file, nothing loaded from elsewhere, no script.
+/// Renders a run as a self-contained HTML page, without external resources or scripts.
 struct Page {
   private let run: RunRecord
   private let analysis: RunAnalysis
@@ -40,7 +40,7 @@ struct Page {
     return page + "</body></html>\n"
   }
 
-  /// All before what the page has to say.
+  /// Returns the start of an HTML page, up to and including the `<body>` tag.
   static func head(title: String) -> String {
     "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
       + "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n"
@@ -86,7 +86,7 @@ struct Page {
     return table + "</table></div>\n"
   }
 
-  /// Empty where the verdict has none.
+  /// Returns the HTML section for the verdict's witness, or an empty string if it has no witness.
   static func witness(
     of verdict: Verdict, in history: [HistoryOperation], heading: String = ""
   ) -> String {
@@ -157,7 +157,7 @@ struct Page {
 }
 
 extension Numbers {
-  /// Measured in steps of 100 ms.
+  /// Formats a recovery time. Its resolution is 100 ms, so anything shorter counts as immediate.
   static func recovery(_ nanoseconds: UInt64) -> String {
     nanoseconds < 100_000_000 ? "at once" : seconds(nanoseconds)
   }

@@ -1,20 +1,20 @@
 package import JepsenHistory
 
-/// A run as a page, as text, and for programs.
+/// Renders a run or a comparison as HTML, plain text or a machine-readable format.
 package enum Report {
-  /// One self-contained page.
+  /// Returns a self-contained HTML page.
   package static func html(_ run: RunRecord) -> String { Page(run).html }
 
-  /// Plain text of at most 80 columns.
+  /// Returns plain text, at most 80 columns wide.
   package static func text(_ run: RunRecord) -> String { TextReport(run).text }
 
-  /// One JSON object.
+  /// Returns one JSON object.
   package static func summaryJSON(_ run: RunRecord) -> String { Machines.summaryJSON(run) }
 
-  /// JUnit XML: one test case a verdict.
+  /// Returns JUnit XML with one test case per verdict.
   package static func junit(_ run: RunRecord) -> String { Machines.junit(run) }
 
-  /// A comparison in the same forms.
+  /// Returns a comparison as an HTML page. The next two functions return it as text and as JSON.
   package static func html(_ comparison: ComparisonRecord) -> String {
     ComparisonPage(comparison).html
   }
@@ -25,7 +25,8 @@ package enum Report {
     ComparisonSummary(record: comparison).json
   }
 
-  /// One row of a Markdown table that compares runs, and the table's head.
+  /// Returns the run as one row of a Markdown table that compares runs. `tableHead` is that table's
+  /// header.
   package static func tableRow(_ run: RunRecord) -> String { TableRow.row(run) }
   package static var tableHead: String { TableRow.head }
 }

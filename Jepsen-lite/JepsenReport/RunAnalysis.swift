@@ -1,14 +1,15 @@
 package import JepsenHistory
 
-/// What a run's history says about service: throughput and latency over time, and how each fault
-/// was felt.
+/// Statistics from a run's history: throughput and latency over time, and the impact of each fault.
 package struct RunAnalysis: Sendable {
-  /// What ended (or, without an answer, began) in a stretch of time.
+  /// Statistics for one time interval. A completed operation counts in the interval in which it
+  /// ended, any other operation in the interval in which it started.
   package struct Slot: Hashable, Sendable {
     package var ok = 0
     package var refused = 0
     package var unknown = 0
-    /// Of what was answered, in nanoseconds; 0 where nothing was.
+    /// Median, 99th percentile and maximum latency of the completed operations, in nanoseconds; 0
+    /// if none completed.
     package var median: UInt64 = 0
     package var high: UInt64 = 0
     package var longest: UInt64 = 0
@@ -19,16 +20,16 @@ package struct RunAnalysis: Sendable {
   package var slotNanoseconds: UInt64
   package var slots: [Slot]
   package var total = Slot()
-  /// Operations answered in a second of the load.
+  /// Completed operations per second of load.
   package var rate: Double
-  /// By fault, in the order of the record.
+  /// The impact of each fault, in the order of `RunRecord.faults`.
   package var effects: [FaultEffect]
   package var seconds: Double
 
   package init(_ run: RunRecord) {
     let inLoad = run.history.filter { $0.startNanoseconds <= run.loadEndNanoseconds }
     let end = max(run.loadEndNanoseconds, run.faults.map(\.endNanoseconds).max() ?? 0, 1)
-    // Some 300 slots of a round length.
+    // Choose a round slot width that gives at most about 300 slots.
     var width: UInt64 = 100_000_000
     while end / width > 300 { width *= width.isMultiple(of: 5) && width / 100_000_000 == 2 ? 5 : 2 }
     slotNanoseconds = width

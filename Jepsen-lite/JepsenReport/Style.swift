@@ -1,4 +1,4 @@
-/// The look of a page; in the page, so that one file is all.
+/// The report's style sheet. It is inlined so that the page is a single file.
 enum Style {
   static let css = """
     :root { color-scheme: light dark; --ink: #1d2329; --soft: #5d6872; --paper: #ffffff;

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// A run as one row of a Markdown table, so that many runs can be compared.
+/// Renders a run as one row of a Markdown table, for comparing many runs.
 enum TableRow {
   static let head = """
     | nemesis | verdict | answered/s | faults that bit | answered during them | longest gap | \

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// The run in at most 80 columns.
+/// Renders a run as plain text, at most 80 columns wide.
 struct TextReport {
   private static let columns = 80
   private let run: RunRecord
@@ -33,7 +33,7 @@ struct TextReport {
     return out + "\nAgain:\n" + Self.command(run.command)
   }
 
-  /// In lines that a shell takes for one.
+  /// Wraps a command line, with backslashes so that a shell reads it as one command.
   static func command(_ text: String) -> String {
     let lines = wrapped(text, by: 4, columns: columns - 2).split(separator: "\n")
     return String(lines.joined(separator: " \\\n").dropFirst(2)) + "\n"

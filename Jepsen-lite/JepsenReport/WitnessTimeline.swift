@@ -1,7 +1,7 @@
 internal import JepsenHistory
 
-/// The operations of a witness, one lane a process, and pale behind them what else happened on the
-/// key at that time.
+/// Draws the operations of a witness as an SVG timeline with one lane per process. Other operations
+/// on the same key at that time appear faded in the background.
 struct WitnessTimeline {
   private static let mostOthers = 120
   private static let mostLanes = 40
@@ -27,7 +27,8 @@ struct WitnessTimeline {
     var others: [HistoryOperation] = []
     let isInside = history.lazy.filter {
       $0.key == witness.key && $0.startNanoseconds < last + margin
-        // What has no end is shown where it began, else it would hide the rest.
+        // Include an operation without an end only if it started in this window. Older ones would
+        // cover the rest of the chart.
         && ($0.end ?? $0.startNanoseconds) >= start && !shown.contains($0)
     }
     for operation in isInside {
@@ -82,7 +83,7 @@ struct WitnessTimeline {
 }
 
 extension HistoryOperation {
-  /// `nil`: it may still take effect.
+  /// The end time, or `nil` if the outcome is unknown and the operation may still take effect.
   fileprivate var end: UInt64? { outcome == .unknown ? nil : endNanoseconds }
 
   fileprivate var tone: String {

@@ -1,52 +1,53 @@
-/// Judges recorded histories.
+/// Checks recorded histories against a model.
 ///
-/// Registers and counters are split by key and each key is decided for itself, which is enough:
-/// linearizability is local (Herlihy and Wing, 1990). A register whose values are unique is decided
-/// by its zones; else just-in-time linearization races a depth-first search, with slices over the
-/// keys so that a hard one does not starve the others. The other models have decisions of their
-/// own, in `Models`.
+/// Register and counter histories are split by key, and each key is checked separately. This is
+/// sufficient because linearizability is a local property (Herlihy and Wing, 1990). A register
+/// whose values are unique is decided by the zone algorithm (`RegisterZones`). Otherwise
+/// just-in-time linearization races a depth-first search. The keys are searched round-robin in
+/// slices of steps, so that a hard key does not starve the others. The other models have their own
+/// algorithms, in the `Models` directory.
 package struct LinearizabilityChecker: Sendable {
   package enum Model: String, Sendable, CaseIterable {
-    /// read, write, cas, delete; absent (or `initial`) at first.
+    /// Operations: read, write, cas, delete. The register starts as `initial`, absent by default.
     case register
-    /// read, add; 0 at first, and an absent counter reads as 0.
+    /// Operations: read, add. The counter starts at 0, and an absent counter reads as 0.
     case counter
-    /// append, read of the whole list.
+    /// Operations: append, and read of the whole list.
     case list
-    /// add, read of the whole set.
+    /// Operations: add, and read of the whole set.
     case set
-    /// transfer, read of all balances.
+    /// Operations: transfer, and read of all balances.
     case bank
-    /// write, delete, cas of keys; scan of those under a prefix.
+    /// Operations: write, delete and cas on single keys, and scan of the keys under a prefix.
     case scan
-    /// generate.
+    /// Operations: generate.
     case ids
-    /// acquire, release, and guarded writes.
+    /// Operations: acquire, release, and writes guarded by the lock.
     case locks
   }
 
   package enum FailedCas: String, Sendable, CaseIterable {
-    /// A cas that answered "no" saw something else than it expected.
+    /// A failed cas observed a value other than the expected one.
     case observed
-    /// It may have failed for any reason, and says nothing.
+    /// A cas may fail for any reason, so a failure carries no information.
     case ignored
   }
 
-  /// What is found for one key.
+  /// The result for one key.
   package enum KeyVerdict: Hashable, Sendable {
     case linearizable
-    /// Operations that no order explains: as few as the search could tell.
+    /// Describes the smallest set of non-linearizable operations that the search could identify.
     case violated(String)
-    /// The searches were given up after so many steps.
+    /// The searches stopped without a decision after `steps` steps.
     case unknown(steps: Int)
   }
 
   package struct Bounds: Hashable, Sendable {
-    /// For each key, both searches together.
+    /// Maximum number of steps per key, summed over both searches.
     package var maximumSteps: Int
-    /// `nil`: no clock is read, and the same history is always decided in the same way.
+    /// Time limit. If `nil`, no clock is read and the result is deterministic.
     package var seconds: Double?
-    /// For all keys together; beyond it a search is dropped.
+    /// Memory limit for all keys together. A search that exceeds it is abandoned.
     package var bytes: Int
 
     package init(
@@ -59,15 +60,16 @@ package struct LinearizabilityChecker: Sendable {
   }
 
   package var bounds: Bounds
-  /// What a register, a counter or a bank holds at first; `nil`: absent.
+  /// Initial value of a register, a counter or a bank; `nil` means absent.
   package var initial: HistoryValue?
   package var failedCas: FailedCas
-  /// Whether a bank's balance may be below 0.
+  /// Whether a bank balance may be negative.
   package var allowsNegativeBalances = true
-  /// A lock may be lost to others so long after it was asked for; `nil`: only by a release.
+  /// Time after the start of an acquire at which the lock may pass to another process. If `nil`,
+  /// only a release frees the lock.
   package var lockLeaseNanoseconds: UInt64?
 
-  /// Bounded by steps only.
+  /// Creates a checker with a step limit and no time limit.
   package init(maximumSteps: Int = 5_000_000) {
     self.init(bounds: Bounds(maximumSteps: maximumSteps, seconds: nil))
   }
@@ -80,7 +82,7 @@ package struct LinearizabilityChecker: Sendable {
     self.failedCas = failedCas
   }
 
-  /// One verdict over all keys.
+  /// Checks all keys and returns one combined verdict.
   package func check(_ history: [HistoryOperation], model: Model) -> Verdict {
     switch model {
     case .register, .counter: checkKeys(history, model)
@@ -93,8 +95,8 @@ package struct LinearizabilityChecker: Sendable {
     }
   }
 
-  /// Checks each key by the model that it has, registers or counters. Answers the keys in order
-  /// with what was found, but for the linearizable ones.
+  /// Checks each key against the model that `model` returns for it (register or counter). Returns
+  /// the keys that were not found linearizable, sorted, with their verdicts.
   package func check(
     _ history: [HistoryOperation], model: (_ key: String) -> Model
   ) -> [(key: String, verdict: KeyVerdict)] {
@@ -107,7 +109,7 @@ package struct LinearizabilityChecker: Sendable {
     return found
   }
 
-  /// Checks operations that are all on one key.
+  /// Checks operations that all have the same key.
   package func checkKey(_ operations: [HistoryOperation], model: Model) -> KeyVerdict {
     keyVerdict(operations, operations.indices.map { Int32($0) }[...], model)
   }
@@ -138,7 +140,7 @@ package struct LinearizabilityChecker: Sendable {
   }
 }
 
-/// A moment after which no more is searched. Without one no clock is read.
+/// A time limit for a search. With a `nil` limit it never expires and reads no clock.
 struct Deadline: Sendable {
   private let clock: RunClock?
   private let nanoseconds: UInt64

@@ -1,22 +1,23 @@
-/// Configurations already met, in one flat array.
+/// The set of visited search configurations, stored in one flat array.
 ///
-/// Of two that agree in state, position and the updates that are linearized, one is at least as
-/// good if it has used no more of any class and has all free that the other has free
-/// (`SearchExpansion`): whatever explains the rest from the other explains it from this one. So
-/// only those are kept that no other surpasses.
+/// Only configurations that no other dominates are kept. Take configurations A and B with the same
+/// state, position and linearized updates. A dominates B if A has used no more operations of any
+/// class than B, and every operation that is free in B is also free in A (see `SearchExpansion`).
+/// Any linearization that continues from B then also continues from A.
 struct ConfigurationStore {
   private static let dead = UInt64.max
 
   let stride: Int
-  /// State, position and the updates that are linearized.
+  /// Number of leading words that form the hash key: state, position and linearized updates.
   private let keyWords: Int
-  /// Where the bits of what is free end, and the counts of the classes begin.
+  /// Word offset at which the free bits end and the per-class counts start.
   private let freeEnd: Int
   private(set) var words: [UInt64] = []
   private(set) var count = 0
   private var next: [Int32] = []
   private var heads: [Int32]
-  /// What was put into `heads` before the last reset doesn't count.
+  /// Generation in which each bucket of `heads` was written. A bucket from before the last reset
+  /// counts as empty.
   private var stamps: [UInt32]
   private var generation: UInt32 = 1
 
@@ -41,7 +42,8 @@ struct ConfigurationStore {
     generation += 1
   }
 
-  /// Copies configuration `index` into `target`; false where a better one took its place.
+  /// Copies configuration `index` into `target`. Returns false if a dominating configuration has
+  /// replaced it.
   func load(_ index: Int, into target: inout [UInt64]) -> Bool {
     let from = index * stride
     if words[from + 1] == Self.dead { return false }
@@ -49,7 +51,8 @@ struct ConfigurationStore {
     return true
   }
 
-  /// False where one that is at least as good is known. `work` counts the comparisons.
+  /// Inserts `configuration`, or returns false if a stored configuration dominates it. Adds the
+  /// number of comparisons to `work`.
   mutating func insert(_ configuration: [UInt64], work: inout Int) -> Bool {
     if count >= heads.count { grow() }
     let bucket = Self.hash(configuration, 0, keyWords) & (heads.count - 1)

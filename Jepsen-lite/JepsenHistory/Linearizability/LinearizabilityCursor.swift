@@ -1,17 +1,19 @@
-/// What is open at one position of a search space; moves by one position at a time, in both
-/// directions.
+/// Tracks the open operations and live classes at one position of a `SearchSpace`. Moves forward or
+/// backward one position at a time.
 struct SearchCursor {
   private(set) var position = 0
-  /// By slot: the operation with a known outcome that is open there, or -1.
+  /// For each slot, the open operation (with a known outcome) that occupies it, or -1.
   private(set) var open: [Int32]
-  /// The slots of open operations that never change the state, and of all others.
+  /// Slot bitmaps of the open operations: `observations` never change the state, and `updates` are
+  /// all the others.
   private(set) var observations: [UInt64]
   private(set) var updates: [UInt64]
-  /// Of the updates, those that are possible everywhere and lead to the same state.
+  /// Slot bitmap of the open blind writes: updates that are legal in every state and always produce
+  /// the same state.
   private(set) var blind: [UInt64]
-  /// By slot of classes: the class that is of use, or -1.
+  /// For each class slot, the live class that occupies it, or -1.
   private(set) var classes: [Int32]
-  /// The slots of classes in use; none of the others needs to be looked at.
+  /// The occupied class slots, so that the search can skip the empty ones.
   private(set) var liveClassSlots: [Int32] = []
   private var births = 0
   private var deaths = 0

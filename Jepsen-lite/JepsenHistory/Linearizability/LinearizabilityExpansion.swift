@@ -1,29 +1,29 @@
-/// What both searches share: how a configuration goes on.
+/// Generates the successors of a configuration. Both searches use it.
 ///
-/// A configuration at position r has every operation before r in it, some of those that are open at
-/// r, and a number of each class of unknown ones. Operations are linearized just in time (Lowe,
-/// "Testing for linearizability", 2017): only while the operation that returns at r is missing.
-/// That loses nothing, since whatever else comes first in an order may as well come after the
-/// return before.
+/// A configuration at position r has linearized every operation that returned before r, some of the
+/// operations open at r, and a number of operations from each class of unknown outcomes. Operations
+/// are linearized just in time (Lowe, "Testing for linearizability", 2017): only while the
+/// operation that returns at r has not been linearized. No linearization is missed, because any
+/// other operation that an order places early can be deferred until after the preceding return.
 ///
-/// A blind write that nobody sees costs nothing either, and is not chosen: when one is linearized,
-/// every other that is open could stand just before it, overwritten at once. So it becomes hidden:
-/// from then on it may count as done or may still be linearized, as it turns out. Linearizing a
-/// blind write before the operation that returns is then needed only where something sees it; else
-/// it may as well come after that return, or be hidden.
+/// The search does not branch on blind writes that no operation observes. When a blind write is
+/// linearized, every other open blind write could be placed just before it and be overwritten
+/// immediately. Such a write becomes "hidden": later, it may either count as done or still be
+/// linearized. A blind write therefore needs to be linearized before the returning operation only
+/// if some operation observes it. Otherwise it can be deferred until after that return, or hidden.
 ///
-/// Two things follow that are easily missed. A blind write of the present state is not idle: it
-/// hides others, as a delete of an absent key hides a write that was under way. And one that is
-/// hidden as it returns can still be wanted for the state that it ends: not only the present one,
-/// but any that stands if it is left out.
+/// Two consequences are easy to miss. First, a blind write of the current state is not a no-op,
+/// because it hides other writes: a delete of an absent key hides a write in flight. Second, a
+/// write that is hidden when it returns may still be needed to overwrite a state. That applies to
+/// the current state and to any state that would remain if the write were skipped.
 ///
-/// So a slot has two bits: that an update is linearized, and that an operation is free, which is an
-/// observation that is linearized or a blind write that is hidden. It is never worse to have more
-/// of the latter.
+/// Each slot therefore has two bits. One marks an update as linearized. The other marks an
+/// operation as "free", meaning a linearized observation or a hidden blind write. Having more free
+/// operations never makes a configuration worse.
 struct SearchExpansion<Model: SearchModel> {
   struct Candidate {
     var action: Int
-    /// A slot of an operation, or of a class.
+    /// The slot of an operation or, if `isOfClass` is set, of a class.
     var slot: Int
     var isOfClass: Bool
     var state: Int64
@@ -35,7 +35,8 @@ struct SearchExpansion<Model: SearchModel> {
   private(set) var candidates: [Candidate] = []
   private let firstFreeWord: Int
   private let firstClassWord: Int
-  /// Of states that no operation speaks of any more, each is as good as the other.
+  /// Replaces any state that no remaining operation refers to, since all such states are
+  /// equivalent.
   private let forgotten = UInt64(bitPattern: -1)
 
   init(_ space: SearchSpace, _ model: Model) {
@@ -60,7 +61,8 @@ struct SearchExpansion<Model: SearchModel> {
       & bit != 0
   }
 
-  /// Whether the operation that returns can have been overwritten at once by another, or left out.
+  /// Returns whether the returning operation can be skipped, because it is optional or because
+  /// another write may have overwritten it immediately.
   func mayHideReturning(_ words: [UInt64]) -> Bool {
     let returning = Int(space.returns[cursor.position])
     if !space.optional.isEmpty && space.optional[returning] { return true }
@@ -69,11 +71,13 @@ struct SearchExpansion<Model: SearchModel> {
       != 0
   }
 
-  /// Whether anything that is still to be explained can make use of the effect of the operation
-  /// that returns: needs its state, or must not find the state that would stand instead.
+  /// Returns whether any remaining operation depends on the effect of the returning operation. It
+  /// does if it needs the resulting state, or must not observe the state that would remain
+  /// otherwise.
   ///
-  /// Without it, what stands until the next update is the present state, what another operation
-  /// that is open has led to in the meantime, or a blind write that this one would have hidden.
+  /// If the returning operation is skipped, the state until the next update is one of: the current
+  /// state, the result of another open operation, or the result of a blind write that the returning
+  /// operation would have hidden.
   func isReturningOfUse(_ words: [UInt64]) -> Bool {
     let returning = Int(space.returns[cursor.position])
     if Int(space.usefulUntil[Int(space.actions[returning])]) >= cursor.position { return true }
@@ -99,14 +103,15 @@ struct SearchExpansion<Model: SearchModel> {
     model.produced(by: action).map { isExcluded($0) } ?? false
   }
 
-  /// Whether an operation that has not returned yet must not find the state.
+  /// Returns whether an operation that has not returned yet must not observe `state`.
   private func isExcluded(_ state: Int64) -> Bool {
     state >= 0 && state < Int64(space.excludedUntil.count)
       && Int(space.excludedUntil[Int(state)]) >= cursor.position
   }
 
-  /// Takes in every open observation that fits the state. An order that has it later can have it
-  /// here: it is open, and changes nothing for the others. Answers whether there was one.
+  /// Linearizes every open observation that is consistent with the current state, and returns
+  /// whether there was any. This is safe because an open observation does not affect other
+  /// operations, so an order that places it later can also place it now.
   @discardableResult
   mutating func observe(_ words: inout [UInt64]) -> Bool {
     let state = Int64(bitPattern: words[0])
@@ -126,7 +131,8 @@ struct SearchExpansion<Model: SearchModel> {
     return found
   }
 
-  /// Moves a configuration that has the returning operation to the next position.
+  /// Advances a configuration to the next position. The returning operation must already be
+  /// accounted for.
   func pass(_ words: inout [UInt64]) {
     let slot = Int(space.slots[Int(space.returns[cursor.position])])
     words[2 + slot >> 6] &= ~(1 << UInt64(slot & 63))
@@ -147,7 +153,8 @@ struct SearchExpansion<Model: SearchModel> {
     }
   }
 
-  /// Finds what may be linearized next, the returning operation first.
+  /// Fills `candidates` with the operations that may be linearized next, the returning operation
+  /// first.
   mutating func collect(_ words: [UInt64]) {
     candidates.removeAll(keepingCapacity: true)
     let returning = Int(space.returns[cursor.position])
@@ -175,22 +182,22 @@ struct SearchExpansion<Model: SearchModel> {
         let after = model.next(kind.action, after: state),
         after != state || model.isBlind(kind.action) && canHideMore(words)
       else { continue }
-      // Where an operation that must end does the same, it goes first.
+      // Prefer an open operation with the same action, because that operation has to complete.
       if candidates[..<open].contains(where: { $0.action == kind.action }) { continue }
       candidates.append(
         Candidate(action: kind.action, slot: Int(slot), isOfClass: true, state: after))
     }
   }
 
-  /// Whether a blind write is open that another one would hide.
+  /// Returns whether any open blind write is neither linearized nor hidden yet.
   private func canHideMore(_ words: [UInt64]) -> Bool {
     for word in cursor.blind.indices
     where cursor.blind[word] & ~(words[2 + word] | words[firstFreeWord + word]) != 0 { return true }
     return false
   }
 
-  /// Of open operations that do the same, only the one that returns first: in an order that has
-  /// another before it, the two can change places.
+  /// Adds the open updates to `candidates`. Among updates with the same action, only the first to
+  /// return is added, because it can swap places with any equivalent update that precedes it.
   private mutating func collectOpen(_ words: [UInt64], _ state: Int64) {
     for word in cursor.updates.indices {
       var pending = cursor.updates[word] & ~words[2 + word]
@@ -219,8 +226,9 @@ struct SearchExpansion<Model: SearchModel> {
     return false
   }
 
-  /// Makes `target` the configuration after `candidate`. False where it leads to nothing: its
-  /// effect is not needed now, and nothing open can see it before it is overwritten.
+  /// Writes the configuration that results from linearizing `candidate` to `target`. Returns false
+  /// if the step is useless: its effect is not required now, and no open operation can observe the
+  /// effect before it is overwritten.
   mutating func apply(
     _ candidate: Candidate, to words: [UInt64], into target: inout [UInt64]
   ) -> Bool {
@@ -239,7 +247,8 @@ struct SearchExpansion<Model: SearchModel> {
     let returning = Int(space.slots[Int(space.returns[cursor.position])])
     let isReturning = !candidate.isOfClass && candidate.slot == returning
     if !isReturning {
-      // Where the returning one is to be hidden, this one may come after the return.
+      // If the returning operation is to be hidden, the candidate can be deferred until after the
+      // return. This branch therefore clears the returning operation's free bit.
       target[firstFreeWord + returning >> 6] &= ~(1 << UInt64(returning & 63))
     }
     let wasSeen = observe(&target)

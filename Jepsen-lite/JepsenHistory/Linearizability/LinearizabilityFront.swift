@@ -1,6 +1,7 @@
 extension LinearizabilityChecker {
-  /// All keys of registers or counters. Each is given a slice of steps; those that are not decided
-  /// get further and larger slices in turn, until the bounds are reached or one is violated.
+  /// Checks all keys of a register or counter history. Each key first gets a small budget of steps.
+  /// Undecided keys then take turns with growing budgets, until a limit is reached or a key is
+  /// found not to be linearizable.
   func checkKeys(_ history: [HistoryOperation], _ model: Model) -> Verdict {
     let name = "linearizability of \(model.rawValue)s"
     let groups = KeyGroups(history)
@@ -24,12 +25,12 @@ extension LinearizabilityChecker {
     var slice = KeyDecision.firstSlice * 2
     while !open.isEmpty && tally.violated == nil && !deadline.isOver {
       var left: [(key: Int, decision: KeyDecision?)] = []
-      // What is undecided shares the memory.
+      // Divide the memory limit among the undecided keys.
       var share = bounds
       share.bytes /= open.count
       for position in open.indices {
         let isOver = deadline.isOver || tally.violated != nil
-        // Taken out, so that it is not copied when it goes on.
+        // Move the search out of the array so that mutating it does not trigger a copy.
         guard !isOver, var decision = open[position].decision.take() else {
           left.append(open[position])
           continue
@@ -49,13 +50,13 @@ extension LinearizabilityChecker {
   }
 }
 
-/// What the keys came to.
+/// Accumulates the per-key results into one verdict.
 private struct Tally {
   var operations: Int
   var keys: Int
   var violated: (key: Int, name: String, decision: KeyDecision)?
   var violatedCount = 0
-  /// The first key that has an operation of another model: nothing can be said of it.
+  /// The first key with an operation that the model does not support. Such a key cannot be checked.
   var foreign: KeyDecision?
   var undecided: [(key: String, why: String)] = []
   private var methods: [(name: String, keys: Int)] = []

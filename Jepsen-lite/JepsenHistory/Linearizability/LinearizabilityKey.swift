@@ -1,4 +1,5 @@
-/// One key on its way to a verdict: zones, then the two searches in slices.
+/// The linearizability check of one key. It tries the zone algorithm first, then runs the two
+/// searches in resumable slices.
 struct KeyDecision {
   enum State: Hashable { case open, linearizable, violated, givenUp }
 
@@ -7,14 +8,14 @@ struct KeyDecision {
 
   private(set) var state = State.open
   private(set) var method = ""
-  /// Why it was given up.
+  /// Why the search was abandoned.
   private(set) var reason = ""
-  /// What could not be understood.
+  /// Set if one of the key's operations could not be interpreted.
   private(set) var problem: PreparedKey.Problem?
   private(set) var prepared: PreparedKey?
-  /// Steps (positions in `prepared.steps`) that prove a violation, from the zones.
+  /// Indexes into `prepared.steps` that prove a violation found without searching.
   private(set) var proof: [Int]?
-  /// The step at whose return the search was stuck.
+  /// The step whose return the search could not get past.
   private(set) var stuckAt: Int?
   private(set) var work = 0
   private var search: RacedSearch<StepModel>?

@@ -1,42 +1,46 @@
-/// What the searches ask of a sequential object. Actions and states are numbers.
+/// The sequential specification of an object, as the searches need it. Actions and states are
+/// represented as integers.
 protocol SearchModel {
-  /// The state after the action; `nil` where it can't happen in `state`.
+  /// Returns the state after `action`, or `nil` if the action is illegal in `state`.
   mutating func next(_ action: Int, after state: Int64) -> Int64?
-  /// Never changes the state.
+  /// Returns whether `action` never changes the state.
   func isObservation(_ action: Int) -> Bool
-  /// The state that the action always leads to, if that is one.
+  /// Returns the state that `action` always produces, or `nil` if the result varies.
   func produced(by action: Int) -> Int64?
-  /// The only state in which the action can happen, if that is one.
+  /// Returns the only state in which `action` is legal, or `nil` if there is no single such state.
   func needed(by action: Int) -> Int64?
-  /// Depends on the state in another way than by `needed`.
+  /// Returns whether `action` depends on the state in a way that `needed(by:)` does not express.
   func observesAny(_ action: Int) -> Bool
-  /// The state in which alone the action can't happen, if there is one.
+  /// Returns the only state in which `action` is illegal, or `nil` if there is no single such
+  /// state.
   func excluded(by action: Int) -> Int64?
-  /// All that an action ever asks of a state is whether it is the one `needed` or `excluded`, and
-  /// all states are small numbers from 0 up.
+  /// True if states are small non-negative integers, and actions only ever compare the state with
+  /// their `needed` or `excluded` state.
   var namesStates: Bool { get }
-  /// Where this action and any other update can both happen, their order makes no difference, and
-  /// where it can happen at once, putting it first hinders no other update.
+  /// Returns true if `action` commutes with every other update: when both are legal their order
+  /// does not matter, and when `action` is legal now, applying it first blocks no other update.
   func commutes(_ action: Int) -> Bool
 }
 
 extension SearchModel {
   var namesStates: Bool { false }
   func excluded(by action: Int) -> Int64? { nil }
-  /// Possible everywhere, and always with the same end.
+  /// Returns whether `action` is a blind write: legal in every state, and always producing the same
+  /// state.
   func isBlind(_ action: Int) -> Bool {
     produced(by: action) != nil && needed(by: action) == nil && !observesAny(action)
   }
 }
 
-/// Registers and counters.
+/// The sequential specification of registers and counters.
 struct StepModel: SearchModel {
   let actions: [LinearizabilityStep.Action]
-  /// An add that answers with the sum sees how many others came before it.
+  /// Whether adds commute. They do not if any add returns the sum, because the sum reveals which
+  /// adds preceded it.
   private let canCommute: Bool
   let namesStates: Bool
 
-  /// - Parameter isCounter: the states are sums, and no numbers of values.
+  /// - Parameter isCounter: True if states are sums rather than IDs of register values.
   init(_ actions: [LinearizabilityStep.Action], isCounter: Bool) {
     self.actions = actions
     namesStates = !isCounter

@@ -1,19 +1,21 @@
-/// The operations on one key of a register or a counter, as the searches and the zones take them.
+/// The operations on one register or counter key, converted to the input of the searches and the
+/// zone algorithm.
 struct PreparedKey {
   var steps: [LinearizabilityStep] = []
-  /// The state at first.
+  /// The initial state.
   var initial: Int64 = 0
   let isCounter: Bool
 
-  /// What can't be understood. `operation` is a position in the history.
+  /// An operation that cannot be interpreted. `operation` is its index in the history.
   struct Problem: Error {
     var text: String
     var operation: Int
-    /// An operation that the model doesn't know: the history says nothing about it.
+    /// True if the model does not support this kind of operation. The history then proves nothing
+    /// about the model.
     var isForeign = false
   }
 
-  /// Leaves out what had no effect and turns values into numbers.
+  /// Drops operations that had no effect and maps values to integers.
   init(
     _ history: [HistoryOperation], _ positions: ArraySlice<Int32>, isCounter: Bool,
     initial: HistoryValue?, failedCas: LinearizabilityChecker.FailedCas
@@ -29,7 +31,7 @@ struct PreparedKey {
       let kind = history[source].kind
       if kind == .read && !isKnown { continue }
       if history[source].outcome == .mismatch {
-        // Of another operation, `ok: false` says that it did not happen.
+        // For anything but a cas, `ok: false` means that the operation did not take effect.
         if kind != .cas || failedCas == .ignored { continue }
       }
       let action =
@@ -89,8 +91,8 @@ struct PreparedKey {
       isForeign: true)
   }
 
-  /// An unknown write whose value nobody ever saw explains nothing, unless a cas that found
-  /// something else needs it.
+  /// Removes writes with an unknown outcome whose value was never observed, since they cannot
+  /// explain any result. Removes nothing if the key has a failed cas, which may need such a write.
   private mutating func dropUnobserved(valueCount: Int) {
     var observed = [Bool](repeating: false, count: valueCount + 1)
     observed[0] = true
@@ -113,7 +115,7 @@ struct PreparedKey {
     }
   }
 
-  /// Laid out for the searches, with the actions that they go by.
+  /// Builds the search space for `steps` and the model that interprets its actions.
   func space() -> (SearchSpace, StepModel) { Self.space(steps, isCounter: isCounter) }
 
   static func space(

@@ -1,14 +1,15 @@
-/// How a search ended.
+/// The result of a finished search.
 enum SearchEnd: Hashable, Sendable {
   case linearizable
-  /// No order explains the operations that began before the return of this one.
+  /// The operations that started before the return of operation `stuckAt` cannot be linearized.
   case violated(stuckAt: Int)
-  /// The bound on its memory was reached.
+  /// The search reached its memory limit.
   case outOfMemory
 }
 
-/// Just-in-time linearization: all configurations of one position, then all of the next. Needs
-/// memory for two positions only, and says which return has no explanation.
+/// Just-in-time linearization: expands all configurations at one position before moving to the
+/// next. It keeps only two positions in memory, and identifies the first return that cannot be
+/// explained.
 struct BreadthFirstSearch<Model: SearchModel> {
   private var expansion: SearchExpansion<Model>
   private var frontier: ConfigurationStore
@@ -29,7 +30,7 @@ struct BreadthFirstSearch<Model: SearchModel> {
 
   var position: Int { expansion.cursor.position }
 
-  /// Goes on for about `steps` steps; `nil`: not done.
+  /// Runs for about `steps` steps. Returns `nil` if the search has not finished.
   mutating func run(steps: Int, maximumBytes: Int) -> SearchEnd? {
     let limit = work + steps
     let positions = expansion.space.returns.count
@@ -37,7 +38,8 @@ struct BreadthFirstSearch<Model: SearchModel> {
       while at < frontier.count {
         if work >= limit { return nil }
         if frontier.load(at, into: &base) { expand() }
-        // A position with very many configurations must not outgrow the bound before it ends.
+        // Check the limit after every expansion, because a single position can have enough
+        // configurations to exceed it.
         if frontier.bytes + next.bytes > maximumBytes { return .outOfMemory }
         at += 1
       }
@@ -80,8 +82,8 @@ struct BreadthFirstSearch<Model: SearchModel> {
   }
 }
 
-/// Depth-first search with a memory of the configurations already met (Wing and Gong, 1993; Lowe,
-/// 2017). Quick where there are many orders.
+/// Depth-first search that memoizes visited configurations (Wing and Gong, 1993; Lowe, 2017). It is
+/// fast when many valid linearizations exist.
 struct DepthFirstSearch<Model: SearchModel> {
   private var expansion: SearchExpansion<Model>
   private var seen: ConfigurationStore
@@ -140,7 +142,7 @@ struct DepthFirstSearch<Model: SearchModel> {
       if !expansion.isReturningOfUse(base) { return }
     }
     expansion.collect(base)
-    // The returning operation goes on the stack last, and so is tried first.
+    // Push the returning operation last, so that it is tried first.
     for index in expansion.candidates.indices.reversed() {
       work += 1
       guard expansion.apply(expansion.candidates[index], to: base, into: &made),
@@ -151,7 +153,7 @@ struct DepthFirstSearch<Model: SearchModel> {
   }
 }
 
-/// Both searches over one key, turn by turn: whichever ends first has decided.
+/// Alternates between the two searches on one key. The first to finish decides the result.
 struct RacedSearch<Model: SearchModel> {
   private var breadth: BreadthFirstSearch<Model>?
   private var depth: DepthFirstSearch<Model>?
@@ -167,7 +169,7 @@ struct RacedSearch<Model: SearchModel> {
     case outOfMemory
   }
 
-  /// Goes on for about `steps` steps; `nil`: not decided.
+  /// Runs for about `steps` steps. Returns `nil` if there is no decision yet.
   mutating func run(steps: Int, maximumBytes: Int) -> Decision? {
     guard breadth != nil || depth != nil else { return .outOfMemory }
     let share = breadth != nil && depth != nil ? max(1, steps / 2) : steps

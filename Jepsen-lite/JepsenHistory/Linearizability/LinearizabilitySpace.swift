@@ -1,59 +1,64 @@
-/// The operations of one key, laid out for the searches. All of it is fixed before they begin.
+/// The operations of one key, indexed for the searches. Immutable once built.
 ///
-/// Time is counted in returns: position r is the moment just before the r-th return. An operation
-/// with a known outcome is open from the first position after its call to its own return, and has a
-/// slot for that time: slots are used again, so that there are only as many as operations are open
-/// at once. Operations with unknown outcomes never return. Those that do the same form a class, and
-/// a configuration only counts how many of a class took effect: they stand for each other, and the
-/// earliest goes first since it is the least bound.
+/// Time is measured in returns: position r is the moment just before the r-th return. An operation
+/// with a known outcome is open from the first position after its call until its own return, and
+/// occupies a slot during that time. Slots are reused, so their number equals the maximum number of
+/// concurrently open operations.
+///
+/// Operations with unknown outcomes never return. They are grouped into classes by action, and a
+/// configuration only counts how many operations of each class have taken effect. The members of a
+/// class are interchangeable, and the earliest is used first because it is the least constrained.
 struct SearchSpace: Sendable {
   struct Input: Sendable {
     var action: Int32
     var start: UInt64
-    /// `nil`: unknown outcome.
+    /// `nil` if the outcome is unknown.
     var end: UInt64?
-    /// It happened by its end, or never.
+    /// If true, the operation either took effect before `end` or never did.
     var isOptional = false
   }
 
   struct Class: Sendable {
     var action: Int
-    /// From which positions on the members may take effect, rising.
+    /// For each member, the first position at which it may take effect, in ascending order.
     var born: [Int32]
-    /// The positions at which something may still make use of it: none outside.
+    /// `first...last` is the range of positions at which another operation can depend on this
+    /// class.
     var first: Int
     var last: Int
     var slot = 0
   }
 
   let actions: [Int32]
-  /// Operations with known outcomes in the order of their returns.
+  /// Operations with known outcomes, sorted by return time.
   let returns: [Int32]
-  /// By operation: its place in `returns`; -1 where the outcome is unknown.
+  /// For each operation, its index in `returns`, or -1 if its outcome is unknown.
   let returnPosition: [Int32]
   let slots: [Int32]
   let slotCount: Int
-  /// Operations with known outcomes in the order of their calls, and where those of each position
-  /// begin.
+  /// Operations with known outcomes, sorted by call time. `openedFrom[r]` is the index in `opened`
+  /// of the first operation that opens at position r.
   let opened: [Int32]
   let openedFrom: [Int32]
-  /// By operation: it may be left out. Empty where none may.
+  /// For each operation, whether it may be skipped. Empty if no operation is optional.
   let optional: [Bool]
   let classes: [Class]
   let classSlotCount: Int
-  /// By action: the last position at which an operation may need the state that it leads to.
+  /// For each action, the last position at which an operation may need the state that the action
+  /// produces.
   let usefulUntil: [Int32]
-  /// By state: the last position at which an operation speaks of it. Empty where the model's states
-  /// aren't small numbers that operations name.
+  /// For each state, the last position at which an operation refers to it. Empty unless the model's
+  /// `hasSymbolicStates` is true.
   let mentionedUntil: [Int32]
-  /// By state: the last position at which an operation must not find it.
+  /// For each state, the last position at which some operation must not observe that state.
   let excludedUntil: [Int32]
-  /// Class numbers by first and by last position.
+  /// Class numbers, sorted by first position (`births`) and by last position (`deaths`).
   let births: [(position: Int, number: Int)]
   let deaths: [(position: Int, number: Int)]
 
   var slotWords: Int { (slotCount + 63) / 64 }
-  /// State, position, two bits for each slot, a count for each class.
+  /// Words per configuration: the state, the position, two bits per slot, and one count per class
+  /// slot.
   var stride: Int { 2 + slotWords * 2 + classSlotCount }
 
   init<Model: SearchModel>(_ input: [Input], model: Model) {
@@ -73,7 +78,7 @@ struct SearchSpace: Sendable {
     let positions = timeline.returns.count
     births = classes.indices.map { (classes[$0].first, $0) }.sorted { $0 < $1 }
     deaths = classes.indices.map { (classes[$0].last, $0) }.sorted { $0 < $1 }
-    // Slots for the classes, as for the operations.
+    // Assign reusable slots to the classes, in the same way as to operations.
     var free: [Int] = []
     var count = 0
     var born = 0
@@ -98,15 +103,15 @@ struct SearchSpace: Sendable {
   }
 }
 
-/// Calls and returns in order of time.
+/// The calls and returns of a key's operations, sorted by time.
 struct Timeline {
   var returns: [Int32] = []
   var returnPosition: [Int32]
-  /// By operation: the first position after its call.
+  /// For each operation, the first position after its call.
   var born: [Int32]
   var opened: [Int32] = []
   var openedFrom: [Int32]
-  /// All operations by their call.
+  /// All operations, sorted by call time.
   var calls: [Int32]
 
   init(_ input: [SearchSpace.Input]) {
@@ -124,7 +129,7 @@ struct Timeline {
     var position = 0
     for operation in calls {
       let start = input[Int(operation)].start
-      // Closed intervals: at one instant the calls come first.
+      // Intervals are closed, so a call sorts before a return with the same timestamp.
       while position < returns.count, let end = input[Int(returns[position])].end, end < start {
         position += 1
       }

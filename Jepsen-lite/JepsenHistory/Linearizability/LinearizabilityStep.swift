@@ -1,10 +1,11 @@
-/// An operation as the search sees it: values are small numbers, 0 stands for absent.
+/// An operation in the form that the search uses. Values are mapped to small integers; 0 means
+/// absent.
 struct LinearizabilityStep: Sendable {
   enum Action: Hashable, Sendable {
     case read(Int64)
     case write(Int64)
     case compareAndSet(expected: Int64, new: Int64)
-    /// A cas that found something else.
+    /// A failed cas: the register held a value other than `from`.
     case differs(from: Int64)
     case add(Int64)
     case addGiving(Int64, sum: Int64)
@@ -12,12 +13,12 @@ struct LinearizabilityStep: Sendable {
 
   var action: Action
   var start: UInt64
-  /// `nil`: unknown outcome.
+  /// `nil` if the outcome is unknown.
   var end: UInt64?
-  /// The position in the history.
+  /// Index of the operation in the history.
   var source: Int
 
-  /// The state after this step; `nil` where it can't happen in `state`.
+  /// Returns the state after this step, or `nil` if the step is illegal in `state`.
   func next(after state: Int64) -> Int64? { action.next(after: state) }
 }
 

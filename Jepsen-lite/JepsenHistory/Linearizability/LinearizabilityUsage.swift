@@ -1,15 +1,17 @@
-/// From when and until when states and operations with unknown outcomes can matter.
+/// Computes the range of positions in which each state, and each operation with an unknown outcome,
+/// can affect the search.
 ///
-/// One that always leads to the same state v explains something only while an operation that needs
-/// v is open, or one that depends on the state in another way. Outside of that time its class needs
-/// no position in a configuration.
+/// An operation that always produces state v matters only while another operation is open that
+/// needs v or that depends on the state in some other way. Outside that range, its class needs no
+/// slot in a configuration.
 struct StateUsage {
   private(set) var classes: [SearchSpace.Class] = []
   private(set) var usefulUntil: [Int32]
   private(set) var mentionedUntil: [Int32] = []
   private(set) var excludedUntil: [Int32] = []
 
-  /// By state: the first and the last position at which an operation that needs it is open.
+  /// For each state, the first and last position at which an operation that needs the state is
+  /// open.
   private var uses: [Int64: (first: Int, last: Int)] = [:]
   private var anyUse = (first: Int.max, last: -1)
 
@@ -68,7 +70,8 @@ struct StateUsage {
     for (number, state) in needed.enumerated() {
       if let state { uses[state] = Self.widen(uses[state], classes[number].first, -1) }
     }
-    // What an unknown cas needs is of use for as long as what it leads to is.
+    // A cas with an unknown outcome keeps its expected state useful for as long as its new state is
+    // useful. Iterate to a fixed point.
     var changed = true
     while changed {
       changed = false

@@ -1,12 +1,13 @@
-/// Numbers for values, from 1 up in the order in which they are first met.
+/// Interns values: assigns each distinct value a number, counting from 1 in order of first
+/// appearance.
 ///
-/// Nearly all values are integers or texts of at most 15 bytes. Those are packed into two words and
-/// looked up by them, without a hash of the text's characters.
+/// Nearly all values are integers or strings of at most 15 bytes. These are packed into two words
+/// that serve as the lookup key, which avoids hashing the string's characters.
 struct ValueNumbers {
   private struct Position {
     var low: UInt64 = 0
     var high: UInt64 = 0
-    /// 0: nothing here.
+    /// 0 marks an empty bucket.
     var number: Int64 = 0
   }
 
@@ -78,9 +79,9 @@ struct ValueNumbers {
   }
 }
 
-/// The operations of a history by key, as positions in it: nothing is copied.
+/// Groups the operations of a history by key. Stores indexes into the history instead of copies.
 struct KeyGroups {
-  /// In order of their names.
+  /// The distinct keys, in byte order.
   private(set) var keys: [String] = []
   private var numbers: [Int32] = []
   private var from: [Int] = []
@@ -120,6 +121,6 @@ struct KeyGroups {
     }
   }
 
-  /// Positions in the history of the operations on `keys[key]`.
+  /// Returns the history indexes of the operations on `keys[key]`.
   func operations(of key: Int) -> ArraySlice<Int32> { numbers[from[key]..<from[key + 1]] }
 }

@@ -1,5 +1,5 @@
 extension KeyDecision {
-  /// Few operations of a violated key that no order explains by themselves.
+  /// Returns a small set of the key's operations that is not linearizable on its own.
   func witness(
     _ key: String, _ history: [HistoryOperation], _ bounds: LinearizabilityChecker.Bounds
   ) -> Witness? {

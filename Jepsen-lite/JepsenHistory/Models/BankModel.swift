@@ -1,16 +1,16 @@
-/// Transfers between the accounts of one record.
+/// Checks transfers between accounts that are stored in one record.
 ///
-/// Fields: `transfer` has `from`, `to` and `amount` in `value`; a `read` has all balances in
-/// `value` as a `.map`; a `write` with a `.map` sets all balances. Each key is a bank of its own.
-/// At first it holds `initial` where that is given. Else nothing is known of the balances but what
-/// the first read to end found, less some of the transfers that had begun by then.
+/// A `transfer` has `from`, `to` and `amount` in `value`. A `read` has all balances in `value` as a
+/// `.map`, and a `write` of a `.map` sets all balances. Each key is a separate bank. The bank
+/// starts with `initial` if that is given. Otherwise the possible initial balances are derived from
+/// the first read to complete, by reversing subsets of the transfers that had started by then.
 ///
-/// The total of every read is compared first. Then the bank is a register of states on which
-/// transfers are functions, and the searches decide. Where balances may not be below 0, a transfer
-/// that would make one so can't happen.
+/// The check first compares the totals of all reads. It then runs the searches, treating the bank
+/// as a register whose state each transfer transforms. If negative balances are forbidden, a
+/// transfer that would produce one is illegal.
 final class BankModel: SearchModel {
   static let name = "linearizability of banks"
-  /// So many starts are tried where the initial balances aren't known.
+  /// Maximum number of candidate initial states when the initial balances are unknown.
   private static let startLimit = 4096
 
   private enum Action: Hashable {
@@ -24,7 +24,7 @@ final class BankModel: SearchModel {
   private var accounts: [ExactText: Int] = [:]
   private var names: [String] = []
   private let allowsNegative: Bool
-  /// By state: the balances of all accounts.
+  /// For each state number, the balances of all accounts.
   private var states: [[Int64]] = []
   private var numbers: [[Int64]: Int64] = [:]
   private var actions: [Action] = []
@@ -87,7 +87,8 @@ final class BankModel: SearchModel {
     _ history: [HistoryOperation], _ positions: [Int], _ input: [SearchSpace.Input],
     _ starts: [Int64], stuckAt: Int, _ bounds: LinearizabilityChecker.Bounds
   ) -> ModelFinding {
-    // An update that may be left out has a number of its own.
+    // Give each update a second action number, used when the witness reducer drops the update and
+    // it becomes optional.
     var dropped: [Int32?] = []
     for action in actions.indices {
       if case .read = actions[action] {
@@ -112,7 +113,7 @@ final class BankModel: SearchModel {
       because: "No order of these that respects their times explains what they found.")
   }
 
-  // MARK: Reading the history
+  // MARK: Parsing operations
 
   private func nameAccounts(_ operation: HistoryOperation) throws {
     switch (operation.kind, operation.value) {
@@ -184,7 +185,8 @@ final class BankModel: SearchModel {
 
   // MARK: Totals
 
-  /// Money is neither made nor lost: without writes every read finds the same total.
+  /// Checks that money is conserved: if the history has no writes, every read must see the same
+  /// total.
   private func totals(
     _ history: [HistoryOperation], _ positions: [Int], _ initial: HistoryValue?
   ) throws -> ModelOutcome? {
@@ -212,9 +214,11 @@ final class BankModel: SearchModel {
     return nil
   }
 
-  /// What the bank may have held at first, from the read that ended first: less any transfers that
-  /// had begun when it ended, and surely less those that had ended when it began. `nil`: too many.
-  /// `isFree`: the input is only a part, and what came before it is not known.
+  /// Derives the possible initial states from the first read to complete. Transfers that ended
+  /// before that read started are always reversed. Other transfers that started before the read
+  /// ended may or may not be reversed. Returns `nil` if there are too many candidates.
+  ///
+  /// - Parameter isFree: True if `input` is a subhistory and the operations before it are unknown.
   private func starts(_ input: [SearchSpace.Input], isFree: Bool = false) throws -> [Int64]? {
     var first: SearchSpace.Input?
     for operation in input {
@@ -244,7 +248,7 @@ final class BankModel: SearchModel {
     return possible.sorted { $0.lexicographicallyPrecedes($1) }.map { state($0) }
   }
 
-  // MARK: The sequential bank
+  // MARK: Sequential specification
 
   func next(_ action: Int, after state: Int64) -> Int64? {
     switch actions[action] {
@@ -275,13 +279,15 @@ final class BankModel: SearchModel {
     if case .read(let state) = actions[action] { state } else { nil }
   }
 
-  /// A transfer makes use of whatever state an unknown write led to.
+  /// True for transfers, because a transfer depends on any state that a write with an unknown
+  /// outcome may have produced.
   func observesAny(_ action: Int) -> Bool {
     if case .transfer = actions[action] { true } else { false }
   }
 
-  /// Only sums count. Where no balance may be below 0: a transfer that is possible at once leaves
-  /// the same balances, before or after another.
+  /// Transfers commute because balances are sums. This also holds if negative balances are
+  /// forbidden: a transfer that is legal now yields the same balances before or after another
+  /// transfer.
   func commutes(_ action: Int) -> Bool {
     guard !hasWrites, case .transfer(_, _, let amount) = actions[action] else { return false }
     return allowsNegative || amount >= 0

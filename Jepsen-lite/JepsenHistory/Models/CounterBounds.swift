@@ -1,14 +1,17 @@
-/// A quick check of counters before the search.
+/// A fast bounds check for counters that runs before the search.
 ///
-/// Whatever is read lies between the sum that must be there (adds that ended before, and of those
-/// that may be there all that subtract) and the sum that can be there. So does the sum that an add
-/// answers with, itself included.
+/// Every value read must lie between two bounds. Both include all adds that ended before the read
+/// started. Among the other adds that may have taken effect, the lower bound includes the negative
+/// ones and the upper bound the positive ones. The same bounds apply to the sum that an add
+/// returns, which includes that add itself.
 enum CounterBounds {
-  /// The first step that breaks its bounds, with those that set the bound it breaks.
+  /// Returns the first step whose result is out of bounds, and the steps that determine the
+  /// violated bound.
   static func violation(
     _ steps: [LinearizabilityStep], initial: Int64
   ) -> (step: Int, cause: [Int])? {
-    /// Adds by start, and those with a known outcome by end, each with the sums up to it.
+    /// All adds sorted by start, and adds with a known outcome sorted by end. Prefix sums of both
+    /// lists are computed below.
     var begun: [(time: UInt64, delta: Int64, step: Int)] = []
     var ended: [(time: UInt64, delta: Int64, step: Int)] = []
     for (number, step) in steps.enumerated() {
@@ -39,10 +42,10 @@ enum CounterBounds {
       var low = Int128(initial) + endedUp[must] + begunDown[may]
       var high = Int128(initial) + endedDown[must] + begunUp[may]
       if case .addGiving(let delta, _) = step.action {
-        // It is among those that may be there, and surely is.
+        // The add itself was counted as possibly applied, but its own result certainly includes it.
         if delta > 0 { low += Int128(delta) } else { high += Int128(delta) }
       }
-      // Beyond 64 bits a counter may start again from the other side: the search decides.
+      // A counter that overflows 64 bits may wrap around, so leave this step to the search.
       guard low >= Int128(Int64.min), high <= Int128(Int64.max) else { continue }
       if Int128(seen) < low || Int128(seen) > high {
         let cause =
@@ -64,7 +67,7 @@ enum CounterBounds {
     return sums
   }
 
-  /// How many lie before the first time that isn't `isWithin`.
+  /// Returns the number of leading adds whose time satisfies `isWithin`, by binary search.
   private static func count(
     _ adds: [(time: UInt64, delta: Int64, step: Int)], _ isWithin: (UInt64) -> Bool
   ) -> Int {
@@ -77,8 +80,8 @@ enum CounterBounds {
     return low
   }
 
-  /// Whether some sum that was found can't be, given the start or the one found before it.
-  /// `initial` is `nil` where it is not known.
+  /// Returns whether any observed sum is impossible, given the initial value or an earlier observed
+  /// sum. `initial` is `nil` if the initial value is unknown.
   static func isBroken(
     in part: [SearchSpace.Input], _ model: StepModel, initial: Int64?
   ) -> Bool {
@@ -103,7 +106,8 @@ enum CounterBounds {
 
   private static let manySums = 6
 
-  /// What can have been added after `early`, or at all, and before `late`.
+  /// Returns bounds on the amount added between `early` and `late`. If `early` is `nil`, counts
+  /// from the start of the history.
   private static func added(
     in part: [SearchSpace.Input], _ model: StepModel, after early: SearchSpace.Input?,
     _ late: SearchSpace.Input, _ end: UInt64

@@ -1,18 +1,18 @@
 internal import KVBase
 
-/// Seeded histories that show how fast the checks decide.
+/// Benchmarks the checkers on histories generated from a seed.
 package enum HistoryBench {
   // MARK: Generators
 
-  /// What clients of a correct register would record: each operation takes effect at one moment
-  /// between its start and its end.
+  /// Parameters for generating the history of a correct register, in which each operation takes
+  /// effect at one instant between its start and its end.
   package struct Load: Sendable {
     package var operations = 1_000_000
     package var clients = 32
     package var seed: UInt64 = 1
-    /// 0: every value is written once.
+    /// Number of distinct values to write; 0 makes every written value unique.
     package var distinctValues: UInt64 = 0
-    /// Of 1,000 operations.
+    /// `unknown`, `reads` and `compareAndSets` are rates per 1,000 operations.
     package var unknown: UInt64 = 2
     package var reads: UInt64 = 500
     package var compareAndSets: UInt64 = 150
@@ -31,11 +31,11 @@ package enum HistoryBench {
     history.reserveCapacity(load.operations)
     var state: HistoryValue?
     var written: UInt64 = 0
-    /// What each client will begin next.
+    /// For each client, the start time of its next operation.
     var nextStart: [UInt64] = (0..<load.clients).map { _ in random.below(1_000) }
-    /// By effect: begun, and not yet effective.
+    /// Operations that have started but not yet taken effect, sorted by effect time, latest first.
     var waiting: [Pending] = []
-    /// What a client last saw, which is what it expects in a cas.
+    /// For each client, the last value it saw. Its next cas expects this value.
     var lastSeen: [HistoryValue?] = Array(repeating: nil, count: load.clients)
     func complete(until time: UInt64) {
       while let first = waiting.last, first.effect <= time {
@@ -71,7 +71,8 @@ package enum HistoryBench {
       operation.startNanoseconds = start
       operation.endNanoseconds = isUnknown ? nil : start + duration
       operation.outcome = isUnknown ? .unknown : .ok
-      // An unknown one takes effect much later, or never: long after its client went on.
+      // An operation with an unknown outcome may take effect long after its client has moved on, or
+      // never.
       let effect = start + 1 + (isUnknown ? random.below(1_000_000) : random.below(duration - 1))
       if isUnknown && random.chance(1, in: 2) {
         if operation.kind != .read { history.append(operation) }
@@ -106,7 +107,8 @@ package enum HistoryBench {
     return operation
   }
 
-  /// A correct history but for one read, in its middle, of a value that had long been overwritten.
+  /// Generates a correct history, then makes one read in the middle return a value that was
+  /// overwritten long before.
   package static func violated(_ load: Load) -> [HistoryOperation] {
     var history = register(load)
     var old: HistoryValue?
@@ -122,8 +124,8 @@ package enum HistoryBench {
     return history
   }
 
-  /// Repeated values, many unknown outcomes, 5 processes at a time. Half of them have one read or
-  /// cas changed, which makes most of those impossible.
+  /// Generates a history with repeated values, many unknown outcomes and 5 concurrent processes. In
+  /// half of the histories one read or cas is altered, which usually breaks linearizability.
   package static func hard(seed: UInt64, operations: Int = 100) -> [HistoryOperation] {
     var random = SeededRandom(seed: seed)
     var load = Load()
@@ -152,8 +154,8 @@ package enum HistoryBench {
 
   // MARK: Runs
 
-  /// Lines of text: what was decided, by what, in which time. `which`: `hot`, `repeated`,
-  /// `violated`, `hard` or `all`.
+  /// Runs the benchmarks and returns one line for each, with the verdict, the algorithm and the
+  /// elapsed time. `which` is `hot`, `repeated`, `violated`, `hard` or `all`.
   package static func run(_ which: String = "all", hardHistories: Int = 1_000) -> [String] {
     var lines: [String] = []
     var load = Load()

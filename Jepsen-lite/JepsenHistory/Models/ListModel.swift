@@ -1,16 +1,18 @@
-/// Lists that are only appended to.
+/// Checks append-only lists.
 ///
-/// Fields: `append` has the element in `value`; a `read` has the whole list in `value` as a
-/// `.list`, absent being empty. Each key is a list of its own.
+/// An `append` has the element in `value`. A `read` has the whole list in `value` as a `.list`; an
+/// absent key is an empty list. Each key is a separate list.
 ///
-/// Where no element is appended twice the decision is direct. All lists that were read are states
-/// of one list that only grows, so each is a beginning of the longest one. That fixes the order:
-/// the append of the i-th element of the longest has rank 2i, a read of i elements rank 2i + 1, and
-/// an acknowledged append that no read found comes after all of them. Operations of one rank are
-/// reads that found the same, or appends after the last read, and may stand in any order: the rest
-/// is `RankedOrder`. An append with an unknown outcome that was found has happened and has no end;
-/// one that was not found may never have happened. The work is linear in what was read, but for
-/// sorting. Where elements repeat, the searches decide.
+/// If no element is appended twice, no search is needed. The list only grows, so every list read
+/// must be a prefix of the longest one. That fixes the order: the append of the i-th element of the
+/// longest list has rank 2i, a read of i elements has rank 2i + 1, and an acknowledged append that
+/// no read saw ranks after all of them. Operations of equal rank are reads of the same list, or
+/// appends after the last read, and may occur in any order. `RankedOrder` then checks the ranks
+/// against real time.
+///
+/// An append with an unknown outcome whose element was read took effect, but has no end time. If
+/// its element was never read, it may never have taken effect. Apart from sorting, the cost is
+/// linear in the total size of the reads. If elements repeat, `ListSearch` decides instead.
 enum ListModel {
   static let name = "linearizability of lists"
 
@@ -32,7 +34,7 @@ enum ListModel {
     _ deadline: Deadline
   ) -> ModelOutcome {
     let method = "order of the elements"
-    /// By element: its append.
+    /// Maps each element to the history index of its append.
     var appends: [HistoryValue: Int] = [:]
     var refused: [HistoryValue: Int] = [:]
     var reads: [(source: Int, elements: [HistoryValue])] = []
@@ -127,7 +129,7 @@ enum ListModel {
       method: method)
   }
 
-  /// Where two lists part.
+  /// Formats the elements around the first position at which two lists differ.
   private static func difference(_ one: [HistoryValue], _ other: [HistoryValue]) -> String {
     var position = 0
     while position < one.count && position < other.count && one[position] == other[position] {

@@ -1,17 +1,19 @@
-/// Lists in which elements repeat.
+/// The search model for append-only lists with repeated elements.
 ///
-/// All lists that were read begin the longest one, so a state is how much of that there is so far:
-/// an append is possible where its element comes next, or anything once all of it is there.
+/// Every list read is a prefix of the longest one, so a state is the length of the prefix built so
+/// far. An append is legal if its element comes next in the longest list. Once that list is
+/// complete, any append is legal.
 struct ListSearch: SearchModel {
   private enum Action {
-    /// The positions at which the element comes next stand in `longest`; -1: in none of them.
+    /// Appends the element with this number, as used in `longest`. -1 is any element that `longest`
+    /// does not contain.
     case append(Int)
     case read(Int64)
   }
 
   private var actions: [Action] = []
   private var longest: [Int] = []
-  /// So much of `longest` is known.
+  /// Length of the prefix of `longest` that is known.
   private var limit = Int.max
 
   func next(_ action: Int, after state: Int64) -> Int64? {
@@ -86,7 +88,8 @@ struct ListSearch: SearchModel {
     _ bounds: LinearizabilityChecker.Bounds
   ) -> ModelFinding {
     var model = self
-    // An append that may be left out has a number of its own.
+    // Give each append a second action number, used when the witness reducer drops the append and
+    // it becomes optional.
     var dropped: [Int32?] = []
     for action in actions {
       if case .append = action {
@@ -117,8 +120,8 @@ struct ListSearch: SearchModel {
     needed(by: Int(input.action)).map { Int($0) }
   }
 
-  /// Reads that tell more of the order than those that had begun: the one that tells least, and
-  /// the one that tells most.
+  /// Among the reads that returned a longer list than any operation in `begun`, returns the
+  /// shortest and the longest.
   private func later(_ input: [SearchSpace.Input], _ begun: [Int]) -> [Int] {
     let most = begun.reduce(0) { max($0, count(input[$1]) ?? 0) }
     let more = input.indices.filter { count(input[$0]) ?? 0 > most }
@@ -127,7 +130,8 @@ struct ListSearch: SearchModel {
     return first == last ? [first] : [first, last]
   }
 
-  /// The last to begin, in growing number, each with a read that tells the order.
+  /// Returns candidate witnesses: increasingly large sets of the most recently started operations,
+  /// each combined with a read from `later` that reveals the element order.
   private func seeds(
     _ input: [SearchSpace.Input], _ begun: [Int], _ later: [Int]
   ) -> [[Int]] {
@@ -143,7 +147,7 @@ struct ListSearch: SearchModel {
     return seeds
   }
 
-  /// The states from which the first read to end can be reached.
+  /// Returns the initial states from which the first read to complete in `part` is reachable.
   private func starts(_ part: [SearchSpace.Input]) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where count(input) != nil {
@@ -156,7 +160,8 @@ struct ListSearch: SearchModel {
     return (max(0, found - appends)...found).map { Int64($0) }
   }
 
-  /// Of the order, only what a read of the part found.
+  /// Returns a copy of the model that knows the element order only as far as the reads in `part`
+  /// reveal it.
   private func knowing(_ part: [SearchSpace.Input]) -> ListSearch {
     var model = self
     model.limit = part.reduce(0) { max($0, count($1) ?? 0) }

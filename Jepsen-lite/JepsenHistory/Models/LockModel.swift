@@ -1,17 +1,18 @@
-/// Locks with fencing tokens.
+/// Checks locks with fencing tokens.
 ///
-/// Fields: `acquire` has its token in `result`; `release` may have it in `result` too; a guarded
-/// `write` has the token that it was made with in `result`. Each key is a lock of its own, and the
-/// writes that it guards are on the same key.
+/// An `acquire` has its token in `result`, and a `release` may have it there too. A guarded `write`
+/// has the token it used in `result`. Each key is a separate lock, and the writes that the lock
+/// guards use the same key. The rules are:
 ///
-/// - No token is handed out twice, and an acquire that begins after another ended has a higher one.
-///   (Where locks have no tokens, nothing is asked of them.)
-/// - From the end of an acquire to the start of its holder's release no other process acquires: an
-///   acquire that began and ended in between is a contradiction, unless the lease had run out by
-///   its end (counted from the start of the holder's acquire). A release with an unknown outcome
-///   may take effect at any time later: without a token it may be what ends a later holding of its
-///   process, of which nothing is said then.
-/// - A guarded write with a token below one that was used before it began must have been refused.
+/// - No token is issued twice, and an acquire that starts after another has ended gets a higher
+///   token. This rule is skipped for locks without tokens.
+/// - No other process acquires the lock between the end of an acquire and the start of the holder's
+///   release. An acquire that starts and ends in that interval is a violation, unless the lease had
+///   expired by its end. The lease counts from the start of the holder's acquire. A release with an
+///   unknown outcome may take effect at any later time. If it has no token, it may end any later
+///   hold by the same process, so those holds are not checked.
+/// - A guarded write must be refused if its token is lower than a token used before the write
+///   started.
 enum LockModel {
   static let name = "locks with fencing"
   private static let method = "order of the tokens"
@@ -24,10 +25,10 @@ enum LockModel {
     var token: Int64?
   }
 
-  /// When a process may have given up the lock.
+  /// The times at which one process may have released the lock.
   private struct Releases {
     var starts: [UInt64] = []
-    /// The first of those without a token whose outcome is not known.
+    /// Start time of the earliest release that has no token and an unknown outcome.
     var firstUnknown = UInt64.max
   }
 
@@ -104,7 +105,7 @@ enum LockModel {
     return nil
   }
 
-  /// A use that began after another with a higher token ended.
+  /// Finds an operation that started after another operation with a higher token had ended.
   private static func overtaken(
     _ uses: [Use]
   ) -> (positions: [Int], earlier: Int64, later: Int64)? {
@@ -141,9 +142,9 @@ enum LockModel {
     }
   }
 
-  /// Each holder's span is held against the acquires that began in it. A span that reaches further
-  /// than all before it is the only one that need be looked at: if it is not over, any acquire by
-  /// another process within it is a contradiction.
+  /// Checks mutual exclusion by comparing each interval in which the lock is held with the acquires
+  /// that started in it. Only the interval that ends last needs to be examined: an acquire by
+  /// another process that lies entirely within it is a violation.
   private static func exclusion(
     _ acquires: [Use], _ releases: [Int: Releases], _ lease: UInt64?
   ) -> ModelOutcome? {
@@ -154,8 +155,9 @@ enum LockModel {
     }
     let spans = acquires.map { acquire in
       let own = releases[acquire.process] ?? Releases()
-      // A release that began before this acquire ended may be of an earlier holding; one that began
-      // within it can only be late, and is taken as the end to be safe.
+      // A release that started before this acquire ended may belong to an earlier hold. One that
+      // started during the acquire can only be delayed, and conservatively counts as the end of
+      // this hold.
       let first = own.starts.countSorted { $0 < acquire.start }
       let isDoubtful = own.firstUnknown < acquire.start
       let release = isDoubtful ? 0 : first < own.starts.count ? own.starts[first] : UInt64.max
@@ -165,7 +167,7 @@ enum LockModel {
     }.sorted { ($0.from, $0.holder.source) < ($1.from, $1.holder.source) }
     let begun = acquires.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
     var next = 0
-    /// The two spans, of different processes, that reach furthest.
+    /// The two intervals that end last, from different processes.
     var furthest: [Span] = []
     for acquire in begun {
       while next < spans.count && spans[next].from < acquire.start {

@@ -1,18 +1,18 @@
-/// What one key, or one history, comes to under a model.
+/// The result of checking one key, or one whole history, against a model.
 enum ModelOutcome {
   case fine(method: String)
   case violated(ModelFinding, method: String)
   case undecided(String)
-  /// The history can't be understood.
+  /// The history cannot be interpreted.
   case invalid(String)
 }
 
-/// A violation: what it is, and the positions in the history that show it.
+/// A violation: its description and the history indexes of the operations that demonstrate it.
 struct ModelFinding {
   var text: String
   var operations: [Int]
   var explanation: [String] = []
-  /// Nothing more need be left out, or can be.
+  /// True if no further operations need to be, or can be, removed from the witness.
   var isReduced = false
 }
 
@@ -24,7 +24,8 @@ extension ModelOutcome {
       ModelFinding(text: text, operations: operations, explanation: explanation), method: method)
   }
 
-  /// Decides each key for itself and puts one verdict together: that of the first violated key.
+  /// Checks each key separately and combines the results. If any key has a violation, the verdict
+  /// describes the first such key.
   static func verdict(
     _ name: String, _ history: [HistoryOperation],
     decide: (_ key: String, _ positions: ArraySlice<Int32>) -> ModelOutcome
@@ -40,7 +41,7 @@ extension ModelOutcome {
         return verdict(name, history, key: key, finding, method)
       case .undecided(let why): undecided.append("\(key) (\(why))")
       case .invalid(let why):
-        // A violation of a later key stands all the same.
+        // Keep checking, because a violation on a later key takes precedence.
         if invalid == nil { invalid = why }
       }
     }
@@ -75,7 +76,7 @@ extension ModelOutcome {
 }
 
 extension HistoryOperation {
-  /// It had its effect, or may have had it.
+  /// Whether the operation took effect or may have taken effect.
   var mayHaveHappened: Bool {
     switch outcome {
     case .ok, .unknown: true
@@ -83,10 +84,11 @@ extension HistoryOperation {
     }
   }
 
-  /// The end of an operation that surely happened.
+  /// The end time if the operation definitely took effect; otherwise `nil`.
   var knownEnd: UInt64? { outcome == .ok ? (endNanoseconds ?? UInt64.max) : nil }
 
-  /// The elements that a read found; absent is empty. `nil`: something else than a list.
+  /// The elements that a read returned. An absent value is an empty list; `nil` means that the
+  /// value is not a list.
   var elements: [HistoryValue]? {
     switch value {
     case nil: []
@@ -96,23 +98,24 @@ extension HistoryOperation {
   }
 }
 
-/// Operations whose order is known but for those that real time may forbid.
+/// Checks whether a required order of operations is consistent with real time.
 ///
-/// Each has a rank, and every order that explains the answers has the ranks rising; operations of
-/// one rank may stand in any order. Those that are not fixed may be ranked higher. Then there is an
-/// order that respects real time if and only if no operation ended before another of a lower rank
-/// began: sorted by rank, and by start within a rank, all is in its place.
+/// Each operation has a rank. Ranks never decrease in a valid linearization, and operations of
+/// equal rank may occur in any order. The rank of an operation that is not `isFixed` may be raised.
+/// An order that respects real time exists if and only if no operation ended before an operation of
+/// lower rank started. Sorting by rank, and by start time within a rank, yields that order.
 struct RankedOrder {
   struct Operation {
     var source: Int
     var start: UInt64
-    /// `nil`: it need not have ended.
+    /// `nil` if the operation may never have ended.
     var end: UInt64?
     var rank: Int
     var isFixed = true
   }
 
-  /// The first that began after the end of one that must come later.
+  /// Finds the first operation that started after an operation of higher rank had ended. Returns
+  /// the history indexes of both.
   static func inversion(_ operations: [Operation]) -> (ended: Int, began: Int)? {
     var operations = operations
     operations.sort { ($0.start, $0.source) < ($1.start, $1.source) }
@@ -121,7 +124,7 @@ struct RankedOrder {
     var ended = 0
     var highest: (rank: Int, source: Int) = (Int.min, -1)
     for position in operations.indices {
-      // An operation that ended before this start has been ranked already.
+      // Operations that ended before this one started already have their final rank.
       while ended < ends.count, let end = operations[ends[ended]].end,
         end < operations[position].start
       {

@@ -1,22 +1,25 @@
-/// Scans of the keys under a prefix.
+/// Checks prefix scans.
 ///
-/// Fields: `scan` has the prefix in `key` and the keys that it found in `value`, a `.list` of texts
-/// in order, absent being none. `write`, `delete` and `cas` are those of single keys.
+/// A `scan` has the prefix in `key`. Its `value` is a sorted `.list` of the keys found; absent
+/// means no keys. `write`, `delete` and `cas` act on single keys.
 ///
-/// A scan must be in order and name no key twice or outside of its prefix. A key is surely there
-/// during a scan where a write of it ended before the scan began, and every delete that began
-/// before the scan ended had ended before that write began. It is surely not there where nothing
-/// that writes it began before the scan ended, or where the same holds of a delete and all writes.
-/// What is in between may be found or not: nothing is said of a scan as one moment.
+/// A scan must return keys in order, without duplicates, and only under its prefix. A key is
+/// definitely present during a scan if a write of it ended before the scan started, and every
+/// delete that started before the scan ended had ended before that write started. A key is
+/// definitely absent if no write of it started before the scan ended, or if the previous condition
+/// holds with writes and deletes swapped. Any other key may or may not be returned: a scan is not
+/// required to be an atomic snapshot.
 enum ScanModel {
   static let name = "scans"
   private static let method = "what was surely there"
 
-  /// Writes or deletes of a key, for questions about times.
+  /// The writes or the deletes of one key, indexed for queries by time.
   private struct Times {
-    /// By start, with the latest end of those up to there; unknown outcomes never end.
+    /// Sorted by start. After `sort()`, `end` is the latest end among the entries up to this one.
+    /// An operation with an unknown outcome never ends.
     var starts: [(start: UInt64, end: UInt64, source: Int)] = []
-    /// Those with known outcomes by end, with the latest start of those up to there.
+    /// Operations with known outcomes, sorted by end. After `sort()`, `start` is the latest start
+    /// among the entries up to this one.
     var ends: [(end: UInt64, start: UInt64, source: Int)] = []
 
     mutating func sort() {
@@ -34,13 +37,13 @@ enum ScanModel {
       }
     }
 
-    /// The latest end of those that began by `time`.
+    /// Returns the latest end among the operations that started at or before `time`.
     func latestEnd(begunBy time: UInt64) -> UInt64? {
       let count = ScanModel.count(starts.count) { starts[$0].start <= time }
       return count == 0 ? nil : starts[count - 1].end
     }
 
-    /// The one that began last among those that surely happened before `time`.
+    /// Among the operations that definitely took effect before `time`, returns the last to start.
     func last(endedBefore time: UInt64) -> (start: UInt64, source: Int)? {
       let count = ScanModel.count(ends.count) { ends[$0].end < time }
       return count == 0 ? nil : (ends[count - 1].start, ends[count - 1].source)
@@ -82,7 +85,7 @@ enum ScanModel {
       text: "\(scans) scans over \(keys.count) keys found what was surely there and nothing else.")
   }
 
-  /// By name, in the order of bytes.
+  /// Collects the writes and deletes of each key. The result is sorted by key, in byte order.
   private static func keys(of history: [HistoryOperation]) -> [Key] {
     var numbers: [ExactText: Int] = [:]
     var keys: [Key] = []
@@ -95,7 +98,7 @@ enum ScanModel {
         numbers[exact] = number
         keys.append(Key(name: history[position].key))
       }
-      // Writing nothing is deleting.
+      // Writing an absent value is a delete.
       let isDelete = kind == .delete || history[position].value == nil
       let start = history[position].startNanoseconds
       let end = history[position].knownEnd

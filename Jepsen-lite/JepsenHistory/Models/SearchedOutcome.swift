@@ -1,7 +1,7 @@
-/// Runs the two searches for a model whose keys are few.
+/// Runs the two searches to completion on one key. Used by models whose histories have few keys.
 enum SearchedOutcome {
-  /// `finding` is asked what to say of a violation, given the position in `input` where the search
-  /// got stuck.
+  /// Searches until there is a decision or a limit is reached. On a violation, calls `finding` with
+  /// the index in `input` at which the search got stuck, to describe the violation.
   static func decide<Model: SearchModel>(
     _ input: [SearchSpace.Input], _ model: Model, initial: [Int64],
     _ bounds: LinearizabilityChecker.Bounds, _ deadline: Deadline,
@@ -28,8 +28,8 @@ enum SearchedOutcome {
     }
   }
 
-  /// What a reduced violation says, or one that could not be reduced. `positions` are those of
-  /// `input` in the history.
+  /// Describes a violation, whether or not its witness could be reduced. `positions` maps indexes
+  /// of the search input to indexes in the history.
   static func finding<Model: SearchModel>(
     _ found: OwnTimeWitness<Model>.Reduced, of positions: [Int], in history: [HistoryOperation],
     stuckAt: Int, because conclusion: String, isReduced: Bool = false

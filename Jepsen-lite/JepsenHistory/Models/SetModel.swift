@@ -1,18 +1,20 @@
-/// Sets that are only added to.
+/// Checks grow-only sets.
 ///
-/// Fields: `add` has the element in `value`; a `read` has all elements in `value` as a `.list`, in
-/// any order, absent being empty. Each key is a set of its own.
+/// An `add` has the element in `value`. A `read` has all elements in `value` as a `.list`, in any
+/// order; an absent key is an empty set. Each key is a separate set.
 ///
-/// The sets that were read are states of one set that only grows, so of any two one holds the
-/// other; in order of size they are S1 ⊂ S2 ⊂ … . An element that is in Sk and not before was added
-/// after all reads of the earlier sets and before the reads of Sk: rank 2k, where a read of Sk has
-/// rank 2k + 1. If it was added several times, all of these come no earlier than that, and one of
-/// them exactly then; it may as well be the one that began first, since the others are bound by
-/// later starts. The rest may come at any later time, as may an acknowledged add that no read
-/// found, which comes after the last read. So the ranks are fixed but for those that may only go
-/// up, each of which is put as low as what ended before it allows: `RankedOrder`. Adds with unknown
-/// outcomes have no end; what was not needed may never have happened. The work is linear in what
-/// was read, but for sorting.
+/// The set only grows, so the sets read must form a chain S1 ⊂ S2 ⊂ … when sorted by size. An
+/// element that first appears in Sk was added after all reads of the smaller sets and before the
+/// reads of Sk. Its add gets rank 2k, and a read of Sk gets rank 2k + 1. If the element was added
+/// several times, none of its adds ranks lower than 2k, and one has exactly that rank. The add that
+/// started first can be chosen for this, because later starts constrain the others more. The other
+/// adds may take effect at any later time. So may an acknowledged add that no read saw, which ranks
+/// after the last read.
+///
+/// Every rank is therefore either fixed or a lower bound. `RankedOrder` gives each operation of the
+/// second kind the lowest rank that the operations before it in real time allow. An add with an
+/// unknown outcome has no end time, and may never have taken effect if no read requires it. Apart
+/// from sorting, the cost is linear in the total size of the reads.
 enum SetModel {
   static let name = "linearizability of sets"
   private static let method = "order by inclusion"
@@ -30,7 +32,7 @@ enum SetModel {
 
   private struct Read {
     var source: Int
-    /// Numbers of elements, rising.
+    /// Element numbers in ascending order.
     var elements: [Int32]
   }
 
@@ -79,7 +81,7 @@ enum SetModel {
     _ adds: [(source: Int, element: Int32)], _ refused: [Int32: Int], _ reads: [Read]
   ) -> ModelOutcome {
     let reads = reads.sorted { ($0.elements.count, $0.source) < ($1.elements.count, $1.source) }
-    /// By element: the first of the sets that holds it, and a read of that.
+    /// For each element, the number of the first set in the chain that contains it, or -1.
     var firstSet = [Int](repeating: -1, count: values.count)
     var ranked: [RankedOrder.Operation] = []
     var sets = 0
@@ -131,7 +133,8 @@ enum SetModel {
       [ended, began] + proof(history, reads, firstSet, adds, [ended, began]), method: method)
   }
 
-  /// Where both are adds, the first read that found the later one and not the other shows it.
+  /// If both operations in `pair` are adds, returns the read that proves their order: the first
+  /// read that contains the later add's element, and so lacks the earlier add's.
   private static func proof(
     _ history: [HistoryOperation], _ reads: [Read], _ firstSet: [Int],
     _ adds: [(source: Int, element: Int32)], _ pair: [Int]

@@ -1,6 +1,6 @@
-/// Ids that are handed out at most once.
+/// Checks that no ID is issued twice.
 ///
-/// Fields: `generate` has the id in `value`; keys make no difference.
+/// A `generate` operation has the ID in `value`. Keys are ignored.
 enum UniqueIDModel {
   static let name = "uniqueness of ids"
 

@@ -1,8 +1,8 @@
 internal import KVBase
 
 extension HistoryOperation {
-  /// What was done and seen, in few words: `write 5`, `read -> absent`, `cas 1 -> 2 (outcome
-  /// unknown)`.
+  /// A short description of the operation and its result, such as `write 5`, `read -> absent` or
+  /// `cas 1 -> 2 (outcome unknown)`.
   package var words: String {
     let answered = outcome == .ok
     var words: String
@@ -27,7 +27,8 @@ extension HistoryOperation {
     return words
   }
 
-  /// `process 1's read -> 3.45 (begun at 9.074881037 s)`.
+  /// Identifies the operation in a sentence, as in `process 1's read -> 3.45 (started at
+  /// 9.074881037 s)`.
   var mention: String {
     "process \(process)'s \(words) (begun at \(TimeText.text(startNanoseconds)))"
   }
@@ -38,7 +39,7 @@ extension HistoryOperation {
     case .text(let text): return cut(text)
     case .integer(let number): return String(number)
     case .list(let elements):
-      // The end of a list is where it differs.
+      // Show the last elements, because lists differ at the end.
       let shown = elements.suffix(6).map { short($0) }.joined(separator: " ")
       return "[" + (elements.count > 6 ? "\(elements.count - 6) more, " : "") + shown + "]"
     case .map(let fields):
@@ -55,7 +56,7 @@ extension HistoryOperation {
     return "transfer \(part("amount")) from \(part("from")) to \(part("to"))"
   }
 
-  /// Text on one line, not too long.
+  /// Escapes `text` so that it fits on one line, and truncates it to 24 characters.
   private static func cut(_ text: String) -> String {
     let quoted = JSON.quoted(text)
     let shown = quoted.utf8.count == text.utf8.count + 2 ? text : quoted
@@ -63,9 +64,9 @@ extension HistoryOperation {
   }
 }
 
-/// Lengths of time for people.
+/// Formats durations for display.
 package enum TimeText {
-  /// Nanoseconds in the unit that suits `scale`, the longest time beside it.
+  /// Formats `nanoseconds` in a unit that suits `scale`, the longest duration displayed with it.
   package static func text(_ nanoseconds: UInt64, scale: UInt64? = nil) -> String {
     let units: [(least: UInt64, name: String)] = [
       (10_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us"),

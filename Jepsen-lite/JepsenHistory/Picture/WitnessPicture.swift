@@ -1,4 +1,4 @@
-/// A witness for a terminal: when its operations ran, drawn in characters of ASCII.
+/// Renders a witness for a terminal, as an ASCII timeline of its operations.
 ///
 /// ```
 ///  1  p0 write 1                      |----|
@@ -7,13 +7,14 @@
 ///  4  p3 read -> 1                                             |----|
 /// ```
 package enum WitnessPicture {
-  /// Beyond so many operations the rest is counted only.
+  /// Maximum number of operations drawn. Any further operations are only counted.
   private static let maximumRows = 60
   private static let leastColumns = 40
-  /// In characters.
+  /// Length in characters at which a single word is truncated.
   private static let longestWord = 800
 
-  /// The picture, `columns` wide at most, with a table of times below it and the explanation.
+  /// Returns the timeline, at most `columns` wide, followed by a table of times and the
+  /// explanation.
   package static func text(_ witness: Witness, columns: Int = 80) -> String {
     var lines = picture(witness, columns: columns)
     guard !lines.isEmpty else { return "" }
@@ -29,8 +30,8 @@ package enum WitnessPicture {
     return lines.joined(separator: "\n")
   }
 
-  /// Rows of intervals. The positions of the events show their order, not their distance: events at
-  /// one instant stand in one column.
+  /// Draws one row per operation. Columns show the order of events, not the time between them.
+  /// Simultaneous events share a column.
   package static func picture(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     guard !shown.isEmpty else { return [] }
@@ -53,7 +54,7 @@ package enum WitnessPicture {
     return lines.map(trimmed)
   }
 
-  /// What was done, when and with what outcome.
+  /// Returns a table with the process, start, end and result of each operation.
   package static func table(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     let first = shown.map(\.startNanoseconds).min() ?? 0
@@ -87,15 +88,16 @@ package enum WitnessPicture {
     return lines
   }
 
-  /// Text in lines of at most `columns`, each after `indent`, broken at spaces, and within a word
-  /// only where it is longer than a line. Of a word of many lines the beginning is shown.
+  /// Wraps `text` at spaces into lines of at most `columns` characters, each prefixed with
+  /// `indent`. A word is split only if it is longer than a line, and is truncated if it would fill
+  /// many lines.
   package static func wrapped(_ text: String, columns: Int, indent: String = "") -> [String] {
     let width = max(1, columns - indent.count)
     var lines: [String] = []
     var line = ""
     for word in text.split(separator: " ") {
       var remaining = word
-      // Not counted to its end: a value may have millions of characters.
+      // Avoid counting all characters of the word, because a value can have millions.
       if word.utf8.count > longestWord,
         let end = word.index(word.startIndex, offsetBy: longestWord, limitedBy: word.endIndex),
         end < word.endIndex
@@ -115,7 +117,7 @@ package enum WitnessPicture {
     return line.isEmpty ? lines : lines + [indent + line]
   }
 
-  /// Where events stand: instants by rank, spread over the width.
+  /// Maps event times to columns by rank, spread evenly over the available width.
   private struct Positions {
     private let times: [UInt64]
     private let width: Int
@@ -131,7 +133,7 @@ package enum WitnessPicture {
 
     func column(_ time: UInt64) -> Int {
       let rank = times.firstIndex(of: time) ?? 0
-      // The last three columns are for what has no end.
+      // Reserve the last three columns for operations that have no end.
       let room = max(1, width - 4)
       let step = min(6, room / max(1, times.count))
       return step > 0 ? rank * step : rank * room / times.count

@@ -1,33 +1,35 @@
-/// The operations of one key, ready to be asked which of two values is the newer one.
+/// The operations on one key, indexed to determine which of two values is newer.
 ///
-/// All answers err on the side of the system: one write counts as later than another only where
-/// it began after the other had ended. Where a value was written more than once, a read may have
-/// seen any of those writes that had begun by its end.
+/// All comparisons are conservative, in favor of the system under test: a write counts as later
+/// than another only if it started after the other had ended. If a value was written more than
+/// once, a read may have seen any of those writes that started before the read ended.
 struct PromiseKey {
   struct Write {
     var start: UInt64
-    /// `UInt64.max`: the outcome is not known.
+    /// `UInt64.max` if the outcome is unknown.
     var end: UInt64
-    /// The position in the history; -1: what stood there before the history began.
+    /// Index in the history, or -1 for the initial value.
     var source: Int
   }
 
-  /// The writes of one value by start, and up to each the one that ends last.
+  /// The writes of one value, sorted by start. `last[i]` is the write that ends last among the
+  /// first i + 1.
   private struct Candidates {
     var starts: [UInt64] = []
     var last: [Write] = []
   }
 
   let key: String
-  /// Positions in the history, by start.
+  /// History indexes of the key's operations, sorted by start.
   let operations: [Int]
-  /// Acknowledged writes, deletes and compare-and-sets by start.
+  /// Acknowledged writes, deletes and compare-and-sets, sorted by start.
   private(set) var acknowledged: [Write] = []
   /// Acknowledged deletes.
   private(set) var deletes: [Write] = []
-  /// Reads that were answered, by start.
+  /// History indexes of the successful reads, sorted by start.
   private(set) var reads: [Int] = []
-  /// Adds and appends by start, those with unknown outcomes too.
+  /// History indexes of the adds and appends, including those with unknown outcomes, sorted by
+  /// start.
   private(set) var additions: [Int] = []
   private var candidates: [HistoryValue?: Candidates] = [:]
 
@@ -69,12 +71,13 @@ struct PromiseKey {
     if additions.isEmpty { isOnlyAdded = false }
   }
 
-  /// Whether the key is read and written as a whole. A set to which nobody has added is none.
+  /// Whether the key's value is read and written as a whole. False for a set, even if nothing was
+  /// added to it.
   var isRegister: Bool { additions.isEmpty && !(isCollection && candidates.count == 1) }
-  /// What was read has elements.
+  /// Whether any read returned a list of elements.
   private var isCollection = false
 
-  /// Whether it is a set, a list or a counter that is never written or deleted as a whole.
+  /// Whether the key is a set, a list or a counter that is never overwritten or deleted.
   private(set) var isOnlyAdded = true
 
   private mutating func note(_ write: Write, of value: HistoryValue?) {
@@ -85,15 +88,15 @@ struct PromiseKey {
     candidates[value] = known
   }
 
-  /// Of the writes of a value that had begun by then, the one that ends last; `nil`: nobody had
-  /// begun to write it.
+  /// Among the writes of `value` that started at or before `time`, returns the last to end. Returns
+  /// `nil` if there is no such write.
   func lastWrite(of value: HistoryValue?, by time: UInt64) -> Write? {
     guard let known = candidates[value] else { return nil }
     let count = known.starts.countSorted { $0 <= time }
     return count == 0 ? nil : known.last[count - 1]
   }
 
-  /// When a value was first written, at the earliest.
+  /// Returns the start time of the earliest write of `value`.
   func firstStart(of value: HistoryValue?) -> UInt64? { candidates[value]?.starts.first }
 
   /// Splits a history by key.
@@ -114,10 +117,10 @@ struct PromiseKey {
   }
 }
 
-/// Writes by their end, to find what had been acknowledged before an instant.
+/// Indexes writes by end time, to look up the writes acknowledged before a given instant.
 struct AcknowledgedBefore {
   private let ends: [UInt64]
-  /// Up to each end, the write that began last.
+  /// `newest[i]` is the last write to start among those that ended by `ends[i]`.
   private var newest: [PromiseKey.Write] = []
 
   init(_ writes: [PromiseKey.Write]) {
@@ -128,7 +131,7 @@ struct AcknowledgedBefore {
     }
   }
 
-  /// Of the writes that had ended before then, the one that began last.
+  /// Among the writes that ended before `time`, returns the last to start.
   func newest(before time: UInt64) -> PromiseKey.Write? {
     let count = ends.countSorted { $0 < time }
     return count == 0 ? nil : newest[count - 1]
@@ -136,7 +139,8 @@ struct AcknowledgedBefore {
 }
 
 extension Array {
-  /// How many elements at the front hold to what only elements at the front hold to.
+  /// Returns the number of leading elements that satisfy `holds`, by binary search. All such
+  /// elements must precede all others.
   func countSorted(_ holds: (Element) -> Bool) -> Int {
     var low = 0
     var high = count

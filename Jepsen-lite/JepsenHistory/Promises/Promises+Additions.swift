@@ -1,7 +1,8 @@
-/// The session guarantees of sets, lists and counters, to which is only added.
+/// Session guarantees for sets, lists and counters that are only ever added to.
 extension Promises {
-  /// What a process reads only grows: a later list begins with the earlier one, a later set has all
-  /// of its elements, and a counter that nobody takes from does not fall.
+  /// Checks monotonic reads for each process. A later list must have the earlier list as a prefix,
+  /// a later set must contain the earlier set, and a counter without negative adds must not
+  /// decrease.
   func examineGrowth(_ key: PromiseKey, _ findings: inout Findings) {
     let isList = key.additions.contains { history[$0].kind == .append }
     let canFall = key.additions.contains { (history[$0].value?.integer ?? 0) < 0 }
@@ -33,12 +34,12 @@ extension Promises {
     }
   }
 
-  /// A process sees what it added itself, once that was acknowledged.
+  /// Checks that each process reads its own acknowledged additions.
   func examineOwnAdditions(_ key: PromiseKey, _ findings: inout Findings) {
     let canFall = key.additions.contains { (history[$0].value?.integer ?? 0) < 0 }
     for own in byProcess(key.operations) {
       var added: [Int] = []
-      // Reads are answered by counting, so that each costs no more than its own length.
+      // Check each read by counting matches, so that the cost is linear in the size of the read.
       var positions: [HistoryValue: Int] = [:]
       var sum: Int64 = 0
       for source in own where history[source].outcome == .ok {
@@ -54,7 +55,7 @@ extension Promises {
         guard !added.isEmpty else { continue }
         findings.examined += 1
         let isNumber = operation.value?.integer != nil
-        // What is absent may be a counter of 0.
+        // An absent value may be a counter that is still 0.
         if isNumber || (operation.value == nil && added.allSatisfy { history[$0].isNumberAdded }) {
           if !canFall, operation.value?.integer ?? 0 < sum {
             findings.violated(ownWitness(key, added[0], source, "which shows less than"))

@@ -1,6 +1,7 @@
 extension Promises {
-  /// After healing all replicas hold the same: final reads of each key, one from each of `nodes`
-  /// (reads that began at `finalFrom` or later, and say which node answered).
+  /// Checks that all replicas hold the same values after the faults have healed. For each key,
+  /// compares one final read from each of `nodes`. A final read starts at or after `finalFrom` and
+  /// records the node that served it.
   package func convergence(finalFrom: UInt64, nodes: [UInt32]) -> Verdict {
     let name = "convergence"
     var compared = 0
@@ -50,20 +51,22 @@ extension Promises {
   }
 }
 
-/// What a history must have to prove anything.
+/// The minimum number of definite outcomes that a history needs for its checks to be meaningful.
 package struct OutcomeMinimums: Sendable {
-  /// Of all operations, and of those of each kind: the share with a definite outcome.
+  /// Minimum fraction of operations with a definite outcome, overall and for each kind of
+  /// operation.
   package var definiteShare = 0.5
   package var definiteSharePerKind = 0.1
-  /// Operations that were carried out, or whose condition was found not to hold.
+  /// Minimum number of operations that succeeded or whose compare failed, overall and for each
+  /// kind.
   package var answered = 1
   package var answeredPerKind = 1
-  /// Of each kind, how many must have had their effect: so many, fewer where less than `triesPerOK`
-  /// times as many were tried, and more where that share of all tries is more.
+  /// Minimum number of successful operations of each kind. The requirement is capped at one per
+  /// `triesPerOK` attempts, but is never below the fraction `okSharePerKind` of all attempts.
   package var okPerKind = 0
   package var triesPerOK = 20
   package var okSharePerKind = 0.0
-  /// Kinds that must have been tried at all.
+  /// Kinds of operation that must have been attempted at least once.
   package var kinds: [HistoryOperation.Kind] = []
 
   package init() {}
@@ -75,7 +78,7 @@ extension OutcomeMinimums {
   }
 }
 
-/// How the operations of a history ended.
+/// Counts the operations of a history by outcome.
 package struct OutcomeCounts: Hashable, Sendable {
   package var total = 0
   package var ok = 0
@@ -100,8 +103,8 @@ package struct OutcomeCounts: Hashable, Sendable {
   package var answered: Int { ok + mismatched }
   package var definite: Int { total - unknown }
 
-  /// Whether the history has too few definite outcomes to prove anything: a check of it passes
-  /// because it knows nothing.
+  /// Returns `invalid` if the history has too few definite outcomes. Other checks would pass
+  /// vacuously on such a history.
   package static func verdict(
     _ history: [HistoryOperation], _ minimums: OutcomeMinimums = OutcomeMinimums()
   ) -> Verdict {

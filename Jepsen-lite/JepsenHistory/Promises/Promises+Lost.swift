@@ -1,9 +1,9 @@
-/// What was acknowledged and is gone, each with what raced with it.
+/// Finds acknowledged writes that were lost, and pairs each with the write it raced with.
 extension Promises {
   package struct LostWrite: Hashable, Sendable {
     package var write: HistoryOperation
-    /// Another one of the same key that is there: of a set, one at about the same time, whose
-    /// client had not seen the lost one.
+    /// Another write to the same key that survived. For a set, this is the surviving add closest in
+    /// time, whose client had not seen the lost element.
     package var survivor: HistoryOperation?
 
     package init(write: HistoryOperation, survivor: HistoryOperation?) {
@@ -11,25 +11,27 @@ extension Promises {
       self.survivor = survivor
     }
 
-    /// One line of JSON.
+    /// The lost write and its survivor as one line of JSON.
     package var jsonLine: String {
       "{\"lost\":\(write.jsonLine),\"kept\":\(survivor?.jsonLine ?? "null")}"
     }
   }
 
-  /// What became of the additions that were acknowledged before the final reads.
+  /// Counts how many of the additions acknowledged before the final reads were lost.
   package struct AdditionCounts: Hashable, Sendable {
     package var acknowledged = 0
     package var lost: [LostWrite] = []
-    /// Sets to which something was added and that are empty: no other addition can have done that.
+    /// Number of sets that are empty despite acknowledged additions. A race with another addition
+    /// cannot explain that.
     package var emptied = 0
-    /// Sets with acknowledged additions that were not read in the end.
+    /// Number of sets that have acknowledged additions but no final read.
     package var unread = 0
 
     package init() {}
   }
 
-  /// Looks for every acknowledged element in the last read of its set, from `finalFrom` on.
+  /// Looks up every acknowledged element in the last read of its set that started at or after
+  /// `finalFrom`.
   package func additions(finalFrom: UInt64) -> AdditionCounts {
     var counts = AdditionCounts()
     for key in keys where key.isSet(history) {
@@ -51,8 +53,8 @@ extension Promises {
     return counts
   }
 
-  /// Writes to registers that were acknowledged and are gone, though no later one is there: each
-  /// with the earlier one that stayed.
+  /// Returns the acknowledged register writes that were lost: the final read returned an earlier
+  /// write. That earlier write is the survivor.
   package func lostWrites(finalFrom: UInt64) -> [LostWrite] {
     var lost: [LostWrite] = []
     for key in keys where key.isRegister {
@@ -79,15 +81,15 @@ extension Promises {
     return (Set(history[final].value?.elements ?? []), final)
   }
 
-  /// Nanoseconds between two operations; 0 where they were concurrent.
+  /// Returns the nanoseconds between two operations, or 0 if they were concurrent.
   private func gap(_ one: HistoryOperation, _ other: HistoryOperation) -> UInt64 {
     let began = max(one.startNanoseconds, other.startNanoseconds)
     let ended = min(one.endNanoseconds ?? .max, other.endNanoseconds ?? .max)
     return began > ended ? began - ended : 0
   }
 
-  /// How old reads of sets were: elements that they lack, though those had been acknowledged before
-  /// the read began and are there in the end.
+  /// Measures the staleness of set reads. A read is stale by each element that it lacks, if the
+  /// element was acknowledged before the read started and is in the final set.
   package func setStaleness(finalFrom: UInt64) -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isSet(history) {
@@ -117,7 +119,7 @@ extension Promises {
 }
 
 extension PromiseKey {
-  /// Elements are added to it, and nothing else is done; no counter.
+  /// Returns whether the key is only ever added to and is not a counter.
   fileprivate func isSet(_ history: [HistoryOperation]) -> Bool {
     isOnlyAdded && !additions.contains { history[$0].isNumberAdded }
   }

@@ -1,8 +1,9 @@
-/// What each process may expect of its own session (Terry et al., "Session guarantees for weakly
-/// consistent replicated data", 1994).
+/// Per-process session guarantees (Terry et al., "Session guarantees for weakly consistent
+/// replicated data", 1994).
 extension Promises {
-  /// The reads of one process of one key don't go back: neither to a lower index, nor to a value
-  /// that had been written before the writing of an earlier read one began.
+  /// Checks that a process's reads of a key never go back in time. A read must not return a lower
+  /// index than an earlier read, or a value whose write ended before the write of a previously read
+  /// value started.
   package func monotonicReads() -> Verdict {
     var findings = Findings()
     for key in keys where key.isOnlyAdded { examineGrowth(key, &findings) }
@@ -25,7 +26,7 @@ extension Promises {
       fault: "went back to before an earlier read of the process")
   }
 
-  /// A process that reads a key sees its own acknowledged writes, or newer ones.
+  /// Checks that a process's reads of a key reflect its own acknowledged writes, or newer writes.
   package func readYourWrites() -> Verdict {
     var findings = Findings()
     for key in keys where key.isOnlyAdded { examineOwnAdditions(key, &findings) }
@@ -54,8 +55,8 @@ extension Promises {
       fault: "showed less than the process had written")
   }
 
-  /// The writes of a process have higher indexes than what it read and wrote before (monotonic
-  /// writes, and writes follow reads); told by indexes alone.
+  /// Checks monotonic writes and writes-follow-reads, using only indexes: a write's index must not
+  /// be lower than any index that its process read or wrote earlier.
   package func writesInOrder() -> Verdict {
     var findings = Findings()
     for key in keys where key.isRegister {
@@ -80,7 +81,7 @@ extension Promises {
       fault: "came before what the process had seen or written")
   }
 
-  /// The newest that a session has seen of a key.
+  /// The highest index and the newest write that a session has seen for one key.
   private struct Seen {
     private(set) var index: (highest: UInt64, source: Int)?
     private(set) var write: (start: UInt64, source: Int)?
@@ -95,7 +96,7 @@ extension Promises {
     }
   }
 
-  /// What was seen before and is newer than what this read shows.
+  /// Returns an earlier operation of the session that saw a newer value than `read` did, if any.
   private func older(_ read: Int, than seen: Seen, _ key: PromiseKey) -> Int? {
     let operation = history[read]
     if let index = operation.index, let highest = seen.index, index < highest.highest {
@@ -110,7 +111,7 @@ extension Promises {
     return nil
   }
 
-  /// Each process's own, by start.
+  /// Groups `sources` by process. Each group keeps the input order, which is by start time.
   func byProcess(_ sources: [Int]) -> [[Int]] {
     var own: [Int: [Int]] = [:]
     for source in sources { own[history[source].process, default: []].append(source) }
@@ -120,7 +121,7 @@ extension Promises {
   private func sessionWitness(
     _ key: PromiseKey, _ source: Int, after earlier: Int, _ why: String
   ) -> Witness {
-    // The writes of both values say which is the newer one.
+    // Include the writes of both values, because they show which value is newer.
     let operation = history[source]
     let end = operation.endNanoseconds ?? UInt64.max
     let shown = key.lastWrite(of: operation.value, by: end)

@@ -1,11 +1,13 @@
 extension Promises {
-  /// How old what was read was, at least.
+  /// Lower bounds on the staleness of reads.
   package struct Staleness: Hashable, Sendable {
-    /// By read: acknowledged newer writes that had ended before the read began; sorted.
+    /// For each read, the number of newer writes that were acknowledged before the read started.
+    /// Sorted in ascending order.
     package var versions: [Int]
-    /// By read: how long before its start the value had been replaced, in nanoseconds; sorted.
+    /// For each read, the nanoseconds between the replacement of its value and its start. Sorted in
+    /// ascending order.
     package var times: [UInt64]
-    /// Reads of values that nobody had begun to write.
+    /// Number of reads that returned a value before any write of that value had started.
     package var unwritten: Int
 
     package init(versions: [Int], times: [UInt64], unwritten: Int) {
@@ -14,7 +16,7 @@ extension Promises {
       self.unwritten = unwritten
     }
 
-    /// The value below which so much of a hundred lies.
+    /// Returns the nearest-rank percentile of `sorted`, or `nil` if the array is empty.
     package static func percentile<T>(_ sorted: [T], _ percent: Double) -> T? {
       guard !sorted.isEmpty else { return nil }
       let rank = (Double(sorted.count) * percent / 100).rounded(.up)
@@ -26,11 +28,11 @@ extension Promises {
     var read: Int
     var old: PromiseKey.Write
     var versions = 0
-    /// The first acknowledged end of a newer write, where that was before the read.
+    /// The first newer write to be acknowledged, if that happened before the read started.
     var replacedBy: PromiseKey.Write?
   }
 
-  /// Measures every read of a register.
+  /// Measures the staleness of every register read.
   package func staleness() -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isRegister {
@@ -46,7 +48,8 @@ extension Promises {
     return result
   }
 
-  /// No read is more than `bound` acknowledged versions behind (0: never stale by real time).
+  /// Checks that no read is more than `bound` acknowledged versions behind. A bound of 0 forbids
+  /// any read that is stale in real time.
   package func versionStaleness(bound: Int) -> Verdict {
     stalenessVerdict("k-staleness") { age in
       age.versions > bound
@@ -59,7 +62,8 @@ extension Promises {
     }
   }
 
-  /// No read shows what had been replaced for longer than `bound` when it began.
+  /// Checks that no read returns a value that was replaced more than `bound` nanoseconds before the
+  /// read started.
   package func timeStaleness(boundNanoseconds bound: UInt64) -> Verdict {
     stalenessVerdict("time staleness") { age in
       time(age) > bound
@@ -108,7 +112,8 @@ extension Promises {
       witness: findings.witness)
   }
 
-  /// Ages of the reads of one key, and the reads of values that nobody wrote.
+  /// Returns the staleness of each read of `key`, and separately the reads of values that had not
+  /// been written.
   private func ages(_ key: PromiseKey) -> (ages: [ReadAge], unwritten: [Int]) {
     var ages: [ReadAge] = []
     var unwritten: [Int] = []
@@ -122,7 +127,7 @@ extension Promises {
     }
     let byStart = key.acknowledged
     guard !byStart.isEmpty else { return (ages, unwritten) }
-    // From each write on, the one that ends first.
+    // `firstEnd[i]` is the first write to end among `byStart[i...]`.
     var firstEnd = byStart
     for position in firstEnd.indices.dropLast().reversed()
     where firstEnd[position + 1].end < firstEnd[position].end {
@@ -132,7 +137,8 @@ extension Promises {
     let byEnd = byStart.indices.sorted { byStart[$0].end < byStart[$1].end }
     var ended = CountTree(byStart.count)
     var next = 0
-    // Reads are by start: writes join the tree as they end before the read begins.
+    // Reads are sorted by start. Before each read, add the writes that ended before it started to
+    // the tree.
     for position in ages.indices {
       let start = history[ages[position].read].startNanoseconds
       while next < byEnd.count, byStart[byEnd[next]].end < start {
@@ -148,8 +154,8 @@ extension Promises {
   }
 }
 
-/// Counts marks at positions, and how many are before a position, in logarithmic time (Fenwick,
-/// 1994).
+/// A Fenwick tree (Fenwick, 1994): marks positions and counts the marks before a given position,
+/// both in logarithmic time.
 struct CountTree {
   private var sums: [Int]
   private(set) var total = 0

@@ -1,10 +1,10 @@
 extension Promises {
-  /// No acknowledged write is lost: what is read from `finalFrom` on reflects every write that was
-  /// acknowledged, or one that may have come after it.
+  /// Checks that no acknowledged write is lost. Every read that starts at or after `finalFrom` must
+  /// reflect each acknowledged write, or a write that may have followed it.
   ///
-  /// Registers: the value read is not of a write that an acknowledged one had followed. Sets and
-  /// lists: every acknowledged element is there. Counters: the sum lies between what was surely and
-  /// what was possibly added.
+  /// A register must not return a value that a later acknowledged write replaced. A set or a list
+  /// must contain every acknowledged element. A counter must lie between the sum of the definite
+  /// adds and the sum of the possible adds.
   package func noLostWrites(finalFrom: UInt64) -> Verdict {
     var findings = Findings()
     var unread = 0
@@ -36,8 +36,8 @@ extension Promises {
     !key.acknowledged.isEmpty || key.additions.contains { history[$0].outcome == .ok }
   }
 
-  /// What is deleted stays deleted: a read that began after a delete was acknowledged shows nothing
-  /// that was written before the delete began.
+  /// Checks that deleted values do not reappear. A read that starts after a delete was acknowledged
+  /// must not return a value written before the delete started.
   package func noResurrection() -> Verdict {
     var findings = Findings()
     for key in keys where key.isRegister && !key.deletes.isEmpty {
@@ -56,9 +56,9 @@ extension Promises {
       fault: "show what had been deleted")
   }
 
-  /// Sets, lists and counters.
+  /// Checks one final read of a set, a list or a counter.
   private func examineSum(_ read: Int, _ key: PromiseKey, _ findings: inout Findings) {
-    // A whole write or a delete among additions: what should be left can't be told by counting.
+    // If the key is also overwritten or deleted, counting additions cannot predict its value.
     guard key.isOnlyAdded else { return }
     findings.examined += 1
     let value = history[read].value
@@ -104,7 +104,7 @@ extension Promises {
 }
 
 extension Promises.Findings {
-  /// Whether a read shows something that one of `before` had replaced.
+  /// Records a violation if `read` returned a value that a write in `before` had already replaced.
   mutating func examineFresh(
     _ read: Int, _ key: PromiseKey, _ before: AcknowledgedBefore, _ promises: Promises
   ) {
@@ -121,7 +121,7 @@ extension Promises.Findings {
 }
 
 extension HistoryOperation {
-  /// An addition to what may be a counter.
+  /// Whether the operation adds an integer, so that its key may be a counter.
   var isNumberAdded: Bool { kind == .add && value?.integer != nil }
 
   func isAcknowledged(before time: UInt64) -> Bool {

@@ -1,19 +1,19 @@
-/// Checks of promises that are weaker than linearizability, each near-linear in the history.
+/// Checks guarantees that are weaker than linearizability. Each check runs in near-linear time.
 ///
-/// They count only what can be told for sure from real time: a check that finds a violation has a
-/// witness of a few operations, and a check that finds none has not proven that there was none
-/// where values repeat or outcomes are unknown. One that had nothing to look at is `invalid`.
+/// The checks report only violations that are certain from real-time order, each with a witness of
+/// a few operations. If values repeat or outcomes are unknown, a passing check does not prove that
+/// there was no violation. A check that has no operations to examine is `invalid`.
 package struct Promises: Sendable {
   let history: [HistoryOperation]
   let keys: [PromiseKey]
 
-  /// `initial`: what every register held before the history began.
+  /// - Parameter initial: The value of every register before the first operation.
   package init(_ history: [HistoryOperation], initial: HistoryValue? = nil) {
     self.history = history
     keys = PromiseKey.split(history, initial: initial)
   }
 
-  /// What a check has found so far.
+  /// The running totals of one check, and the witness of its first violation.
   struct Findings {
     var examined = 0
     var violations = 0
@@ -24,7 +24,7 @@ package struct Promises: Sendable {
       if self.witness == nil { self.witness = witness() }
     }
 
-    /// `what`: what was examined, in the plural: `reads`.
+    /// Builds the verdict. `what` is a plural noun for the operations examined, such as `reads`.
     func verdict(
       _ name: String, method: String, what: String, fault: String, more: String = ""
     ) -> Verdict {
@@ -42,8 +42,8 @@ package struct Promises: Sendable {
     }
   }
 
-  /// A witness of operations given by their places in the history; -1 stands for what was there
-  /// before. `explain` gets the number of each in the witness.
+  /// Builds a witness from history indexes, in which -1 denotes the initial value. `explain`
+  /// receives a display name for each index, which includes the operation's number in the witness.
   func witness(
     _ key: String, _ sources: [Int], explain: ([Int: String]) -> [String]
   ) -> Witness {
@@ -58,7 +58,7 @@ package struct Promises: Sendable {
     return Witness(key: key, operations: positions.map { history[$0] }, explanation: explain(names))
   }
 
-  /// A read of something that a later write had replaced.
+  /// Builds the witness for a read that returned a value that a later write had already replaced.
   func staleWitness(
     _ key: String, read: Int, old: PromiseKey.Write, new: PromiseKey.Write
   ) -> Witness {

@@ -1,12 +1,12 @@
 internal import KVBase
 
-/// Takes forms of EDN out of bytes. What is wrong is a `ByteProblem`, never a trap; where more
-/// bytes could mend it, the problem says so.
+/// Parses EDN forms from a byte buffer. Malformed input throws a `ByteProblem` and never traps. If
+/// the input is merely truncated, the problem has `isIncomplete` set.
 struct EDNCursor {
   let bytes: [UInt8]
   var at: Int
   let maximumDepth: Int
-  /// No more bytes will come.
+  /// True if `bytes` is the last chunk of the input.
   let isLast: Bool
 
   init(_ bytes: [UInt8], from start: Int, maximumDepth: Int, isLast: Bool) {
@@ -19,7 +19,7 @@ struct EDNCursor {
 
   private static func isSpace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == UInt8(ascii: ",") }
 
-  /// Whether a symbol, a keyword or a number ends before this byte.
+  /// Returns whether `byte` terminates a symbol, a keyword or a number.
   private static func isDelimiter(_ byte: UInt8) -> Bool {
     if isSpace(byte) { return true }
     switch byte {
@@ -30,14 +30,15 @@ struct EDNCursor {
     }
   }
 
-  /// The next byte that is neither space nor within a comment; `nil` at the end.
+  /// Skips whitespace and comments and returns the next byte, or `nil` at the end of the buffer.
   mutating func peek() -> UInt8? {
     while at < bytes.count {
       if bytes[at] == UInt8(ascii: ";") {
         let start = at
         while at < bytes.count, bytes[at] != UInt8(ascii: "\n") { at += 1 }
         if at == bytes.count && !isLast {
-          // The rest of the comment is still to come, and must be known as one.
+          // The comment continues in the next chunk. Rewind so that it is parsed as a comment
+          // again.
           at = start
           return nil
         }
@@ -54,7 +55,7 @@ struct EDNCursor {
     ByteProblem(at: at, text: "the history ends within \(what)", isIncomplete: !isLast)
   }
 
-  /// The next form. Discarded ones (`#_`) before it are walked over.
+  /// Parses the next form, skipping any discarded forms (`#_`) before it.
   mutating func form(depth: Int = 0) throws(ByteProblem) -> EDNForm {
     guard depth <= maximumDepth else {
       throw ByteProblem(
@@ -78,7 +79,7 @@ struct EDNCursor {
     }
   }
 
-  /// Forms up to the closing bracket; `at` is at the opening one.
+  /// Parses forms up to the closing bracket. `at` must point to the opening bracket.
   private mutating func elements(
     _ closing: UInt8, _ depth: Int
   ) throws(ByteProblem) -> [EDNForm] {
@@ -94,7 +95,8 @@ struct EDNCursor {
     }
   }
 
-  /// A discarded form may be the last within brackets, where `form` would find no other.
+  /// Like `peek()`, but also skips discarded forms. This is needed because a discarded form may be
+  /// the last one before a closing bracket, and `form` would then fail.
   mutating func peekPastDiscarded(_ depth: Int = 0) throws(ByteProblem) -> UInt8? {
     while let byte = peek() {
       guard byte == UInt8(ascii: "#") else { return byte }
@@ -117,7 +119,7 @@ struct EDNCursor {
     }
   }
 
-  /// What begins with `#`; `nil` where it was a discarded form.
+  /// Parses a form that starts with `#`. Returns `nil` for a discarded form.
   private mutating func dispatch(_ depth: Int) throws(ByteProblem) -> EDNForm? {
     guard at + 1 < bytes.count else { throw ended("a tag") }
     switch bytes[at + 1] {
@@ -140,7 +142,7 @@ struct EDNCursor {
     }
   }
 
-  /// The bytes up to the next delimiter.
+  /// Consumes and returns the text up to the next delimiter.
   private mutating func token() throws(ByteProblem) -> String {
     let start = at
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
@@ -173,7 +175,7 @@ struct EDNCursor {
     case "true": return .boolean(true)
     case "false": return .boolean(false)
     case "":
-      // No delimiter and no letter: can't be, and must not loop.
+      // An empty token should be impossible here. Throw so that the parser cannot loop forever.
       throw ByteProblem(at: start, text: "\(JSONCursor.name(first)) begins no form of EDN")
     default: return .symbol(word)
     }

@@ -1,14 +1,14 @@
 internal import KVBase
 
-/// A value of EDN, Clojure's notation for data.
+/// A value in EDN, Clojure's data notation.
 indirect enum EDNForm: Hashable, Sendable {
   case none
   case boolean(Bool)
   case integer(Int64)
-  /// A number that is no integer of 64 bits, as it was written.
+  /// The source text of a number that is not a 64-bit integer.
   case otherNumber(String)
   case string(String)
-  /// Without its colon.
+  /// A keyword, without the leading colon.
   case keyword(String)
   case symbol(String)
   /// A list or a vector.
@@ -17,7 +17,7 @@ indirect enum EDNForm: Hashable, Sendable {
   case map([EDNPair])
   case tagged(String, EDNForm)
 
-  /// The form within the tags around it.
+  /// The form with all enclosing tags removed.
   var untagged: EDNForm {
     if case .tagged(_, let inner) = self { inner.untagged } else { self }
   }
@@ -26,7 +26,7 @@ indirect enum EDNForm: Hashable, Sendable {
     if case .sequence(let elements) = untagged { elements } else { nil }
   }
 
-  /// A keyword's, a string's or a symbol's name.
+  /// The text of a keyword, a string or a symbol; `nil` for other forms.
   var name: String? {
     switch untagged {
     case .keyword(let name), .string(let name), .symbol(let name): name
@@ -40,7 +40,7 @@ indirect enum EDNForm: Hashable, Sendable {
 
   var isNone: Bool { untagged == .none }
 
-  /// For messages: shortened where it is long.
+  /// The form as text for error messages, truncated to 80 characters.
   var text: String { String(fullText.prefix(80)) }
 
   private var fullText: String {

@@ -1,10 +1,11 @@
-/// Reads Jepsen's histories chunk by chunk: maps, one after another or in a vector. It keeps the
-/// operations, and of the bytes only a map that is not whole yet.
+/// Reads a Jepsen history incrementally. The input is a sequence of EDN maps, optionally enclosed
+/// in a vector. The reader retains the parsed operations and buffers only the bytes of an
+/// incomplete map.
 struct EDNHistoryReader {
   private let options: ReadingOptions
   private var pairing: EDNPairing
   private var remaining: [UInt8] = []
-  /// Where `remaining` begins in the history.
+  /// Line and column in the input at which `remaining` starts.
   private var line = 1
   private var column = 1
   private var opening: (closing: UInt8, line: Int)?
@@ -41,7 +42,7 @@ struct EDNHistoryReader {
       remaining, from: 0, maximumDepth: options.limits.depth, isLast: isLast)
     remaining = []
     var walked = 0
-    /// Where the bytes that are not taken yet begin.
+    /// Offset of the first byte that has not been consumed.
     var kept = 0
     do throws(ByteProblem) {
       while let byte = try cursor.peekPastDiscarded() {
@@ -65,7 +66,8 @@ struct EDNHistoryReader {
     remaining = kept == 0 ? cursor.bytes : Array(cursor.bytes[kept...])
   }
 
-  /// The brackets around all operations.
+  /// Handles the optional brackets that enclose the whole history. Returns true if `byte` is one of
+  /// them.
   private mutating func skipBracket(_ byte: UInt8, at position: Int) throws(ByteProblem) -> Bool {
     if isClosed {
       throw ByteProblem(at: position, text: "something follows after the end of the history")
@@ -94,7 +96,7 @@ struct EDNHistoryReader {
     }
   }
 
-  /// Counts lines and columns on.
+  /// Advances `line` and `column` over the bytes from `walked` up to `position`.
   private mutating func walk(_ bytes: [UInt8], _ walked: inout Int, to position: Int) {
     while walked < min(position, bytes.count) {
       if bytes[walked] == UInt8(ascii: "\n") {

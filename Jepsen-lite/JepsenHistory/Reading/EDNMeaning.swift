@@ -1,8 +1,8 @@
-/// What the `:f` and `:value` of an event ask for.
+/// The operation that the `:f` and `:value` fields of a Jepsen event describe.
 struct EDNMeaning {
   typealias Problem = EDNPairing.Problem
 
-  /// The key of histories that know only one object.
+  /// The key used for histories of a single object.
   static let onlyKey = "x"
 
   var kind: HistoryOperation.Kind
@@ -69,7 +69,8 @@ struct EDNMeaning {
     throw Problem(text: "\(form.text) stands where a key should")
   }
 
-  /// `[[:r k nil]]`, `[[:w k 1]]`, `[[:append k 1]]`: a transaction of one is an operation.
+  /// Parses a single-operation transaction, such as `[[:r k nil]]`, `[[:w k 1]]` or `[[:append k
+  /// 1]]`, as a plain operation.
   private static func transaction(
     _ form: EDNForm
   ) throws(Problem) -> (HistoryOperation.Kind, String, HistoryValue?) {
@@ -99,13 +100,14 @@ struct EDNMeaning {
     }
     var from = try part("from")
     var to = try part("to")
-    // Accounts are names, as in the maps that reads show.
+    // Convert numeric accounts to strings, to match the account names in the maps that reads
+    // return.
     if let number = from.value.integer { from.value = .text(String(number)) }
     if let number = to.value.integer { to.value = .text(String(number)) }
     return .map([try part("amount"), from, to])
   }
 
-  /// A value as histories have them; `nil` for nil.
+  /// Converts a form to a history value. EDN `nil` becomes `nil`.
   static func value(_ form: EDNForm) throws(Problem) -> HistoryValue? {
     switch form.untagged {
     case .none: return nil

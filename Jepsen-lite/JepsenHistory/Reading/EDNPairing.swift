@@ -1,4 +1,4 @@
-/// Makes operations of Jepsen's events: an invocation and what completed it, by process.
+/// Builds operations from Jepsen events by pairing each process's invocation with its completion.
 struct EDNPairing {
   struct Problem: Error { var text: String }
 
@@ -12,12 +12,12 @@ struct EDNPairing {
 
   private let options: ReadingOptions
   private(set) var operations: [HistoryOperation] = []
-  /// Events of clients.
+  /// Number of client events seen so far.
   private(set) var events = 0
   private(set) var skipped = 0
   private var open: [Int64: Open] = [:]
-  /// Whether events have a `:time`; `nil` before the first one. Where they have none, their order
-  /// stands for it.
+  /// Whether the events have a `:time` field; `nil` before the first event. Without `:time`, an
+  /// event's sequence number serves as its time.
   private var hasTime: Bool?
 
   init(_ options: ReadingOptions) { self.options = options }
@@ -26,7 +26,7 @@ struct EDNPairing {
     var event = EDNEvent()
     try event.add(pairs)
     guard let process = event.process else {
-      // The nemesis, and whatever else is no client.
+      // Skip events from the nemesis and from other processes that are not clients.
       skipped += 1
       return
     }
@@ -122,18 +122,19 @@ struct EDNPairing {
   }
 }
 
-/// The fields of an event that matter here.
+/// The fields of a Jepsen event that the reader uses.
 struct EDNEvent {
   var type: String?
   var function: String?
-  /// `nil`: the nemesis, or another that is no client.
+  /// `nil` for the nemesis and any other process that is not a client.
   var process: Int64?
   var value = EDNForm.none
   var time: Int64?
   var error: EDNForm?
 
-  /// A read that is invoked has no value but its key: `[k nil]` without a tag is one of
-  /// `jepsen.independent`, which prints its tuples as plain vectors.
+  /// Returns whether the event looks like a read from `jepsen.independent`, although that option is
+  /// off. A read invocation has no value, so an untagged `[k nil]` must be a key-value tuple, which
+  /// `jepsen.independent` prints as a plain vector.
   func readsTuple(_ options: ReadingOptions) -> Bool {
     guard !options.isIndependent, function == "read", case .sequence(let parts) = value else {
       return false

@@ -1,4 +1,4 @@
-/// Reads a recorded history chunk by chunk, in either format.
+/// Reads a recorded history incrementally, in JSON Lines or EDN format.
 ///
 /// ```swift
 /// var reader = HistoryReader()
@@ -6,10 +6,10 @@
 /// let history = try reader.finish()
 /// ```
 ///
-/// After it has thrown, a reader is of no further use.
+/// A reader must not be used after it has thrown an error.
 package struct HistoryReader {
   private let options: ReadingOptions
-  /// What came before the first byte that shows the format.
+  /// Input buffered until the format can be detected.
   private var undecided: [UInt8] = []
   private var json: JSONHistoryReader?
   private var edn: EDNHistoryReader?
@@ -17,7 +17,7 @@ package struct HistoryReader {
 
   package init(_ options: ReadingOptions = ReadingOptions()) { self.options = options }
 
-  /// Reads a history that is in memory as a whole.
+  /// Parses a history that is entirely in memory.
   package static func read(
     _ bytes: [UInt8], _ options: ReadingOptions = ReadingOptions()
   ) throws(HistoryProblem) -> RecordedHistory {
@@ -63,14 +63,15 @@ package struct HistoryReader {
       format: options.format ?? .json, operations: json?.operations ?? [], bytes: bytes)
   }
 
-  /// Space and comments before the first byte that shows the format; more is no history.
+  /// Maximum number of bytes of whitespace and comments before the format is detected. Input that
+  /// exceeds it is rejected.
   private static let undecidedBytes = 1 << 20
 
   private static let noHistory = HistoryProblem(
     line: 1, text: "this is neither a history in JSON lines nor one in EDN")
 
-  /// An object of JSON begins `{"`; all else that a history may begin with is EDN. `nil`: too few
-  /// bytes to tell.
+  /// Detects the format from the first bytes. A JSON object starts with `{"`; any other valid start
+  /// of a history is EDN. Returns `nil` if more bytes are needed.
   private static func format(of bytes: [UInt8]) -> HistoryFormat? {
     var remaining = bytes[...]
     if remaining.starts(with: [0xEF, 0xBB, 0xBF]) { remaining = remaining.dropFirst(3) }

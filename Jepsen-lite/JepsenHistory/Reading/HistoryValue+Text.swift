@@ -1,8 +1,9 @@
 internal import KVBase
 
 extension HistoryValue {
-  /// A value that somebody typed: `null` (or `nil`) for absent, JSON where it begins with a
-  /// quote or a bracket. A number is a number where the history has numbers, and else text.
+  /// Parses a value typed by the user. `null` or `nil` means absent, and text that starts with a
+  /// quote or a bracket is parsed as JSON. A number becomes an integer if `history` contains
+  /// integers, and a string otherwise.
   package static func typed(
     _ text: String, like history: [HistoryOperation]
   ) throws(HistoryProblem) -> HistoryValue? {
@@ -20,7 +21,8 @@ extension HistoryValue {
       }
     }
     guard let number = Int64(text) else { return .text(text) }
-    // A register may be compared with a number, or answer one, and never hold one that is seen.
+    // Check `expected` and `result` too, because a history may contain integers only in those
+    // fields.
     let hasNumbers = history.contains { operation in
       [operation.value, operation.expected, operation.result].contains { $0?.hasNumbers ?? false }
     }

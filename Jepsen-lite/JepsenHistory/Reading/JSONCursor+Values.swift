@@ -1,7 +1,7 @@
 internal import KVBase
 
 extension JSONCursor {
-  /// A value as histories have them; nil for null.
+  /// Parses a JSON value as a history value. Returns `nil` for `null`.
   mutating func value() throws(JSONError) -> HistoryValue? {
     switch peek() {
     case UInt8(ascii: "\""): return .text(try string("a string"))
@@ -29,7 +29,7 @@ extension JSONCursor {
     }
   }
 
-  /// An element of a list or a field of a map: never null.
+  /// Parses a list element or a map value, which must not be `null`.
   private mutating func element() throws(JSONError) -> HistoryValue {
     let start = at
     guard let value = try value() else {
@@ -53,7 +53,7 @@ extension JSONCursor {
 }
 
 extension HistoryValue {
-  /// Fields by rising name; nil where a name stands twice.
+  /// Sorts `fields` by name. Returns `nil` if a name occurs twice.
   static func sorted(_ fields: [Field]) -> [Field]? {
     let sorted = fields.sorted { ExactText($0.name) < ExactText($1.name) }
     for (first, second) in zip(sorted, sorted.dropFirst())

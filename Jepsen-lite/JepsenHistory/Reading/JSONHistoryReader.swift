@@ -1,13 +1,13 @@
 internal import KVBase
 
-/// Reads the project's own format, chunk by chunk: it keeps the operations, and of the bytes only a
-/// line that is not whole yet.
+/// Reads kvstore's JSON Lines history format incrementally. The reader retains the parsed
+/// operations and buffers only the bytes of an incomplete line.
 struct JSONHistoryReader {
   private let options: ReadingOptions
   private(set) var operations: [HistoryOperation] = []
-  /// The bytes of a line that is not complete.
+  /// The bytes of the incomplete last line.
   private var partial: [UInt8] = []
-  /// How far `partial` was searched for the end of a line.
+  /// Number of bytes of `partial` already searched for a newline.
   private var searched = 0
   private var line = 0
 
@@ -16,7 +16,7 @@ struct JSONHistoryReader {
   mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
     partial.append(contentsOf: chunk)
     let bytes = partial
-    // Held once only, so that it is not copied when the lines read are taken off it.
+    // Keep a single reference to the buffer, so that removing the parsed lines does not copy it.
     partial = []
     var start = 0
     var next = searched

@@ -1,8 +1,9 @@
 internal import KVBase
 
-/// One line of JSON on its way to a `HistoryOperation`.
+/// Parses one line of JSON into a `HistoryOperation`.
 ///
-/// Names of fields and operations have at most eight bytes, so that each is one number.
+/// Field names and operation names are at most eight bytes long, so each is compared as one
+/// integer.
 struct JSONOperation {
   private var process: Int?
   private var kind: HistoryOperation.Kind?
@@ -17,7 +18,7 @@ struct JSONOperation {
   private var node: UInt32?
   private var index: UInt64?
   private var served: String?
-  /// The fields that were seen, by their place in `Field`.
+  /// Bitmap of the fields parsed so far, indexed by `Field.rawValue`.
   private var seen: UInt32 = 0
 
   private enum Ok { case yes, no, unknown }
@@ -58,7 +59,8 @@ struct JSONOperation {
     }
   }
 
-  /// `name` is 0 for a name that is none of these.
+  /// Parses the value of the field with the packed name `name`. Skips unknown fields, including
+  /// those whose name packs to 0.
   private mutating func readField(
     _ name: UInt64, at nameAt: Int, _ cursor: inout JSONCursor
   ) throws(JSONError) {
@@ -102,7 +104,7 @@ struct JSONOperation {
     return kind
   }
 
-  /// A string, or an integer as its text.
+  /// Parses a key. An integer key is converted to a string.
   private static func key(_ cursor: inout JSONCursor) throws(JSONError) -> String {
     let start = cursor.at
     switch try cursor.value() {
@@ -128,7 +130,7 @@ struct JSONOperation {
   }
 
   private static func node(_ cursor: inout JSONCursor) throws(JSONError) -> UInt32? {
-    // Decides nothing: a node by name is as good, and is not kept.
+    // The node does not affect the verdict, so a non-numeric node name is accepted and discarded.
     guard cursor.isAtNumber() else {
       try cursor.skipValue()
       return nil
@@ -198,8 +200,9 @@ struct JSONOperation {
     return operation
   }
 
-  /// A field that is not there is no `null`: it may be there under another name, and a history of
-  /// nothing but absent values would be explained whatever was seen.
+  /// Throws if a required `value` or `expected` field is missing. A missing field is not treated as
+  /// `null`, because the file may use another name for it, and a history in which every value is
+  /// absent would always pass.
   private func guardValues(of kind: HistoryOperation.Kind, _ ok: Ok) throws(Missing) {
     let needsValue: Bool =
       switch kind {
@@ -218,7 +221,8 @@ struct JSONOperation {
 }
 
 extension JSONCursor {
-  /// The name of a field as a number; 0 where it is longer than eight bytes, or empty.
+  /// Parses a field name and packs its bytes into an integer. Returns 0 if the name is empty or
+  /// longer than eight bytes.
   mutating func packedName() throws(JSONError) -> UInt64 {
     guard peek() == UInt8(ascii: "\"") else { throw unexpected("a name in quotes") }
     let start = at

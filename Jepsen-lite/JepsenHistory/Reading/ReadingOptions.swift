@@ -1,51 +1,52 @@
-/// How recorded histories are written down.
+/// The file format of a recorded history.
 package enum HistoryFormat: String, Sendable, CaseIterable {
-  /// The project's own: one JSON object a line.
+  /// kvstore's format: one JSON object per line.
   case json
-  /// Jepsen's: maps of EDN, one after another or in a vector.
+  /// Jepsen's format: a sequence of EDN maps, optionally enclosed in a vector.
   case edn
 }
 
-/// What a failed compare-and-set says. Conventions differ between those who record histories.
+/// How to interpret a failed compare-and-set. Tools that record histories differ on this.
 package enum FailedCas: String, Sendable, CaseIterable {
-  /// It found something else than it expected: an observation of the register.
+  /// The cas found a value other than the expected one, which is an observation of the register.
   case observed
-  /// It did not happen, and nothing is known beside.
+  /// The cas did not take effect, and nothing else is known.
   case ignored
 }
 
-/// What a reader can't know from the bytes.
+/// Settings that a reader cannot infer from the input.
 package struct ReadingOptions: Sendable {
-  /// `nil`: seen from the first bytes.
+  /// If `nil`, the format is detected from the first bytes.
   package var format: HistoryFormat?
-  /// `nil`: `observed` in JSON, where an operation that did not happen has an `error`; `ignored`
-  /// in EDN, as Jepsen's own checkers do.
+  /// If `nil`, JSON uses `observed`, because an operation that was refused has an `error` field.
+  /// EDN then uses `ignored`, as Jepsen's own checkers do.
   package var failedCas: FailedCas?
-  /// EDN: every value is a vector of a key and the value proper.
+  /// EDN only: whether every value is a `[key value]` vector.
   package var isIndependent = false
   package var limits = ReadingLimits()
 
   package init() {}
 }
 
-/// Beyond a limit the history is refused with a sentence that names the limit.
+/// Limits on the input. A history that exceeds a limit is rejected with an error that names the
+/// limit.
 package struct ReadingLimits: Sendable {
-  /// One line of JSON, or one map of EDN.
+  /// Maximum size of one JSON line or one EDN map, in bytes.
   package var operationBytes = 64 << 20
-  /// Brackets within brackets.
+  /// Maximum nesting depth of brackets.
   package var depth = 64
   package var operations = 50_000_000
 
   package init() {}
 }
 
-/// Why a history can't be read, and where.
+/// A parse error in a history, with its location.
 package struct HistoryProblem: Error, Hashable, Sendable, CustomStringConvertible {
-  /// From 1.
+  /// Line number, counted from 1.
   package var line: Int
-  /// In bytes, from 1; `nil` where the whole line is meant.
+  /// Byte offset in the line, counted from 1; `nil` if the error concerns the whole line.
   package var column: Int?
-  /// A sentence without its full stop.
+  /// The error message, without a trailing period.
   package var text: String
 
   package init(line: Int, column: Int? = nil, text: String) {
@@ -60,12 +61,12 @@ package struct HistoryProblem: Error, Hashable, Sendable, CustomStringConvertibl
   }
 }
 
-/// What was read.
+/// A parsed history.
 package struct RecordedHistory: Sendable {
   package var format: HistoryFormat
   package var operations: [HistoryOperation]
   package var bytes: Int
-  /// EDN: what the nemesis did, and other events of no client.
+  /// EDN only: number of skipped events from the nemesis and other non-client processes.
   package var skippedEvents: Int
 
   package init(
@@ -78,10 +79,10 @@ package struct RecordedHistory: Sendable {
   }
 }
 
-/// What is wrong at an offset of the buffer; the reader makes line and column of it.
+/// A parse error at an offset in the buffer. The reader converts the offset to a line and a column.
 struct ByteProblem: Error {
   var at: Int
   var text: String
-  /// More bytes could mend it.
+  /// True if the input is only truncated, so that more bytes may resolve the error.
   var isIncomplete = false
 }

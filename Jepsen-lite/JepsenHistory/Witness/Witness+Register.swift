@@ -1,8 +1,10 @@
 extension Witness {
-  /// The fewest operations of one register that show a violation by themselves, with words.
+  /// Returns a minimal set of a register's operations that demonstrates a violation, with an
+  /// explanation.
   ///
-  /// `steps` is the whole history of the key, found violated; `suspects` are positions in it where
-  /// the check got stuck. `nil` where no violation was found again within the bounds.
+  /// `steps` is the key's whole history, which is known not to be linearizable. `suspects` are the
+  /// indexes in `steps` at which the check failed. Returns `nil` if the violation cannot be
+  /// reproduced within the limits.
   static func ofRegister(
     _ operations: [HistoryOperation], steps: [LinearizabilityStep], suspects: [Int],
     initial: Int64 = 0
@@ -15,13 +17,14 @@ extension Witness {
       explanation: words.explain(kept, found.dropped, isIrreducible: found.isIrreducible))
   }
 
-  /// The positions that a witness is made of.
+  /// The indexes of the steps that form a witness.
   struct Reduced: Sendable {
     var positions: [Int] = []
     var dropped = WitnessRegister.DroppedWrites.anyTime
     var isIrreducible = false
 
-    /// More than a person reads.
+    /// A witness with more operations than this is too long to read, so the reducer tries further
+    /// candidates.
     private static let manyOperations = 20
     private static let nearby = 256
 
@@ -49,7 +52,8 @@ extension Witness {
       if positions.isEmpty && !isFound { return nil }
     }
 
-    /// Keeps what is found where it is better than what there is.
+    /// Reduces `candidates` and keeps the result if it is smaller than the current witness. Returns
+    /// whether a violation was found.
     private mutating func improve(
       _ candidates: [Int], whole: Bool, _ way: WitnessRegister.DroppedWrites,
       _ register: WitnessRegister
@@ -67,7 +71,8 @@ extension Witness {
       return true
     }
 
-    /// All positions, the suspects first, then by how far in time they are from them.
+    /// Returns all step indexes: the suspects first, then the others by their distance in time from
+    /// the suspects.
     private static func byNearness(_ steps: [LinearizabilityStep], _ suspects: [Int]) -> [Int] {
       let points = suspects.prefix(16).map { steps[$0] }
       let isSuspect = Set(suspects)

@@ -1,12 +1,13 @@
 extension LinearizabilityChecker.Bounds {
-  /// For one of the many checks that a witness takes.
+  /// Tighter limits for each of the many checks that reducing a witness requires.
   var ofPart: Self { Self(maximumSteps: 200_000, seconds: nil, bytes: min(bytes, 64 << 20)) }
 }
 
-/// Reduces a violation of a list or a set.
+/// Reduces the witness of a list or set violation.
 ///
-/// To drop a read is to know less. A dropped append or add, also one that was refused, is one that
-/// may have happened once at any time. Only those of elements that are read matter.
+/// Dropping a read only removes information. A dropped append or add, even a refused one, is
+/// treated as an operation that may have taken effect once, at any time. Dropped updates matter
+/// only if a kept read contains their element.
 struct AnyTimeWitness {
   private let history: [HistoryOperation]
   private let positions: [Int]
@@ -23,7 +24,7 @@ struct AnyTimeWitness {
     self.bounds = bounds
   }
 
-  /// `outcome`, its witness reduced where it is a violation.
+  /// Returns `outcome`, with its witness reduced if it is a violation.
   func reduce(
     _ outcome: ModelOutcome, decide: ([HistoryOperation]) -> ModelOutcome
   ) -> ModelOutcome {
@@ -54,7 +55,8 @@ struct AnyTimeWitness {
     return .violated(finding, method: method)
   }
 
-  /// A list alone can be any order of what was appended.
+  /// Returns whether one operation is consistent on its own. A single list read is, as long as each
+  /// of its elements was appended often enough, because the appends may occur in any order.
   private func isExplainedAlone(_ position: Int, _ updates: [HistoryValue: [Int]]) -> Bool {
     guard history[position].kind == .read else { return true }
     var counts: [HistoryValue: Int] = [:]
@@ -74,7 +76,7 @@ struct AnyTimeWitness {
   }
 
   private func part(_ kept: [Int], _ updates: [HistoryValue: [Int]]) -> [HistoryOperation] {
-    /// By element: how often it is in the read that has it most often.
+    /// For each element, the highest number of times that it occurs in one kept read.
     var read: [HistoryValue: Int] = [:]
     var order: [HistoryValue] = []
     for position in kept where history[position].kind == .read {

@@ -1,11 +1,13 @@
-/// Reduces a violation that the searches have found, for any model.
+/// Reduces the witness of a violation that the searches found, for any model.
 ///
-/// To keep an operation is to know all of it. To drop an observation is to know less. A dropped
-/// update is one that may have happened while it was under way, or not at all, and what it found is
-/// forgotten. So an order of the whole is one of any part, and of a part also one of less.
+/// A kept operation retains all its information. Dropping an observation only removes information.
+/// A dropped update may have taken effect within its own interval, or not at all, and its result is
+/// ignored. A linearization of the whole history therefore yields one of any subhistory, and
+/// likewise of any smaller subhistory.
 ///
-/// From any state: what had ended before the first of those kept began is not known, and may have
-/// left any effect. An order of the whole, from there on, is one of that too.
+/// In "from any state" mode, operations that ended before the first kept operation started are
+/// ignored, and may have left the object in any state. The corresponding suffix of a linearization
+/// of the whole history linearizes such a subhistory too.
 struct OwnTimeWitness<Model: SearchModel> {
   struct Bounds {
     var stepsOfCheck = 100_000
@@ -13,7 +15,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     var deadline = Deadline(nil)
     var bytes = 64 << 20
 
-    /// A few seconds, or as many steps.
+    /// Limits the reduction to 3 seconds if `bounds` has a time limit. The step limit always
+    /// applies.
     init(_ bounds: LinearizabilityChecker.Bounds) {
       bytes = min(bytes, bounds.bytes)
       if bounds.seconds != nil { deadline = Deadline(3) }
@@ -21,7 +24,7 @@ struct OwnTimeWitness<Model: SearchModel> {
   }
 
   struct Reduced {
-    /// Rising.
+    /// Indexes into `input`, in ascending order.
     var positions: [Int]
     var isIrreducible: Bool
     var isFromAnyState: Bool
@@ -30,25 +33,30 @@ struct OwnTimeWitness<Model: SearchModel> {
   var input: [SearchSpace.Input]
   let model: Model
   let initial: [Int64]
-  /// By action: that of the update when it is dropped; `nil` for an observation.
+  /// For each action, the action that replaces it when the update is dropped; `nil` for an
+  /// observation.
   let dropped: [Int32?]
-  /// All states, and maybe more, from which a part could be explained; `nil`: too many.
+  /// Returns a superset of the initial states from which a subhistory could be linearized, or `nil`
+  /// if there are too many.
   let freeStarts: ([SearchSpace.Input]) -> [Int64]?
   let bounds: Bounds
-  /// Parts to try first, from any state, given where the search got stuck.
+  /// Returns candidate witnesses to try first, in "from any state" mode, given the operation at
+  /// which the search got stuck.
   var seeds: (_ stuckAt: Int) -> [[Int]] = { _ in [] }
-  /// Whether a part is surely violated, by a quicker way than a search.
+  /// A shortcut that can prove a violation in a subhistory without a search.
   var isSurelyViolated: (_ part: [SearchSpace.Input], _ isFromAnyState: Bool) -> Bool = {
     _, _ in false
   }
-  /// What the model knows where only a part is known.
+  /// Returns the model restricted to the information in a subhistory.
   var modelOf: (_ part: [SearchSpace.Input]) -> Model
 
   private func end(_ position: Int) -> UInt64 { input[position].end ?? .max }
 
-  /// Looks near the return at which the search got stuck first, and at ever more before it.
+  /// Searches for a witness, starting near the return at which the search got stuck and then
+  /// including more and more earlier operations.
   ///
-  /// An update that found something, and had not returned by then, may have happened.
+  /// An update that depends on the state and had not returned by then is treated as having an
+  /// unknown outcome.
   func reduce(stuckAt: Int) -> Reduced? {
     let horizon = end(stuckAt)
     var open = self
@@ -66,7 +74,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     let begun = input.indices.filter { input[$0].start <= horizon }.sorted {
       input[$0].start != input[$1].start ? input[$0].start < input[$1].start : $0 < $1
     }
-    // What had not returned by then need not be explained, and no later help for it is known.
+    // Operations that return after `horizon` need no explanation, and later operations that might
+    // explain them are not included.
     let returned = begun.filter { input[$0].end.map { $0 <= horizon } ?? true }
     var work = 0
     if isSurelyViolated(part([stuckAt], begun, isFromAnyState: false), false) {
@@ -104,13 +113,15 @@ struct OwnTimeWitness<Model: SearchModel> {
     return shrink(returned, begun, isFromAnyState: false, &work)
   }
 
-  /// What had not ended when the first of `kept` began.
+  /// Returns the operations in `begun` that had not ended when the first operation in `kept`
+  /// started.
   private func window(_ kept: [Int], _ begun: [Int]) -> [Int] {
     let from = kept.reduce(UInt64.max) { min($0, input[$1].start) }
     return begun.filter { end($0) >= from }
   }
 
-  /// Observations first, while all updates are kept: optional ones cost the most.
+  /// Drops as many operations from `kept` as possible. Observations are dropped first, while all
+  /// updates are still kept, because dropped updates become optional and make the search expensive.
   private func shrink(
     _ kept: [Int], _ window: [Int], isFromAnyState: Bool, _ work: inout Int
   ) -> Reduced {
@@ -127,7 +138,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     return Reduced(positions: kept.sorted(), isIrreducible: isSure, isFromAnyState: isFromAnyState)
   }
 
-  /// The part that is left of `window` where `kept` is kept.
+  /// Returns the subhistory of `window` in which the operations in `kept` are kept and all others
+  /// are dropped.
   func part(_ kept: [Int], _ window: [Int], isFromAnyState: Bool) -> [SearchSpace.Input] {
     let isKept = Set(kept)
     var horizon: UInt64 = 0
@@ -148,7 +160,7 @@ struct OwnTimeWitness<Model: SearchModel> {
       } else if let action = dropped[Int(input[position].action)], input[position].start <= horizon,
         end(position) >= from
       {
-        // Nothing here speaks of the state that it leads to.
+        // Skip the update if no kept operation refers to the state that it produces.
         if !excludes, let state = model.produced(by: Int(action)), !needed.contains(state) {
           continue
         }
@@ -171,7 +183,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     let model = modelOf(part)
     guard let starts = isFromAnyState ? freeStarts(part) : initial else { return nil }
     var search = RacedSearch(SearchSpace(part, model: model), model, initial: starts)
-    // A large part is looked at in one step for each operation at least.
+    // Scale the step limit with the subhistory, because the search needs at least one step per
+    // operation.
     let decision = search.run(
       steps: bounds.stepsOfCheck + 8 * part.count, maximumBytes: bounds.bytes)
     work += search.work

@@ -1,18 +1,19 @@
-/// Reduces operations that were found violated to few, none of which can be dropped.
+/// Reduces a set of operations that contains a violation to a small set from which no operation can
+/// be dropped.
 ///
-/// What dropping means is up to the caller's test, which must answer whether what is left is
-/// violated by itself, given that the rest is not known.
+/// The caller's `isViolated` test defines the meaning of dropping. It must report whether the
+/// remaining operations are a violation on their own, given that the dropped ones are unknown.
 struct WitnessReducer {
   struct Reduction: Sendable {
-    /// By rising position.
+    /// The kept operations, in ascending order of index.
     var positions: [Int]
-    /// Each one was dropped alone, and the rest was seen to be explainable. Else the bound was
-    /// reached, or the test could not tell.
+    /// True if dropping any single operation was verified to remove the violation. False if a limit
+    /// was reached or a test was inconclusive.
     var isIrreducible: Bool
     var checks: Int
   }
 
-  /// The most operations that all tests together may look at.
+  /// Maximum number of operations examined, summed over all tests.
   var maximumWork = 20_000_000
   var maximumChecks = 20_000
 
@@ -24,9 +25,9 @@ struct WitnessReducer {
     self.maximumChecks = maximumChecks
   }
 
-  /// Looks for a violated beginning of `candidates`, which stand in the order of suspicion, and
-  /// drops from it what can be dropped: first large pieces, at last one by one. `nil` where not
-  /// even all of them are seen to be violated.
+  /// Finds a prefix of `candidates` that contains a violation and shrinks it, dropping large chunks
+  /// first and single operations last. `candidates` must be sorted with the most suspicious first.
+  /// Returns `nil` if no violation is confirmed even with all candidates.
   mutating func reduce(
     _ candidates: [Int], firstSize: Int = 16, isViolated: ([Int]) -> Bool?
   ) -> Reduction? {
@@ -42,9 +43,10 @@ struct WitnessReducer {
     }
   }
 
-  /// Drops from `kept`, which is violated, all of `units` that can be dropped: the whole, else
-  /// each half. What could not be dropped once can't be later, as less is left then. False where a
-  /// test could not tell, or the bound was reached.
+  /// Removes as many of `units` as possible from `kept` while preserving the violation. Tries all
+  /// units at once, then each half recursively. A unit that cannot be dropped is never retried,
+  /// because later subsets contain even less information. Returns false if a test was inconclusive
+  /// or a limit was reached.
   mutating func drop(
     _ units: ArraySlice<Int>, from kept: inout [Int], isKnownNeeded: Bool = false,
     isViolated: ([Int]) -> Bool?
@@ -65,7 +67,7 @@ struct WitnessReducer {
     let middle = units.startIndex + units.count / 2
     let before = kept.count
     let isSure = drop(units[middle...], from: &kept, isViolated: isViolated)
-    // Where all of one half went, something of the other is needed.
+    // If the whole second half was dropped, at least one unit of the first half must be needed.
     let isGone = isSure && before - kept.count == units.endIndex - middle
     return drop(
       units[..<middle], from: &kept, isKnownNeeded: isGone && isSure, isViolated: isViolated)
@@ -86,7 +88,7 @@ struct WitnessReducer {
     while true {
       var hasDropped = false
       var isSure = true
-      // From the end: what came later depends on what came earlier more often than not.
+      // Drop from the end first, because later operations usually depend on earlier ones.
       var end = kept.count
       while end > 0 {
         guard hasBudget else {

@@ -1,20 +1,23 @@
-/// Parts of the history of one register, made so that a violation of a part is one of the whole.
+/// Builds subhistories of one register such that a violation in a subhistory is also a violation in
+/// the whole history.
 ///
-/// To drop what was observed is to know less. To drop a write is not to deny that it happened, so
-/// it stays as one that may have happened once: at any time (`.anyTime`), or while it was under way
-/// in truth and its value had not been found yet (`.ownTime`). A dropped cas is weakened to such a
-/// write. Of the dropped writes only those are kept that could matter: of values that the part
-/// speaks of, and as many others as there are mismatches to explain.
+/// Dropping an observation only removes information. A dropped write may still have taken effect
+/// once, so it remains as an optional write. With `.anyTime` it may take effect at any time. With
+/// `.ownTime` it may do so only within its real interval, and before its value was first observed.
+/// A dropped cas is weakened to such a write. Only the dropped writes that could matter are
+/// included: writes of values that the subhistory refers to, plus one other write for each failed
+/// cas.
 struct WitnessRegister {
   enum DroppedWrites: Sendable { case anyTime, ownTime }
 
   let steps: [LinearizabilityStep]
   let initial: Int64
-  /// The writes and compare-and-sets by their new value, then position.
+  /// The writes and compare-and-sets, sorted by new value and then by index.
   private let writers: [(value: Int64, position: Int)]
   private let unusedValue: Int64
-  /// By position in `writers`: when the value had been found, so that it must have been written.
-  /// Never, where it could have come from elsewhere.
+  /// For each entry of `writers`, the time by which its value had been observed, so that the write
+  /// must have taken effect. `UInt64.max` if the value was never observed or has another possible
+  /// source.
   private var foundBy: [UInt64] = []
 
   init(_ steps: [LinearizabilityStep], initial: Int64) {
@@ -52,7 +55,8 @@ struct WitnessRegister {
     }
   }
 
-  /// When a write that is dropped had happened, if it ever did; `nil`: not known.
+  /// Returns the latest time at which a dropped write can have taken effect, or `nil` if there is
+  /// no known bound.
   private func latestEnd(ofWriter index: Int) -> UInt64? {
     let end = steps[writers[index].position].end
     return foundBy[index] == .max ? end : min(foundBy[index], end ?? .max)
@@ -77,7 +81,7 @@ struct WitnessRegister {
   }
 
   private struct Part {
-    /// Values that something of the part found, or looked for.
+    /// Values that an operation in the subhistory read or expected.
     var mentioned: Set<Int64> = []
     var mismatches = 0
     var writers = 0
@@ -99,7 +103,7 @@ struct WitnessRegister {
     }
   }
 
-  /// The dropped writes of mentioned values, as positions in `writers`.
+  /// Returns the indexes in `writers` of the dropped writes whose values the subhistory refers to.
   private func mentionedWriters(_ part: Part, _ kept: [Int]) -> [Int] {
     let isKept = Set(kept)
     var indices: [Int] = []
@@ -117,8 +121,8 @@ struct WitnessRegister {
     return indices.sorted()
   }
 
-  /// The kept steps, then dropped writes, which may have happened at any time; the kept ones keep
-  /// their order.
+  /// Returns the kept steps in their original order, followed by dropped writes that may take
+  /// effect at any time.
   func part(keeping kept: [Int]) -> [LinearizabilityStep] {
     let part = Part(steps, kept)
     var result = kept.map { steps[$0] }
@@ -132,7 +136,8 @@ struct WitnessRegister {
     return result
   }
 
-  /// Whether the kept steps are violated by themselves; `nil`: not known.
+  /// Returns whether the kept steps are a violation on their own, or `nil` if that could not be
+  /// decided.
   func isViolated(keeping kept: [Int], _ dropped: DroppedWrites) -> Bool? {
     switch dropped {
     case .anyTime:
@@ -175,8 +180,9 @@ struct WitnessRegister {
     return WitnessSearch.Item(step: step, end: step.end, mayBeLeftOut: true)
   }
 
-  /// Other writes, as far as their times differ to the items: what lies within another counts as
-  /// that other. As many copies of each as there are mismatches to explain.
+  /// Returns the unused writes with the widest intervals relative to `items`. A write whose
+  /// interval lies within another's is represented by that other write. Each is returned `copies`
+  /// times, once for every failed cas.
   private func widest(
     _ items: [WitnessSearch.Item], but isUsed: Set<Int>, copies: Int
   ) -> [WitnessSearch.Item] {
@@ -191,8 +197,8 @@ struct WitnessRegister {
       }
       return low
     }
-    // By how many items ended before it started: the write that the most items started before
-    // the end of.
+    // Group the writes by the number of items that ended before the write started. In each group,
+    // keep the write whose end follows the most item starts.
     var best: [(reach: Int, index: Int)?] = Array(repeating: nil, count: ends.count + 1)
     for (index, writer) in writers.enumerated() where !isUsed.contains(writer.position) {
       let after = countBelow(steps[writer.position].start, ends)

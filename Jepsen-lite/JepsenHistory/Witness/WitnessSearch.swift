@@ -1,9 +1,10 @@
-/// An exact search over few operations, some of which may be left out: Wing and Gong's, with Lowe's
-/// memory. What may be left out may have an end here, unlike an unknown outcome in a history.
+/// An exact linearizability search over a few operations: Wing and Gong's algorithm with Lowe's
+/// memoization. Some operations may be optional. Unlike an operation with an unknown outcome, an
+/// optional operation may have an end time.
 struct WitnessSearch {
   struct Item {
     var step: LinearizabilityStep
-    /// `nil`: never.
+    /// `nil` if the operation never ends.
     var end: UInt64?
     var mayBeLeftOut: Bool
   }
@@ -29,8 +30,8 @@ struct WitnessSearch {
   private var isGivenUp = false
   private let maximumConfigurations: Int
 
-  /// Whether some order explains the operations; `nil` where there are too many of them or of the
-  /// ways to go.
+  /// Returns whether the operations are linearizable, or `nil` if there are too many operations or
+  /// configurations.
   static func isLinearizable(
     _ items: [Item], initial: Int64, maximumConfigurations: Int = 100_000
   ) -> Bool? {
@@ -46,7 +47,8 @@ struct WitnessSearch {
     self.maximumConfigurations = maximumConfigurations
   }
 
-  /// `latestStart`: of what stands already; follows from `now`.
+  /// Returns whether the configuration `now` can be extended to a full linearization. `latestStart`
+  /// is the latest start among the operations already linearized, and is determined by `now`.
   private mutating func go(_ now: Configuration, latestStart: UInt64) -> Bool {
     if isGivenUp || failed.contains(now) { return false }
     var horizon = UInt64.max
@@ -59,7 +61,7 @@ struct WitnessSearch {
     for (position, item) in items.enumerated() where !now.contains(position) {
       if item.step.start > horizon { break }
       guard let state = item.step.next(after: now.state) else { continue }
-      // What may be left out is worth a step only where it changes something.
+      // Linearize an optional operation only if it changes the state and has not already ended.
       if item.mayBeLeftOut && (state == now.state || latestStart > item.end ?? .max) { continue }
       var next = now
       next.insert(position)

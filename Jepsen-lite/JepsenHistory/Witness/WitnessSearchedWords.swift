@@ -1,4 +1,4 @@
-/// Sentences for violations that were found by searching.
+/// Builds the explanation of a violation that a search found.
 enum SearchedWords {
   private static let manySentences = 12
 

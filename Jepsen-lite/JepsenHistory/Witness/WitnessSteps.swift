@@ -1,8 +1,9 @@
-/// Parts of the history of one register or counter, for a violation that a search has found.
+/// Reduces and explains a violation that a search found in the history of one register or counter.
 struct StepParts {
   let witness: OwnTimeWitness<StepModel>
   private let steps: [LinearizabilityStep]
-  /// So many different answers are tried for what an operation could have found.
+  /// Maximum number of distinct values to try when listing the results that a read could have
+  /// returned.
   private static let manyAnswers = 16
 
   init(_ key: PreparedKey, _ bounds: LinearizabilityChecker.Bounds) {
@@ -17,7 +18,8 @@ struct StepParts {
       }
       return SearchSpace.Input(action: action, start: step.start, end: step.end)
     }
-    // One that may be left out has a number of its own: it can't stand for one that may not.
+    // Give each dropped update its own action number, because an optional operation is not
+    // interchangeable with a required one.
     var dropped: [Int32?] = []
     for action in actions {
       let weaker: LinearizabilityStep.Action
@@ -47,8 +49,9 @@ struct StepParts {
       modelOf: { _ in model })
   }
 
-  /// The operation where the search got stuck and one before it that found a sum, with the adds
-  /// that surely lie between.
+  /// Returns candidate witnesses for a counter. Each consists of the operation at which the search
+  /// got stuck, an earlier operation that observed a sum, and the adds that definitely lie between
+  /// the two.
   private static func seeds(
     _ input: [SearchSpace.Input], _ model: StepModel, stuckAt: Int
   ) -> [[Int]] {
@@ -66,7 +69,7 @@ struct StepParts {
     }
   }
 
-  /// All values that the part speaks of, and one more for all others.
+  /// Returns every value that the subhistory refers to, plus one value that represents all others.
   private static func states(of part: [SearchSpace.Input], _ model: StepModel) -> [Int64] {
     var known: Set<Int64> = []
     for input in part {
@@ -78,8 +81,8 @@ struct StepParts {
     return known.sorted() + [Int64.max]
   }
 
-  /// What the first to end of those that found a sum found, less any of the adds that may have
-  /// come before it.
+  /// Returns the possible initial sums of a subhistory: the first observed sum to complete, minus
+  /// any subset of the adds that may precede it.
   private static func sums(before part: [SearchSpace.Input], _ model: StepModel) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where !input.isOptional && model.needed(by: Int(input.action)) != nil {
@@ -97,14 +100,14 @@ struct StepParts {
     return sums.sorted()
   }
 
-  /// What is said to be violated where nothing could be left out within the bounds.
+  /// Returns the fallback witness, for use when the reduction finds nothing within its limits.
   func unreduced(_ proof: [Int]?, horizon: UInt64) -> OwnTimeWitness<StepModel>.Reduced {
     .init(
       positions: proof ?? steps.indices.filter { steps[$0].start <= horizon }, isIrreducible: false,
       isFromAnyState: false)
   }
 
-  // MARK: In words
+  // MARK: Explanations
 
   func reason(
     _ found: OwnTimeWitness<StepModel>.Reduced, _ history: [HistoryOperation]
@@ -118,8 +121,8 @@ struct StepParts {
     return ["No order of these that respects their times explains what they found."]
   }
 
-  /// One read, or two one after the other, of a counter: what can have been added before or
-  /// between.
+  /// Explains a counter violation with one read, or two consecutive reads, by giving the range of
+  /// amounts that could have been added before the read or between the reads.
   private func counted(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
     guard !witness.model.namesStates else { return nil }
     let reads = found.positions.filter {
@@ -163,7 +166,8 @@ struct StepParts {
     ]
   }
 
-  /// What the last read could have found, as far as the register's values go.
+  /// Explains a register violation by listing the values that the last read could legally have
+  /// returned.
   private func answers(
     to read: Int, _ found: OwnTimeWitness<StepModel>.Reduced, _ history: [HistoryOperation]
   ) -> [String]? {
@@ -189,7 +193,7 @@ struct StepParts {
     for value in order {
       var actions = witness.model.actions
       actions.append(.read(value))
-      // Only of registers: above, counters had no such sentences.
+      // The guard above excludes counters, so the model is a register.
       let model = StepModel(actions, isCounter: false)
       var input = witness.input
       input[read].action = Int32(actions.count - 1)

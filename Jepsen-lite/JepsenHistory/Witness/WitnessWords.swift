@@ -1,4 +1,4 @@
-/// Says why no order explains a few operations of a register, in sentences for a person.
+/// Explains in plain sentences why a few register operations cannot be linearized.
 struct WitnessWords {
   private let operations: [HistoryOperation]
   private let steps: [LinearizabilityStep]
@@ -115,7 +115,7 @@ struct WitnessWords {
     return result
   }
 
-  /// The compare-and-sets that tie the others to each other.
+  /// Describes the compare-and-sets that link the `named` operations into chains.
   private func links(_ sources: [Int], but named: [Int]) -> [String] {
     sources.filter { $0 >= 0 && operations[$0].kind == .cas && !named.contains($0) }
       .filter { operations[$0].outcome != .mismatch }
@@ -140,18 +140,18 @@ struct WitnessWords {
     }
   }
 
-  /// What the value was after it.
+  /// The register's value after the operation.
   private func left(_ source: Int) -> String {
     operations[source].kind == .delete ? text(nil) : text(operations[source].value)
   }
 
-  /// What it needed to find.
+  /// The value that the operation read or, for a cas, expected.
   private func found(_ source: Int) -> String {
     operations[source].kind == .cas
       ? text(operations[source].expected) : text(operations[source].value)
   }
 
-  /// The operation as a sentence.
+  /// Describes the operation in one sentence.
   func fact(_ source: Int, isLower: Bool = false) -> String {
     let operation = operations[source]
     let who = isLower ? "process \(operation.process)" : "Process \(operation.process)"
@@ -196,7 +196,8 @@ struct WitnessWords {
     return text(nil)
   }
 
-  /// In seconds, to the digit that tells times apart.
+  /// Formats a time in seconds at full precision. Trailing zeros after the third decimal are
+  /// omitted.
   private func time(_ nanoseconds: UInt64) -> String {
     let fraction = String(nanoseconds % 1_000_000_000)
     var digits = String(repeating: "0", count: 9 - fraction.count) + fraction

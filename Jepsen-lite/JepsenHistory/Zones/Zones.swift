@@ -1,16 +1,17 @@
-/// Decides in near-linear time whether the history of one register is linearizable, where each
-/// value is written once: by the zones of Gibbons and Korach ("Testing shared memories", 1997),
-/// with compare-and-sets that tie values into chains, unknown outcomes, and compare-and-sets that
-/// found something else. CHECKING.md has the argument for its correctness.
+/// Decides in near-linear time whether the history of one register is linearizable, provided that
+/// each value is written only once. Uses the zone algorithm of Gibbons and Korach ("Testing shared
+/// memories", 1997), extended to handle unknown outcomes, successful compare-and-sets (which link
+/// values into chains) and failed compare-and-sets ("mismatches"). docs/testing/checkers.md has the
+/// correctness argument.
 ///
-/// `linearizable` is said only with an order in hand that was replayed against the history, and
-/// `violated` only for conditions that every order must meet.
+/// The result is `linearizable` only if a concrete order was built and replayed against the
+/// history. It is `violated` only if a condition fails that every linearization must satisfy.
 enum RegisterZones {
   enum Decision: Hashable, Sendable {
     case linearizable
-    /// Positions in the given steps that contradict each other.
+    /// Indexes of the input steps that contradict each other.
     case violated(steps: [Int])
-    /// The zones can't tell: a search must.
+    /// The zone algorithm cannot decide, so the caller must run a search.
     case notApplicable(String)
   }
 
@@ -26,7 +27,7 @@ enum RegisterZones {
     }
   }
 
-  /// What contradicts what, where the history is violated.
+  /// Returns the contradiction that makes the history non-linearizable, or `nil` if none was found.
   static func contradiction(
     _ steps: [LinearizabilityStep], initial: Int64 = 0
   ) -> ZoneContradiction? {

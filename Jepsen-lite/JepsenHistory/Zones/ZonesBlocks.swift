@@ -1,19 +1,21 @@
-/// Where the blocks of a history lie in time, and whether they contradict each other.
+/// Computes the zone of each block (see `ZoneChains`) and finds blocks that contradict each other.
 ///
-/// All of block A is before all of block B in any order, as soon as an operation of A ended before
-/// one of B started: `firstEnd(A) < lastStart(B)`. Two blocks that must each be before the other
-/// are a contradiction, and without such a pair there is an order (see CHECKING.md). The zone of a
-/// block is what lies between its first end and its last start: forward where the first end is
-/// earlier, else backward.
+/// If an operation of block A ended before an operation of block B started, `firstEnd(A) <
+/// lastStart(B)`, then all of A precedes all of B in every linearization. Two blocks that must each
+/// precede the other are a contradiction. Without such a pair, a valid order exists (see
+/// docs/testing/checkers.md). A block's zone is the interval between its first end and its last
+/// start. The zone is "forward" if the first end is earlier, and "backward" otherwise.
 struct ZoneBlocks {
-  /// By block.
+  /// For each block, the earliest end and the latest start of its operations.
   var firstEnd: [UInt64] = []
   var lastStart: [UInt64] = []
-  /// By block: the start of the operation that begins it.
+  /// For each block, the start time of its first write.
   private(set) var release: [UInt64] = []
-  /// By stage: the least end from its installer to the end of its block.
+  /// For each value, by rank: the earliest end among the operations from the value's write to the
+  /// end of its block.
   private(set) var earliestEndFrom: [UInt64] = []
-  /// By stage: the greatest start from the beginning of its block to the cas that ends it.
+  /// For each value, by rank: the latest start among the operations from the start of its block
+  /// through the cas that replaces the value.
   private(set) var latestStartUpTo: [UInt64] = []
 
   var count: Int { firstEnd.count }
@@ -73,12 +75,12 @@ struct ZoneBlocks {
 
   func isForward(_ block: Int) -> Bool { firstEnd[block] < lastStart[block] }
 
-  /// The forward zones by their beginning.
+  /// Returns the blocks with forward zones, sorted by the start of the zone.
   func forward() -> [Int32] {
     ZoneSort.sorted((0..<Int32(count)).filter { isForward(Int($0)) }) { firstEnd[Int($0)] }
   }
 
-  /// Two blocks that must each be before the other.
+  /// Returns two blocks that must each precede the other, if there are any.
   func contradiction(forward: [Int32]) -> (Int, Int)? {
     var previous: Int32?
     for block in forward {
@@ -87,8 +89,8 @@ struct ZoneBlocks {
       }
       previous = block
     }
-    // Forward zones are apart from here on, so of those that begin before a backward zone does,
-    // only the last can hold it.
+    // The forward zones are now known to be disjoint. A backward zone can therefore lie only inside
+    // the last forward zone that starts before it.
     let backward = ZoneSort.sorted((0..<Int32(count)).filter { !isForward(Int($0)) }) {
       lastStart[Int($0)]
     }
@@ -104,7 +106,8 @@ struct ZoneBlocks {
     return nil
   }
 
-  /// The forward zone that a zone from `first end` to `last start` would contradict.
+  /// Returns a block other than `own` whose forward zone would contradict a zone with the given
+  /// first end and last start.
   func forwardAround(
     firstEnd first: UInt64, lastStart last: UInt64, forward: [Int32], but own: Int
   ) -> Int? {

@@ -1,18 +1,19 @@
-/// A concrete order of the operations, made from the order of the blocks.
+/// A concrete linearization of the operations, built from an order of the blocks.
 struct ZoneCertificate {
-  /// Positions in the history, in the order in which they take effect.
+  /// History indexes in linearization order.
   private(set) var order: [Int32] = []
 
   private let history: ZoneHistory
-  /// Latest start up to each position of the order, and earliest end from it on.
+  /// For each index in `order`, the latest start up to that index and the earliest end from that
+  /// index on.
   private var latestStart: [UInt64] = []
   private var earliestEnd: [UInt64] = []
-  /// The value that stands before each position of the order, and at last.
+  /// The register's value before each index in `order`, followed by its final value.
   private var value: [Int32] = []
-  /// By value: the position of the order where it was replaced.
+  /// For each value, the index in `order` of the operation that replaced it.
   private var replacedAt: [Int32] = []
 
-  /// `nil` where a mismatch finds no position.
+  /// Returns `nil` if a failed cas cannot be placed anywhere in the order.
   init?(
     _ history: ZoneHistory, _ chains: ZoneChains, _ schedule: ZoneSchedule, byStart: [Int32]
   ) {
@@ -78,8 +79,9 @@ struct ZoneCertificate {
     }
   }
 
-  /// Puts each mismatch, by rising start, into the first gap that time allows and where the value
-  /// is another. No other choice leaves more to those that come later.
+  /// Inserts the failed compare-and-sets in order of start time. Each goes into the earliest gap
+  /// that respects real time and at which the register does not hold the expected value. This
+  /// greedy choice leaves the most room for the later ones.
   private mutating func placeMismatches(_ byStart: [Int32]) -> Bool {
     let mismatches = byStart.filter { history.operations[Int($0)].kind == .mismatch }
     let byEnd = ZoneSort.sorted((0..<Int32(mismatches.count)).map { $0 }) {
@@ -87,7 +89,8 @@ struct ZoneCertificate {
     }
     var gaps = [Int32](repeating: 0, count: mismatches.count)
     var ended = 0
-    // The gap of the latest mismatch that ended already, and of the latest operation that did.
+    // Lower bounds on the gap: `floor` from the failed compare-and-sets that have already ended,
+    // `low` from the other operations that have.
     var floor = 0
     var low = 0
     for (index, position) in mismatches.enumerated() {
@@ -129,9 +132,9 @@ struct ZoneCertificate {
     order = merged
   }
 
-  /// Whether an order explains a history: everything that is known to have happened is in it, once;
-  /// nothing stands before what ended before it started; and the register gives what was seen.
-  /// Reads the history itself, so that no mistake in what made the order can pass.
+  /// Verifies a linearization: every operation with a known outcome appears exactly once, the order
+  /// respects real time, and replaying it on a register reproduces every result. Uses the original
+  /// steps, so that a bug in building the order cannot cause a false pass.
   static func explains(
     _ steps: [LinearizabilityStep], order: [Int32], initial: Int64
   ) -> Bool {

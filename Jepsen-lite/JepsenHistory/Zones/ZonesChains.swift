@@ -1,22 +1,25 @@
-/// Which writes took effect, and how successful compare-and-sets tie values into chains.
+/// Determines which writes took effect, and links values into chains by successful
+/// compare-and-sets.
 ///
-/// A stage is a value while it stands: what put it there, then its reads. A block is a chain of
-/// stages, each but the first put there by a cas of the one before: in any order that explains the
-/// history a block is contiguous, but for mismatches, and its stages stand in this order.
+/// The operations of a value are its write, followed by its reads. A "block" is a chain of values
+/// in which each value after the first was written by a cas on its predecessor. In every
+/// linearization, the operations of a block are contiguous, apart from failed compare-and-sets, and
+/// its values appear in chain order. A value's "rank" (`stage` in local variables) is its index
+/// when all blocks are concatenated.
 struct ZoneChains {
   static let none: Int32 = -1
   static let initial: Int32 = -2
 
-  /// By value: the operation that put it there.
+  /// For each value, the operation that wrote it.
   private(set) var installer: [Int32]
-  /// By value: the cas that took effect on it.
+  /// For each value, the successful cas that replaced it.
   private(set) var successor: [Int32]
-  /// By value: the position of its stage in `stages`, or `none` where it was never the state.
+  /// For each value, its index in `valuesByRank`, or `none` if the register never held it.
   private(set) var rank: [Int32]
-  /// Values, block by block, in their order.
+  /// The values of all blocks, block by block and in chain order.
   private(set) var stages: [Int32] = []
   private(set) var firstStage: [Int32] = []
-  /// By stage: its block.
+  /// For each rank, the block that contains the value.
   private(set) var blockOfStage: [Int32] = []
 
   var blockCount: Int { firstStage.count - 1 }
@@ -46,8 +49,8 @@ struct ZoneChains {
     }
   }
 
-  /// An unknown write or cas took effect if its value was seen, by a read or by a cas that itself
-  /// took effect.
+  /// Returns, for each value, whether it was observed. A write or cas with an unknown outcome took
+  /// effect if its value was observed by a read, or by a cas that itself took effect.
   private mutating func findEffective(_ history: ZoneHistory) throws(ZoneEnd) -> [Bool] {
     var isObserved = Array(repeating: false, count: history.valueCount)
     var open: [Int32] = []
@@ -134,7 +137,8 @@ struct ZoneChains {
     }
   }
 
-  /// Compare-and-sets that stand in no chain with a beginning need each other first.
+  /// Throws a violation for compare-and-sets that belong to no block. Such operations form a cycle
+  /// in which each requires another to come first.
   private func refuseCircle(_ history: ZoneHistory, _ isObserved: [Bool]) throws(ZoneEnd) {
     for position in history.operations.indices {
       let operation = history.operations[position]

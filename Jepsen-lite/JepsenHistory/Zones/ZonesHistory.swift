@@ -1,17 +1,17 @@
-/// One key's operations in the form that the zones are computed from: values numbered from 0,
-/// times moved up by one so that 0 is left for "before everything".
+/// One key's operations as input for the zone algorithm. Values are numbered from 0. Times are
+/// incremented by one, which reserves 0 for "before all operations".
 struct ZoneHistory {
   enum Kind: UInt8 { case read, write, cas, mismatch, nothing }
 
   struct Operation {
     var kind: Kind
     var isUnknown: Bool
-    /// Read, written, or put in place by a cas; what a mismatch did not find.
+    /// The value read or written. For a failed cas, the expected value that it did not find.
     var value: Int32
-    /// What a cas replaced.
+    /// For a cas, the value that it replaces.
     var expected: Int32
     var start: UInt64
-    /// `UInt64.max`: never.
+    /// `UInt64.max` if the operation never ended.
     var end: UInt64
   }
 
@@ -43,7 +43,7 @@ struct ZoneHistory {
         operation.kind = .write
         operation.value = numbers[value]
       case .compareAndSet(let expected, let new):
-        // One that changes nothing is a read.
+        // A cas whose new value equals its expected value is equivalent to a read.
         operation.kind = expected != new ? .cas : step.end == nil ? .nothing : .read
         operation.value = numbers[new]
         operation.expected = numbers[expected]
@@ -58,7 +58,7 @@ struct ZoneHistory {
     }
   }
 
-  /// The positions of the operations by rising start.
+  /// The operation indexes, sorted by start time.
   var byStart: [Int32] {
     var isSorted = true
     for position in operations.indices.dropFirst()
@@ -71,33 +71,36 @@ struct ZoneHistory {
   }
 }
 
-/// How a decision ends early.
+/// Thrown to end the zone algorithm early.
 enum ZoneEnd: Error {
   case violated(ZoneContradiction)
   case notApplicable(String)
 }
 
-/// What every order would have to meet and none can. Positions are those of the given steps.
+/// A condition that every linearization must satisfy but none can. All numbers are indexes of the
+/// input steps.
 struct ZoneContradiction {
   enum Kind {
-    /// A read of, or a cas on, a value that nothing put there.
+    /// A read or a cas observed a value that was never written.
     case neverWritten(Int)
-    /// Two compare-and-sets that both replaced the one value.
+    /// Two compare-and-sets both replaced the same value.
     case replacedTwice(Int, Int)
-    /// Compare-and-sets each of which needs the one before it.
+    /// A cycle of compare-and-sets, each of which expects the value written by the previous one.
     case circle([Int])
-    /// `late` ended before `early` started, although its value comes later in a chain (or is what
-    /// was yet to be written).
+    /// `late` ended before `early` started, although `late` must come second: its value is later in
+    /// the chain, or it read the value that `early` writes.
     case order(early: Int, late: Int)
-    /// Two blocks: each has an operation that ended before one of the other started. `nil`: the
-    /// initial value, which was there before everything.
+    /// Each of two blocks has an operation that ended before an operation of the other started.
+    /// `ended` is `nil` for the initial value, which precedes all operations.
     case blocks(ended: Int?, beforeStartOf: Int, and: Int, beforeStartOfOwn: Int)
-    /// A mismatch while its value stood: after one operation and before another. `nil`: the
-    /// initial value was there from the beginning.
+    /// A cas failed although the register held its expected value: it ran after the operation
+    /// `after` and before the operation `before`. `after` is `nil` if the expected value is the
+    /// initial value.
     case mismatch(Int, after: Int?, before: Int)
-    /// A mismatch that other blocks leave no position.
+    /// A failed cas for which the other blocks leave no valid place in the order.
     case squeezed(Int)
-    /// A mismatch after a value that nothing can have replaced by then.
+    /// A cas failed after its expected value was written, but no write could have replaced that
+    /// value in time.
     case unfollowed(Int, after: Int?)
   }
 
@@ -105,7 +108,8 @@ struct ZoneContradiction {
   var positions: [Int]
 }
 
-/// Numbers for values, from 0: by subtraction where they lie close together, else by their rank.
+/// Maps values to dense numbers from 0. Subtracts the minimum if the values span a small range, and
+/// otherwise uses each value's sorted rank.
 private struct ZoneNumbers {
   private var lowest: Int64 = 0
   private var ranks: [Int64] = []

@@ -1,8 +1,9 @@
-/// What the compare-and-sets that found something else ask of the blocks.
+/// The constraints that failed compare-and-sets ("mismatches") place on the order of the blocks.
 ///
-/// A mismatch on `e` must stand before what put `e` there, or after what replaced it. Which of the
-/// two is possible often follows from its own block alone, and then costs nothing, unless `e` is
-/// its block's last value: then another block must begin before the mismatch ends.
+/// A mismatch that expected `e` must be linearized before the write of `e`, or after the operation
+/// that replaced `e`. The block of `e` alone often determines which, and the mismatch then adds no
+/// constraint. The exception is a mismatch after the last value of a block: another block must then
+/// start before the mismatch ends.
 struct ZoneMismatches {
   private struct Open {
     var position: Int32
@@ -10,9 +11,10 @@ struct ZoneMismatches {
     var isLast: Bool
   }
 
-  /// By block: the least end of the mismatches that wait for the block to be followed by another.
+  /// For each block, the deadline by which a following block must start: the earliest end among the
+  /// failed compare-and-sets that need the block's last value replaced.
   private(set) var mustBeFollowedBy: [UInt64]
-  /// By block: a mismatch that ends then.
+  /// For each block, the failed cas that determines its `mustBeFollowedBy` deadline.
   private(set) var whoWaits: [Int32]
   private(set) var areAnyWaiting = false
   private var open: [Open] = []
@@ -49,10 +51,11 @@ struct ZoneMismatches {
     whoWaits[block] = position
   }
 
-  /// Chooses a side for the mismatches that their own block leaves open. One that stands before
-  /// moves the block's last start up to its own start; one that stands after moves the first end
-  /// down to its own end. Where the forward zones leave one side only, that is no choice; where
-  /// they leave none, the history is violated.
+  /// Decides, for each mismatch that its own block leaves open, whether it goes before or after its
+  /// expected value. Placing it before raises the block's last start to the mismatch's start.
+  /// Placing it after lowers the block's first end to the mismatch's end. If the forward zones
+  /// allow only one side, that side is forced. If they allow neither, the history is not
+  /// linearizable, and the mismatch and the conflicting blocks are returned.
   mutating func choose(
     _ history: ZoneHistory, _ blocks: inout ZoneBlocks, forward: [Int32], prefersAfter: Bool
   ) -> (position: Int, around: [Int])? {
@@ -97,7 +100,7 @@ struct ZoneMismatches {
         let goesBefore: Bool
         switch (blocksBefore, blocksAfter) {
         case (let one?, let other?):
-          // Only what was no choice may prove anything.
+          // A conflict proves a violation only if every placement so far was forced.
           if isForced { return (Int(item.position), [one, other]) }
           continue
         case (nil, _?): goesBefore = true

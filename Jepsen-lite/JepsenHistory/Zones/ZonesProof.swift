@@ -1,4 +1,4 @@
-/// Picks the operations that show a contradiction which the zones have found.
+/// Selects the operations that demonstrate a contradiction found by the zone algorithm.
 struct ZoneProof {
   private let history: ZoneHistory
   private let chains: ZoneChains
@@ -8,7 +8,8 @@ struct ZoneProof {
     self.chains = chains
   }
 
-  /// An unknown write counts only because its value was seen: adds who saw it.
+  /// Returns `positions` plus, for each write with an unknown outcome, an operation that observed
+  /// its value. Only that observation proves that the write took effect.
   static func withObservers(_ positions: [Int], _ history: ZoneHistory) -> [Int] {
     var found = Set(positions)
     guard positions.contains(where: { history.operations[$0].isUnknown }) else {
@@ -49,17 +50,18 @@ struct ZoneProof {
     return found.sorted()
   }
 
-  /// Stands for the writing of the initial value, before everything.
+  /// Pseudo-index for the write of the initial value, which precedes all operations.
   private static let beginning = -1
 
-  /// Twice the stage, and one more for its reads.
+  /// Returns the operation's sort key within its block: twice the rank of its value, plus one for a
+  /// read.
   private func rank(_ position: Int) -> Int {
     if position == Self.beginning { return 0 }
     let operation = history.operations[position]
     return 2 * Int(chains.rank[Int(operation.value)]) + (operation.kind == .read ? 1 : 0)
   }
 
-  /// The operations of a block in their order.
+  /// Returns the operations of a block in linearization order.
   private func members(of block: Int) -> [Int] {
     let positions = history.operations.indices.filter {
       let operation = history.operations[$0]
@@ -83,18 +85,19 @@ struct ZoneProof {
     Self.withObservers(positions.filter { $0 != Self.beginning }, history)
   }
 
-  /// The compare-and-sets that lead from one stage to the other, whichever is earlier.
+  /// Returns the compare-and-sets that link the values with ranks `one` and `other`, given in
+  /// either order.
   private func links(_ one: Int, _ other: Int) -> [Int] {
     (min(one, other)..<max(one, other)).map { Int(chains.installer[Int(chains.stages[$0 + 1])]) }
   }
 
-  /// The two, and what ties the one's stage to the other's.
+  /// Returns the two operations and the compare-and-sets that link their values.
   private func tied(_ one: Int, _ other: Int) -> [Int] {
     [one, other] + links(rank(one) / 2, rank(other) / 2)
   }
 
-  /// An operation of a later stage ended before one of an earlier stage started: the pair with the
-  /// fewest stages between them, as far as a bounded look tells.
+  /// Finds two operations of a block whose real-time order contradicts their order in the block.
+  /// Picks the pair that is closest in the block, as far as a bounded scan can determine.
   func order(in block: Int) -> ZoneContradiction {
     let members = members(of: block)
     var leastEnd = members.map { end($0) }
@@ -117,15 +120,16 @@ struct ZoneProof {
       if isBetter ?? true { best = (early, late) }
       if budget <= 0 { break }
     }
-    // What called found a pair, so one is found here within the bound's first round.
+    // The caller has established that such a pair exists, so the scan finds one before its budget
+    // runs out.
     let (early, late) = best ?? (members[members.count - 1], members[0])
     return ZoneContradiction(
       kind: .order(early: early, late: late), positions: finished(tied(early, late)))
   }
 
-  /// Two blocks, each of which must be before the other.
+  /// Selects the operations that show that each of two blocks must precede the other.
   func contradiction(_ one: Int, _ other: Int) -> ZoneContradiction {
-    // The initial value's block goes first, for it alone has the beginning.
+    // Put the lower-numbered block first, because only block 0 contains the initial value.
     let first = members(of: min(one, other))
     let second = members(of: max(one, other))
     var mine = (first[0], first[0])
@@ -134,7 +138,8 @@ struct ZoneProof {
       if end(position) < end(theirs.0) { theirs.0 = position }
       if start(position) > start(theirs.1) { theirs.1 = position }
     }
-    // Each round looks for closer ones of one block, given those of the other.
+    // Alternate between the blocks, each time choosing a closer pair of operations in one block
+    // given the pair in the other.
     for _ in 0..<3 {
       mine = nearest(first, endedBefore: start(theirs.1), startedAfter: end(theirs.0)) ?? mine
       theirs = nearest(second, endedBefore: start(mine.1), startedAfter: end(mine.0)) ?? theirs
@@ -146,8 +151,8 @@ struct ZoneProof {
       positions: finished(tied(mine.0, mine.1) + tied(theirs.0, theirs.1)))
   }
 
-  /// An operation that ended before one time and one that started after another, of one block,
-  /// with the fewest stages between them.
+  /// Returns an operation of `members` that ended before `endedBefore` and one that started after
+  /// `startedAfter`, with as few values between them as possible.
   private func nearest(
     _ members: [Int], endedBefore: UInt64, startedAfter: UInt64
   ) -> (Int, Int)? {
@@ -166,8 +171,9 @@ struct ZoneProof {
     return best
   }
 
-  /// A mismatch between an operation that follows its value's installer and one that precedes the
-  /// value's end.
+  /// Explains a failed cas that ran while its expected value was current. Selects one operation
+  /// that shows that the value had been written, and one that shows that it had not been replaced
+  /// yet.
   func mismatch(_ position: Int) -> ZoneContradiction {
     let operation = history.operations[position]
     let stage = Int(chains.rank[Int(operation.value)])
@@ -184,7 +190,8 @@ struct ZoneProof {
       positions: finished(positions))
   }
 
-  /// A mismatch that can stand on neither side of its block for what other blocks ask.
+  /// Explains a failed cas that can go neither before nor after its own block, because of the
+  /// blocks in `others`.
   func squeezed(_ position: Int, between others: [Int]) -> ZoneContradiction {
     let stage = Int(chains.rank[Int(history.operations[position].value)])
     let own = Int(chains.blockOfStage[stage])
@@ -202,9 +209,10 @@ struct ZoneProof {
     return ZoneContradiction(kind: .squeezed(position), positions: finished(positions))
   }
 
-  /// A mismatch after the last value of its block, where nothing can have replaced that value in
-  /// time; `nil` where something may have. Here it is all other writes together that prove it: the
-  /// answer names only the mismatch and why it stands after the value was written.
+  /// Explains a failed cas that follows the last value of its block, when no write can have
+  /// replaced that value in time. Returns `nil` if some write may have. The proof depends on all
+  /// other writes together, so the result names only the failed cas and the operation that shows
+  /// that the value had been written.
   func unfollowed(_ position: Int, _ blocks: ZoneBlocks) -> ZoneContradiction? {
     let mismatch = history.operations[position]
     let stage = Int(chains.rank[Int(mismatch.value)])

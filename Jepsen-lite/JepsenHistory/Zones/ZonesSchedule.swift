@@ -1,24 +1,24 @@
-/// Puts the blocks in an order that respects time, so that each block that a mismatch waits for
-/// is followed by another soon enough.
+/// Orders the blocks consistently with real time. A block "waits" if a failed cas needs its last
+/// value replaced; the order must put another block after it before that cas ends.
 ///
-/// Blocks go in the order in which their zones end, which is always an order where no two
-/// contradict each other. It leaves each block free for as long as possible, so that there are
-/// many to choose from when one must follow at once.
+/// Blocks are ordered by the end of their zones, which is always valid if no two blocks contradict
+/// each other. This places each block as late as possible, so that many candidates remain when a
+/// waiting block needs an immediate follower.
 struct ZoneSchedule {
-  /// Which of the blocks that wait for a follower go before one that is due and does not wait.
-  /// None is always right, so where one fails the next is tried.
+  /// Strategy for choosing which waiting blocks to move ahead of the next block that does not wait.
+  /// No strategy always succeeds, so the caller tries each in turn.
   enum Early: CaseIterable {
-    /// Those that would be due before another that does not wait.
+    /// Move the waiting blocks that are due before the next block that does not wait.
     case dueNext
-    /// All that may.
+    /// Move every waiting block that real time allows.
     case all
     case none
   }
 
-  /// A block, or the one's complement of the position of a write or cas with an unknown outcome
-  /// that nobody saw and a mismatch needs.
+  /// The order. Each entry is a block number, or the bitwise complement of an operation index. Such
+  /// an operation is an unobserved write or cas with an unknown outcome that a failed cas needs.
   private(set) var order: [Int32] = []
-  /// A block that no other could follow in time.
+  /// The first waiting block for which no follower could be found in time.
   private(set) var stuckBlock: Int?
 
   private let early: Early
@@ -29,8 +29,8 @@ struct ZoneSchedule {
   private var isDone: [Bool] = []
   private var nextByFirstEnd = 0
 
-  /// How many blocks are looked at for one that can follow at once. Those that can are under way
-  /// at that time, so there are hardly more than clients.
+  /// Maximum number of blocks examined when looking for an immediate follower. Only blocks in
+  /// progress at that time qualify, so there are rarely more candidates than clients.
   private static let maximumLook = 256
 
   init(
@@ -78,7 +78,7 @@ struct ZoneSchedule {
   private mutating func run(_ spares: ZoneSpares) {
     var spares = spares
     var next = 0
-    // The block that stands last, and when another must have begun.
+    // The block placed last, and the time by which its follower must start.
     var last = -1
     var deadline = ZoneHistory.never
     while true {
@@ -121,8 +121,8 @@ struct ZoneSchedule {
     }
   }
 
-  /// A block that waits for a follower, and must go before any other that does not wait: it goes
-  /// now, and the one that is due follows it.
+  /// Returns a waiting block to place now, so that the block at `due` becomes its follower. Unless
+  /// the strategy is `.all`, considers only blocks that precede the next block that does not wait.
   private mutating func waitingAfter(_ due: Int, releasedBy deadline: UInt64) -> Int? {
     guard early != .none else { return nil }
     var position = due + 1
@@ -141,8 +141,8 @@ struct ZoneSchedule {
     return nil
   }
 
-  /// A block that stands already, and can as well stand after the last one: one that waits for
-  /// nothing, or can wait for the next.
+  /// Moves an already placed block to the end of the order, as the follower of `last`, and returns
+  /// it. The moved block must either not wait, or be able to wait for the next block.
   private mutating func moveBack(
     after last: Int, by deadline: UInt64, before next: UInt64
   ) -> Int? {
@@ -166,7 +166,7 @@ struct ZoneSchedule {
     return nil
   }
 
-  /// A block that may go next and can begin by the deadline.
+  /// Returns an unplaced block that real time allows next and that starts by `deadline`.
   private mutating func another(after due: Int, releasedBy deadline: UInt64) -> Int? {
     let least = leastFirstEnd
     var position = due + 1
@@ -181,14 +181,14 @@ struct ZoneSchedule {
   }
 }
 
-/// Writes and compare-and-sets with unknown outcomes that nobody saw: they may have happened, and
-/// are used only where a mismatch has no other explanation.
+/// The writes and compare-and-sets with unknown outcomes whose values were never observed. They may
+/// have taken effect, and are used only if a failed cas has no other explanation.
 struct ZoneSpares {
 
   private let history: ZoneHistory
   private var writes: [Int32] = []
   private var nextWrite = 0
-  /// By block: the spare cas on its last value that started first.
+  /// For each block, the earliest spare cas that expects the block's last value.
   private var own: [Int32] = []
 
   init(_ history: ZoneHistory, _ chains: ZoneChains, takesMissed: Bool) {
@@ -217,7 +217,9 @@ struct ZoneSpares {
     writes = ZoneSort.sorted(found) { history.operations[Int($0)].start }
   }
 
-  /// `least`: the least end of what stands later, which the spare may not start after.
+  /// Returns a spare operation that can follow `block`: a cas on its last value if `isOwn` is set,
+  /// otherwise a write. The spare must start by `deadline` and by `least`, the earliest end among
+  /// the operations ordered after it.
   mutating func next(
     after block: Int, startedBy deadline: UInt64, least: UInt64, isOwn: Bool
   ) -> Int32? {

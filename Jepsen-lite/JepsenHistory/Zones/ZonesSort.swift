@@ -1,5 +1,5 @@
-/// A stable sort of positions by 64-bit keys, byte by byte: linear, and bytes in which all keys
-/// agree cost one look.
+/// A stable radix sort of indexes by 64-bit keys. It runs in linear time, and skips any digit in
+/// which all keys agree.
 enum ZoneSort {
   private struct Keyed {
     var key: UInt64

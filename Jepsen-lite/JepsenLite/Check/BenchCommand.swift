@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// `jepsen-lite bench`: how long the checkers take over histories made from seeds.
+/// `jepsen-lite bench`: times the checkers on histories generated from seeds.
 package enum BenchCommand {
   private static let names = ["all", "hot", "repeated", "violated", "hard"]
   private static let usage = """

@@ -1,9 +1,9 @@
 internal import JepsenHistory
 
-/// What `jepsen-lite check` was asked for.
+/// The parsed command line of `jepsen-lite check`.
 package struct CheckArguments: Sendable {
   package var file = ""
-  /// `nil`: seen from the operations.
+  /// If `nil`, the model is inferred from the operations.
   var model: LinearizabilityChecker.Model?
   package var initial: String?
   package var format: String?
@@ -39,7 +39,7 @@ package struct CheckArguments: Sendable {
       3 unknown, 4 the history proves nothing
     """
 
-  /// Why the arguments make no sense, in a sentence.
+  /// A usage error, with its message.
   package struct Problem: Error { package var text: String }
 
   package init(_ arguments: [String]) throws(Problem) {

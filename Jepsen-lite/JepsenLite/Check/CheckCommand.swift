@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// `jepsen-lite check`: a verdict on a recorded history.
+/// `jepsen-lite check`: checks a recorded history and prints the verdict.
 package enum CheckCommand {
   package static func run(_ arguments: [String]) -> SimulationCommand.ExitCode {
     if arguments == ["--help"] || arguments == ["-h"] {
@@ -32,7 +32,7 @@ package enum CheckCommand {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
         SimulationCommand.say("the witness is in \(file): jepsen-lite check reads it too")
       } catch {
-        // The verdict is known, and is what the caller asked for.
+        // Failing to write the witness does not change the exit code, which reports the verdict.
         SimulationCommand.say("jepsen-lite check: \(error.text)")
       }
     }

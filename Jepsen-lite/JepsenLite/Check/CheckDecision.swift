@@ -1,15 +1,16 @@
 internal import JepsenHistory
 
-/// From a history to a verdict.
+/// Computes the verdict of `jepsen-lite check` for a parsed history.
 enum CheckDecision {
-  /// Below this share of definite outcomes a history proves nothing, whatever a check says.
+  /// A history with a smaller fraction of definite outcomes is invalid, even if its check passes.
   static let definiteShare = 0.1
 
   static func decide(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model, initial: HistoryValue?,
     _ arguments: CheckArguments
   ) -> Verdict {
-    // What a failed cas says was settled when the history was read.
+    // The checker keeps its default `failedCas`, because the reader has already applied
+    // `--failed-cas`.
     let bounds = LinearizabilityChecker.Bounds(
       seconds: arguments.seconds, bytes: arguments.megabytes << 20)
     var checker = LinearizabilityChecker(bounds: bounds, initial: initial)
@@ -18,7 +19,8 @@ enum CheckDecision {
     return checker.check(history, model: model)
   }
 
-  /// A violation stands whatever else is unknown. All other verdicts need something that was seen.
+  /// Replaces `verdict` with `invalid` if the history has too few observations to prove anything. A
+  /// violation is always kept.
   static func withDoubt(
     _ verdict: Verdict, _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> Verdict {
@@ -61,7 +63,7 @@ enum CheckDecision {
 }
 
 extension HistoryOperation {
-  /// Whether its answer says something that the model could contradict.
+  /// Returns whether the operation has a result that could contradict `model`.
   fileprivate func isObserved(by model: LinearizabilityChecker.Model) -> Bool {
     if outcome == .mismatch { return kind == .cas && model == .register }
     guard outcome == .ok else { return false }

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import JepsenHistory
 
-/// Reads a history from a file or from standard input, a chunk at a time.
+/// Reads a history from a file or from standard input, in chunks.
 enum CheckInput {
   struct Failure: Error { var text: String }
 

@@ -2,7 +2,7 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVCommandLine
 
-/// What `check` found, for people or for programs.
+/// The result of `jepsen-lite check`, rendered as text or as JSON.
 struct CheckReport {
   var file: String
   var recorded: RecordedHistory
@@ -60,7 +60,7 @@ struct CheckReport {
     return Self.harmless(lines.joined(separator: "\n"))
   }
 
-  /// What a key or a value holds is data, and tells the terminal nothing.
+  /// Replaces control characters, so that keys and values cannot inject terminal escape sequences.
   private static func harmless(_ text: String) -> String {
     func isControl(_ scalar: UnicodeScalar) -> Bool {
       scalar.properties.generalCategory == .control && scalar != "\n"
@@ -104,7 +104,7 @@ struct CheckReport {
       + "\"explanation\":[\(sentences)]}"
   }
 
-  /// Seconds with three digits after the point.
+  /// Formats nanoseconds as seconds with three decimal places.
   private static func seconds(_ nanoseconds: UInt64) -> String {
     let milliseconds = String(nanoseconds / 1_000_000 % 1000)
     return "\(nanoseconds / 1_000_000_000)."

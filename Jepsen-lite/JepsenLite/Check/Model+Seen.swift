@@ -3,7 +3,7 @@ internal import JepsenHistory
 extension LinearizabilityChecker.Model {
   static var names: String { allCases.map(\.rawValue).joined(separator: ", ") }
 
-  /// The model that the operations are of, from the first ones that tell.
+  /// Infers the model from the first operation whose kind identifies one. Defaults to `register`.
   static func seen(in history: [HistoryOperation]) -> Self {
     for operation in history {
       switch operation.kind {
@@ -19,7 +19,7 @@ extension LinearizabilityChecker.Model {
     return .register
   }
 
-  /// Sets are read as lists, counters as numbers.
+  /// Distinguishes sets from counters by their reads: a set reads as a list, a counter as a number.
   private static func isSet(_ history: [HistoryOperation]) -> Bool {
     for operation in history where operation.kind == .read && operation.outcome == .ok {
       switch operation.value {

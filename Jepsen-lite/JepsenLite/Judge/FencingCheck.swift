@@ -1,7 +1,8 @@
 internal import JepsenHistory
 
-/// What locks with fencing guard: by rising version of the record, the tokens of its writers never
-/// fall, and as a register it is linearizable. (The locks themselves are judged by their model.)
+/// Checks the records that locks with fencing tokens guard. The writers' tokens must never decrease
+/// as a record's version increases, and each record must be a linearizable register. `LockModel`
+/// checks the locks themselves.
 enum FencingCheck {
   static let name = "writes under locks are fenced"
 

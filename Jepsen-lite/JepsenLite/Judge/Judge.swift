@@ -1,9 +1,9 @@
 internal import JepsenHistory
 
-/// Carries out the checks of a workload on a history.
+/// Runs a workload's checks on the history of a run.
 struct Judge {
   private let history: [HistoryOperation]
-  /// From when on everything was read once more.
+  /// Start time of the final reads, which read every key once more.
   private let finalFrom: UInt64
   private let promises: Promises
   private var checker = LinearizabilityChecker(bounds: .init())
@@ -54,7 +54,8 @@ struct Judge {
     return check.verdict()
   }
 
-  /// Where the latest stamp wins, a write may lose to one that had ended before it began.
+  /// Counts overridden writes without failing the run. Under last-write-wins, a write may lose to
+  /// another write that ended before it started.
   private var overriddenWrites: Verdict {
     let found = promises.noLostWrites(finalFrom: finalFrom)
     return Verdict(
@@ -68,7 +69,8 @@ struct Judge {
     return verdict
   }
 
-  /// Two clients read a set and each writes it with an element more: the last write wins.
+  /// Counts the additions lost under last-write-wins, which happens when two clients read a set and
+  /// each writes it back with one more element.
   private var lostAdditions: Verdict {
     let name = "lost additions are counted"
     let found = promises.additions(finalFrom: finalFrom)
@@ -99,7 +101,8 @@ struct Judge {
     return verdict
   }
 
-  /// How old what reads found was: nothing is promised but that somebody had written it.
+  /// Reports how stale the reads were. The only guarantee checked is that every value read had been
+  /// written.
   private func staleness(_ found: Promises.Staleness, of what: String) -> Verdict {
     let name = "staleness is measured"
     guard let oldest = found.times.last, let furthest = found.versions.last else {

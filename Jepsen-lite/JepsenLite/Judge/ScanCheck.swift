@@ -1,7 +1,7 @@
 internal import JepsenHistory
 
-/// Scans are linearizable key by key: a scan reads every key under its prefix at some instant
-/// between its start and its end. (Over several keys there is no common instant.)
+/// Checks that scans are linearizable per key: a scan reads each key under its prefix at some
+/// instant between its start and its end. Different keys may be read at different instants.
 enum ScanCheck {
   static let name = "linearizability of scans, key by key"
   private static let present = HistoryValue.text("present")

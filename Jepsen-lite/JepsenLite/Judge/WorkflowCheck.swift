@@ -1,21 +1,21 @@
 internal import JepsenHistory
 
-/// Workflows end whole or undone, and each once: in the end every counter is what the completed
-/// ones have made it, no counter was ever below 0, and of records that a workflow has made nobody
-/// saw any whose workflow was undone.
+/// Checks that every workflow is either completed or compensated, exactly once. Each counter's
+/// final value must equal the result of the completed workflows, and no counter may ever be
+/// negative. No read may see a record created by a workflow that was compensated.
 struct WorkflowCheck {
   static let name = "workflows end whole or undone"
 
   private let history: [HistoryOperation]
   private let finalFrom: UInt64
-  /// By id: the operation that said how it has ended.
+  /// For each workflow ID, the operation that reported the workflow's outcome.
   private var ends: [String: HistoryOperation] = [:]
-  /// By id: what those change that have begun.
+  /// For each workflow ID that may have started, the changes that the workflow makes.
   private var begun: [String: HistoryValue] = [:]
   private var counts: [WorkflowEnd: Int] = [:]
-  /// What counters and records must be in the end.
+  /// The expected final value of each counter and record.
   private var expected: [String: HistoryValue] = [:]
-  /// Records that nobody may ever have seen.
+  /// Keys of the records created by compensated workflows. No read may ever see them.
   private var undone: Set<String> = []
 
   init(_ history: [HistoryOperation], finalFrom: UInt64) {
@@ -35,7 +35,7 @@ struct WorkflowCheck {
       if let violation = note(operation) { return violation }
     }
     let open = begun.keys.filter { ends[$0] == nil }
-    // What these have done nobody knows.
+    // Keys changed by a workflow with an unknown outcome have no predictable final value.
     let uncertain = Set(open.flatMap { Self.changes(of: begun[$0]).map(\.name) })
     var unread = expected.filter { $0.value.integer != nil && !uncertain.contains($0.key) }
     if let violation = checkReads(uncertain, &unread) { return violation }
@@ -52,7 +52,8 @@ struct WorkflowCheck {
       Self.name, ends.isEmpty ? .invalid : .passed, method: "counting", text: text + ".")
   }
 
-  /// How a workflow has ended; a violation, where it was told otherwise before, or is stuck.
+  /// Records a workflow's outcome. Returns a violation if the workflow is stuck, or if an earlier
+  /// operation reported a different outcome.
   private mutating func note(_ operation: HistoryOperation) -> Verdict? {
     guard let end = operation.result?.text.flatMap({ WorkflowEnd(rawValue: $0) }), end != .stuck
     else { return violated([operation], "\(operation.key) neither completed nor was undone") }
@@ -81,7 +82,8 @@ struct WorkflowCheck {
     if case .map(let changes)? = value { changes } else { [] }
   }
 
-  /// `unread`: counters that must be read in the end.
+  /// Checks all reads. `unread` holds the counters that still need a final read; each final read
+  /// removes its key.
   private func checkReads(
     _ uncertain: Set<String>, _ unread: inout [String: HistoryValue]
   ) -> Verdict? {
