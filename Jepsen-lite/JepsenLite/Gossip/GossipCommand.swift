@@ -1,7 +1,7 @@
 internal import KVSimulator
 
-/// `jepsen-lite gossip`: how soon nodes know of each other's state, at what cost, and how often
-/// they are wrong, in simulation.
+/// `jepsen-lite gossip`: measures the failure detector's latency, traffic and false positives in
+/// simulation.
 package enum GossipCommand {
   private static let usage = """
     usage: jepsen-lite gossip [options]

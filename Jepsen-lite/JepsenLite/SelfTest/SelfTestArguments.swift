@@ -1,26 +1,26 @@
-/// What `jepsen-lite self-test` was asked for.
+/// The parsed arguments of `jepsen-lite self-test`.
 package struct SelfTestArguments: Hashable, Sendable {
   package enum Ways: String, Hashable, Sendable { case all, sim, run }
 
-  /// The folder with the planted build; `nil`: that of this program.
+  /// Directory of the build with planted faults; `nil` means this program's directory.
   package var bin: String?
   package var builds = false
-  /// Faults by name; empty: all.
+  /// Names of the faults to test; empty means all.
   package var only: [String] = []
   package var ways = Ways.all
-  /// Of each run on real processes.
+  /// Duration of each run on real processes.
   package var seconds = 20
-  /// Runs on real processes with other seeds, before a way is given up.
+  /// Maximum number of runs on real processes per fault and backend, each with a different seed.
   package var tries = 3
-  /// Simulated seeds, before a profile is given up.
+  /// Maximum number of simulated seeds per fault and profile.
   package var seeds = 400
-  /// Seconds for one way, after which nothing new is tried.
+  /// Time limit per fault and backend, in seconds. No new run starts after it.
   package var limit = 120
   package var out: String?
   package var isMarkdown = false
   package var hasControls = true
 
-  /// Why the arguments make no sense, in a sentence.
+  /// A usage error, with a message for the user.
   package struct Problem: Error, Hashable { package var text: String }
 
   package static let help = """
@@ -101,7 +101,7 @@ package struct SelfTestArguments: Hashable, Sendable {
     return number
   }
 
-  /// What is to be tried of a fault.
+  /// Returns the backends of `fault` that `--ways` selects.
   func ways(of fault: SelfTestFault) -> [SelfTestWay] {
     fault.ways.filter { way in
       switch ways {
@@ -112,7 +112,7 @@ package struct SelfTestArguments: Hashable, Sendable {
     }
   }
 
-  /// The faults that were asked for and that have such ways.
+  /// The faults that `--only` selects and that have at least one selected backend.
   var faults: [SelfTestFault] {
     SelfTestCatalogue.all.filter {
       (only.isEmpty || only.contains($0.name)) && !ways(of: $0).isEmpty

@@ -1,5 +1,5 @@
-/// Every fault that a build with planted faults has. Some are matters of a coincidence that only
-/// simulated time brings about often enough; the others are caught on real processes as well.
+/// Every planted fault, with the runs that should catch it. Some faults need a coincidence that
+/// only the simulator produces often enough. The others are also caught on real processes.
 enum SelfTestCatalogue {
   static let all: [SelfTestFault] =
     elections + commit + disk + members + reads + state + links

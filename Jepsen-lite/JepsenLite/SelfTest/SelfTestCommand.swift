@@ -1,7 +1,7 @@
 internal import Glibc
 internal import KVSimulator
 
-/// `jepsen-lite self-test`: whether planted faults are caught.
+/// `jepsen-lite self-test`: verifies that the checks catch every planted fault.
 package enum SelfTestCommand {
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments.contains("--help") || arguments.contains("-h") {
@@ -102,7 +102,8 @@ package enum SelfTestCommand {
     return table.isGood ? .passed : .violated
   }
 
-  /// Builds what is needed, in the package that this is called in.
+  /// Builds the programs with planted faults from the package in the current directory. Returns the
+  /// directory of the binaries, or `nil` on failure.
   private static func build(_ spawner: Spawner, _ folder: String) async -> String? {
     guard Scratch.exists("Package.swift") else {
       SimulationCommand.say("--build is for the folder that Package.swift is in")

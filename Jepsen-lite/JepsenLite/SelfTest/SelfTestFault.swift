@@ -1,11 +1,11 @@
-/// A way to catch a planted fault.
+/// A kind of run that should catch a planted fault: a simulation or a run on real processes.
 enum SelfTestWay: Hashable, Sendable {
-  /// `jepsen-lite sim` with a profile, until a seed is violated.
+  /// `jepsen-lite sim` with the given profile, until a seed finds a violation.
   case simulation(profile: String)
   /// `jepsen-lite run` on real processes.
   case run(workload: String, nemesis: String, extra: [String] = [])
 
-  /// As the table has it.
+  /// The backend's label in the result table.
   var text: String {
     switch self {
     case .simulation(let profile): "sim \(profile)"
@@ -14,9 +14,11 @@ enum SelfTestWay: Hashable, Sendable {
     }
   }
 
-  /// The verdicts of a run that show a planted fault to be caught; of a simulation the child says
-  /// whether the check that failed is one of the fault's. That anything at all goes wrong, such as
-  /// a node that ends, would show that the fault does harm and not that a check sees it.
+  /// The checks of `jepsen-lite run` whose violation counts as catching a planted fault. Empty for
+  /// a simulation, because `jepsen-lite sim` itself reports whether an expected check failed.
+  ///
+  /// Other failures, such as a node that exits, do not count. They show that the fault does harm,
+  /// but not that a check detects it.
   var verdicts: [String] {
     switch self {
     case .simulation: []
@@ -33,10 +35,10 @@ enum SelfTestWay: Hashable, Sendable {
   }
 }
 
-/// A planted fault, and what is to catch it.
+/// A planted fault and the backends that should catch it.
 struct SelfTestFault: Hashable, Sendable {
   var name: String
-  /// What is wrong, for people.
+  /// A one-line description of the bug.
   var text: String
   var ways: [SelfTestWay]
 

@@ -1,32 +1,34 @@
 internal import Glibc
 
-/// Carries one way out, with or without a fault, as a child process of the planted build.
+/// Runs one backend, with or without a planted fault, as a child process of the build with planted
+/// faults.
 struct SelfTestRunner: Sendable {
   let arguments: SelfTestArguments
-  /// The folder of the planted build.
+  /// Directory of the build with planted faults.
   let bin: String
-  /// Where children leave what they say.
+  /// Directory for the output of the child processes.
   let folder: String
   let spawner: Spawner
 
-  /// What came of a way.
+  /// The result of running one backend.
   struct Finding: Hashable, Sendable {
     enum Outcome: Hashable, Sendable {
       /// A check was violated.
       case violated
       case passed
-      /// Neither: the run proved nothing, or could not be made.
+      /// The run was inconclusive or could not be started. The payload is the reason.
       case nothing(String)
     }
 
     var outcome: Outcome
-    /// The check that found it, and where.
+    /// The check that was violated and, for a simulation, the seed.
     var text: String
     var seconds: Double
     var tries: Int
   }
 
-  /// Tries until a check is violated, or enough was tried.
+  /// Runs the backend with the fault until a check is violated or the limit on tries or time is
+  /// reached.
   func tryToCatch(_ fault: SelfTestFault, _ way: SelfTestWay) async -> Finding {
     let start = ContinuousClock.now
     let deadline = start + .seconds(arguments.limit)
@@ -41,7 +43,8 @@ struct SelfTestRunner: Sendable {
     return last
   }
 
-  /// The same without a fault: must pass. A run that proves nothing is made again.
+  /// Runs the backend without a planted fault, which must pass. An inconclusive run on real
+  /// processes is tried up to three times.
   func control(_ way: SelfTestWay) async -> Finding {
     let start = ContinuousClock.now
     var last = Finding(outcome: .nothing("not tried"), text: "", seconds: 0, tries: 0)
@@ -68,7 +71,7 @@ struct SelfTestRunner: Sendable {
     } catch {
       return Finding(outcome: .nothing("\(error)"), text: "", seconds: 0, tries: 1)
     }
-    // A run that has begun may end as it would, since it takes a known time.
+    // A run on real processes has a known duration, so let it finish even after the deadline.
     let timeout = way.isSimulation ? deadline - .now : .seconds(3 * arguments.seconds + 120)
     var ended = await child.waitForEnd(within: timeout)
     if ended == nil {
@@ -102,11 +105,11 @@ struct SelfTestRunner: Sendable {
   }
 }
 
-/// What a child said.
+/// Interprets the output of a child process.
 struct SelfTestOutput {
   var text: String
   var way: SelfTestWay
-  /// Else any violation is one.
+  /// Whether a fault was planted. If not, any violation counts, not only one of an expected check.
   var isPlanted = true
 
   func finding(_ ended: ExitStatus?) -> SelfTestRunner.Finding {
@@ -127,7 +130,7 @@ struct SelfTestOutput {
     return finding
   }
 
-  /// Whether a check that is there for the fault has found it.
+  /// Whether the output shows that an expected check caught the fault.
   private func caught(_ lines: [String]) -> Bool {
     guard isPlanted else { return true }
     switch way {
@@ -139,7 +142,8 @@ struct SelfTestOutput {
     }
   }
 
-  /// `seed 9 at 14.923273: election safety: …` or `violated linearizability …: …`.
+  /// Extracts the violated check from a line such as `seed 9 at 14.923273: election safety: …` or
+  /// `violated linearizability …: …`.
   private func violated(_ lines: [String]) -> String {
     switch way {
     case .simulation:

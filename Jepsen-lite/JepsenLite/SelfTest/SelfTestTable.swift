@@ -1,7 +1,7 @@
-/// The result of a self-test: every fault and every way, then the controls.
+/// The results of a self-test: one row for each fault and backend, followed by the control runs.
 struct SelfTestTable: Sendable {
   struct Row: Hashable, Sendable {
-    /// `nil`: a control.
+    /// The planted fault, or `nil` for a control run.
     var fault: SelfTestFault?
     var way: SelfTestWay
     var finding: SelfTestRunner.Finding
@@ -25,7 +25,7 @@ struct SelfTestTable: Sendable {
 
   var rows: [Row] = []
 
-  /// Faults that no way has caught.
+  /// Names of the faults that no backend caught.
   var missed: [String] {
     var names: [String] = []
     for fault in rows.compactMap(\.fault) where !names.contains(fault.name) {
@@ -43,7 +43,7 @@ struct SelfTestTable: Sendable {
 
   var isGood: Bool { missed.isEmpty && failedControls.isEmpty && !rows.isEmpty }
 
-  /// One sentence.
+  /// A one-line summary of the caught faults and passed controls.
   var conclusion: String {
     let faults = Set(rows.compactMap(\.fault?.name)).count
     let controls = rows.count { $0.fault == nil }
@@ -59,7 +59,7 @@ struct SelfTestTable: Sendable {
   private static let widths = (fault: 25, way: 30, result: 10, seconds: 7)
   static let lineLength = 100
 
-  /// At most 100 columns; what does not fit is cut.
+  /// Formats a row, truncated to `lineLength` columns.
   static func line(_ row: Row) -> String {
     var line = pad(row.fault?.name ?? "(no fault)", widths.fault)
     line += pad(row.way.text, widths.way)

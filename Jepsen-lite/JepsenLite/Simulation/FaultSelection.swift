@@ -1,12 +1,12 @@
 internal import KVSimulator
 
-/// Which faults of a plan are carried out, by their numbers in it, and for how long: what
-/// `--faults` says.
+/// The value of `--faults`: which faults of a plan to inject, by number, and optionally for how
+/// long.
 package struct FaultSelection: Hashable, Sendable {
   package struct Kept: Hashable, Sendable {
-    /// From 1.
+    /// Position of the fault in the plan, counted from 1.
     package var number: Int
-    /// Instead of the plan's own length.
+    /// A duration that replaces the one in the plan.
     package var milliseconds: UInt64?
 
     package init(number: Int, milliseconds: UInt64? = nil) {
@@ -15,13 +15,13 @@ package struct FaultSelection: Hashable, Sendable {
     }
   }
 
-  /// By rising number.
+  /// The selected faults, in ascending order of number.
   package var kept: [Kept]
 
   package init(kept: [Kept]) { self.kept = kept }
 
-  /// `3,7:120,12` keeps three faults, the second of them for 120 ms; `none` keeps none. `nil` where
-  /// it is neither.
+  /// Parses a list such as `3,7:120,12`, which selects three faults and limits fault 7 to 120 ms.
+  /// `none` selects no faults. Returns `nil` for any other syntax.
   package init?(parsing text: String) {
     kept = []
     if text == "none" { return }
@@ -46,7 +46,8 @@ package struct FaultSelection: Hashable, Sendable {
     }.joined(separator: ",")
   }
 
-  /// What is left of `plan`; `nil` where it has no fault of such a number.
+  /// Returns the selected faults of `plan`, or `nil` if the plan has no fault with a selected
+  /// number.
   func applied(to plan: KVSimulator.FaultPlan) -> KVSimulator.FaultPlan? {
     var faults: [PlannedFault] = []
     for one in kept {

@@ -1,23 +1,26 @@
-/// Looks for the fewest faults that still break a promise: delta debugging (Zeller and Hildebrandt,
-/// "Simplifying and isolating failure-inducing input", 2002) over the faults of a schedule, then
-/// shorter lengths for those that are left.
+/// Searches for the smallest set of faults that still causes a violation.
 ///
-/// Leaving a fault out moves everything after it, and what needed a rare coincidence then happens
-/// no more. So a schedule that is small already is tried in several variants: the same faults,
-/// other chances.
+/// It first removes faults by delta debugging (Zeller and Hildebrandt, "Simplifying and isolating
+/// failure-inducing input", 2002) and then shortens the remaining ones.
+///
+/// Removing a fault shifts the timing of everything after it, so a violation that needs a rare
+/// coincidence may disappear. A schedule that is already small is therefore tried in several
+/// variants, which have the same faults but different random choices.
 struct FaultShrinker {
-  /// One schedule in one variant.
+  /// A selection of faults together with the variant to run it in.
   struct Schedule: Hashable, Sendable {
     var faults: FaultSelection
     var variant: UInt64 = 0
   }
 
-  /// Variants that a schedule is tried in where one does not suffice.
+  /// Number of variants in which a schedule is tried after shrinking with a single variant has
+  /// finished.
   static let variants: UInt64 = 16
 
-  /// The first of these variants in which a run with these faults breaks the same promise.
+  /// Runs the faults in the given variants. Returns the first variant that violates the same check,
+  /// if any.
   private let fails: (FaultSelection, _ variants: [UInt64]) async -> UInt64?
-  /// Whether there is time for another run.
+  /// Whether the budget allows another run, given the number of runs so far.
   private let mayGoOn: (_ runs: Int) -> Bool
 
   private(set) var best: Schedule
@@ -25,7 +28,7 @@ struct FaultShrinker {
   private(set) var isComplete = true
   private var seen: Set<Schedule> = []
 
-  /// `start` is known to fail.
+  /// Creates a shrinker. `start` must be a selection that is known to fail.
   init(
     _ start: FaultSelection,
     fails: @escaping (FaultSelection, _ variants: [UInt64]) async -> UInt64?,
@@ -38,12 +41,13 @@ struct FaultShrinker {
 
   private var kept: [FaultSelection.Kept] { best.faults.kept }
 
-  /// `lengths` gives the length of a fault of the whole plan, by number, in milliseconds.
+  /// Shrinks `best`. `lengths` returns the duration of a fault in the original plan, in
+  /// milliseconds.
   mutating func shrink(lengths: (_ number: Int) -> UInt64) async {
     await dropFaults(inVariants: 1)
     await dropFaults(inVariants: Self.variants)
     await shorten(lengths)
-    // A shorter fault may have taken the place of two.
+    // Shortening one fault may have made another fault unnecessary.
     await dropFaults(inVariants: Self.variants)
   }
 
@@ -82,7 +86,8 @@ struct FaultShrinker {
     }
   }
 
-  /// Tries all but each part; of two, that is each part alone.
+  /// Splits the faults into `parts` and tries leaving out each part in turn. With two parts, this
+  /// tries each half alone.
   private mutating func dropOnePart(of parts: Int, inVariants variants: UInt64) async -> Bool {
     let all = kept
     for part in 0..<parts {
@@ -93,7 +98,7 @@ struct FaultShrinker {
     return false
   }
 
-  /// Halves each length as long as that fails too.
+  /// Halves the duration of each fault for as long as the run still fails.
   private mutating func shorten(_ lengths: (Int) -> UInt64) async {
     for position in kept.indices {
       while isComplete {

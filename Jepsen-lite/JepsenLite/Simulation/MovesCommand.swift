@@ -1,6 +1,6 @@
 internal import KVSimulator
 
-/// `jepsen-lite moves`: runs `MoveCrashSweep` for each change of members, in both modes.
+/// `jepsen-lite moves`: runs `MoveCrashSweep` for each membership change, in cp and ap mode.
 package struct MovesCommand {
   private static let changeNames = MoveScenario.allCases.map(\.rawValue).joined(separator: ", ")
   private static let usage = """
@@ -48,7 +48,7 @@ package struct MovesCommand {
     return failures == 0 ? .passed : .violated
   }
 
-  /// False where the option is not valid.
+  /// Applies one option. Returns false if the flag or its value is invalid.
   private mutating func apply(_ flag: String, _ value: String) -> Bool {
     switch (flag, UInt32(value)) {
     case ("--change", _): changes.removeAll { $0.rawValue != value }
@@ -61,7 +61,8 @@ package struct MovesCommand {
     return !changes.isEmpty && !modes.isEmpty && every > 0
   }
 
-  /// The number of runs that failed. A sweep without any run fails.
+  /// Runs one sweep and returns the number of failed runs. A sweep with no runs counts as one
+  /// failure.
   private func sweep(_ change: MoveScenario, _ mode: String) throws -> Int {
     let name = "--change \(change.rawValue) --mode \(mode) --seed \(seed)"
     let sweep = try MoveCrashSweep(change, isAp: mode == "ap", seed: seed)

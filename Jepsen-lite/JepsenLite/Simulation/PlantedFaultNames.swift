@@ -1,8 +1,9 @@
 internal import KVSimulator
 
-/// Faults that can be built in, to show that the checks catch them.
+/// Handles the argument of `--plant`.
 enum PlantedFaultNames {
-  /// An exit code where `name` can't be planted, after saying why.
+  /// Returns `nil` if `name` is a planted fault of this build. Otherwise prints an error, or all
+  /// names if `name` is `list`, and returns the exit code.
   static func problem(with name: String) -> SimulationCommand.ExitCode? {
     let known = Planting.all
     if known.isEmpty {

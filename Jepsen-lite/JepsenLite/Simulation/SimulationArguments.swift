@@ -1,18 +1,19 @@
 internal import KVSimulator
 
-/// What `jepsen-lite sim` was asked for.
+/// The parsed arguments of `jepsen-lite sim`.
 package struct SimulationArguments: Sendable {
   package var seeds: ClosedRange<UInt64> = 1...20
   package var seconds: UInt64 = 60
   package var profile = "cp"
-  /// `nil`: as many as the profile has.
+  /// Number of nodes; `nil` uses the profile's.
   package var nodes: Int?
   package var jobs = 2
   package var plant: String?
   package var isReplay = false
-  /// Only these of the plan, with `isReplay`.
+  /// The subset of the plan's faults to inject. Requires `isReplay`.
   package var faults: FaultSelection?
-  /// Other chances under the same plan, with `isReplay`.
+  /// A nonzero value keeps the fault plan but changes the other random choices. Requires
+  /// `isReplay`.
   package var variant: UInt64 = 0
   package var isTraced = false
   package var goesOn = false
@@ -20,15 +21,16 @@ package struct SimulationArguments: Sendable {
   package var endsAtFirst = false
   package var mayShrink = true
 
-  /// Whether a failing schedule is to be shrunk: not where a run is only to be looked at.
+  /// Whether to shrink a failing run's faults. False if the options ask to inspect one specific
+  /// run.
   package var shrinks: Bool {
     mayShrink && !isTraced && !showsPlan && !goesOn && faults == nil && variant == 0 && !hasNoPlan
   }
 
-  /// The profile has neither nodes nor faults of them.
+  /// Whether the profile runs without nodes, and therefore without a fault plan.
   var hasNoPlan: Bool { profile == SagaRulesRun.profile }
 
-  /// Why the arguments make no sense, in a sentence.
+  /// A usage error, with a message for the user.
   package struct Problem: Error { package var text: String }
 
   package init() {}
@@ -110,7 +112,8 @@ package struct SimulationArguments: Sendable {
     return first...last
   }
 
-  /// The command that runs one seed again; without a seed, up to where it stands.
+  /// Returns the command line that replays `seed`. If `seed` is `nil`, the line ends after
+  /// `--replay` so that the caller can append a seed.
   package func replayCommand(
     seed: UInt64?, faults: FaultSelection? = nil, variant: UInt64 = 0
   ) -> String {

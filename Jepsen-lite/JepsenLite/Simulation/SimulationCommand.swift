@@ -2,7 +2,7 @@ internal import Glibc
 internal import JepsenHistory
 internal import KVSimulator
 
-/// `jepsen-lite sim`: runs seeds in simulation and says what came of them.
+/// `jepsen-lite sim`: simulates a range of seeds and reports the results.
 package enum SimulationCommand {
   package enum ExitCode: Int32, Sendable {
     case passed = 0
@@ -30,10 +30,10 @@ package enum SimulationCommand {
     }
   }
 
-  /// For people: standard error.
+  /// Prints a progress or error message to standard error.
   package static func say(_ text: String) { _ = Scratch.write(text + "\n", to: STDERR_FILENO) }
 
-  /// What was asked for: standard output.
+  /// Prints a line of results to standard output.
   package static func show(_ text: String) { _ = Scratch.write(text + "\n", to: STDOUT_FILENO) }
 
   private static func run(_ arguments: SimulationArguments) async -> ExitCode {
@@ -52,9 +52,11 @@ package enum SimulationCommand {
     return conclude(summary, arguments)
   }
 
+  /// Prefix of the line that reports a caught planted fault. `SelfTestOutput` matches it.
   static let caught = "caught by a check that is there for it: "
 
-  /// Whether the first violation under a planted fault is of a check that is there to catch it.
+  /// Returns a line that states whether the first violation came from a check that is expected to
+  /// catch the planted fault.
   static func judgement(of plant: String, _ report: SimulationReport) -> String {
     let checks = Planting.all.first { $0.name == plant }?.checks ?? []
     guard let found = report.violations.first?.check else { return "not caught" }
@@ -65,7 +67,7 @@ package enum SimulationCommand {
 
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>
 
-  /// With the first run that was violated, by its seed.
+  /// Runs all seeds. Returns the summary and the report of the lowest seed with a violation.
   private static func runAll(
     _ runner: SimulationRunner
   ) async -> (SimulationSummary, SimulationReport?) {
@@ -131,7 +133,8 @@ package enum SimulationCommand {
       show("VIOLATED by \(summary.violated.count) of \(summary.runs) seeds")
       return .violated
     }
-    // A schedule chosen by hand need not have every fault bite.
+    // The validity checks do not apply with `--faults`, because selected faults need not all take
+    // effect.
     let problems = arguments.faults == nil ? summary.problems : []
     if summary.runs < arguments.seeds.count || !problems.isEmpty {
       for problem in problems { show("INVALID: \(problem)") }
@@ -168,7 +171,8 @@ package enum SimulationCommand {
     }
   }
 
-  /// When, what, and where there is one the witness; in full the first of them.
+  /// Formats violations. The first is shown with its time and any witness, the next three as one
+  /// line each, and the rest as a count.
   static func lines(_ violations: [Violation]) -> [String] {
     guard let first = violations.first else { return [] }
     var lines = ["\(Trace.stamp(first.timeNanoseconds)): \(first.check.rawValue): \(first.what)"]

@@ -1,6 +1,6 @@
 internal import KVSimulator
 
-/// Runs seeds as the arguments say.
+/// Runs single seeds with the options from the command line.
 struct SimulationRunner: Sendable {
   struct Failure: Error {
     var seed: UInt64
@@ -9,14 +9,14 @@ struct SimulationRunner: Sendable {
 
   let arguments: SimulationArguments
 
-  /// All faults of the seed's own plan.
+  /// Returns the complete fault plan that `seed` generates.
   func plan(of seed: UInt64) throws(Failure) -> KVSimulator.FaultPlan {
     do { return try Simulation(options(seed)).plan } catch {
       throw Failure(seed: seed, text: "\(error)")
     }
   }
 
-  /// With `faults`, only these of the plan are carried out.
+  /// Runs one seed. If `faults` is given, injects only those faults of the plan.
   @concurrent
   func run(
     _ seed: UInt64, faults: FaultSelection?, variant: UInt64

@@ -1,10 +1,10 @@
 internal import KVSimulator
 
-/// Shrinks the schedule of a run that broke a promise, and shows what is left.
+/// Shrinks the fault plan of a failing run and formats the result.
 struct SimulationShrink {
   let runner: SimulationRunner
   let report: SimulationReport
-  /// Bounds of the search. Bounded by runs alone it always ends in the same way.
+  /// Limits of the search. The result is deterministic as long as `maximumTime` is not reached.
   var maximumRuns = 3_000
   var maximumTime = Duration.seconds(60)
 
@@ -17,13 +17,14 @@ struct SimulationShrink {
     var seconds: Double
   }
 
-  /// The fewest faults that break the same promise; `nil` where the run can't be repeated.
+  /// Returns the smallest set of faults found that violates the same check, or `nil` if the
+  /// violation cannot be reproduced.
   func run() async throws(SimulationRunner.Failure) -> Found? {
     guard let first = report.violations.first else { return nil }
     let check = first.check
     let seed = report.seed
     let whole = try runner.plan(of: seed)
-    // What would only have begun later has no part in it.
+    // Faults that start after the violation cannot have caused it.
     let begun = whole.faults.indices.filter {
       whole.faults[$0].startNanoseconds <= first.timeNanoseconds
     }
@@ -36,7 +37,7 @@ struct SimulationShrink {
         runs < maximumRuns && ContinuousClock.now - start < maximumTime
       })
     await shrinker.shrink { whole.faults[$0 - 1].lengthNanoseconds / 1_000_000 }
-    // What is printed is carried out once more from its text, as a reader would.
+    // Replay the result from its printed form, to verify the command that the user will run.
     let best = shrinker.best
     guard let selection = FaultSelection(parsing: best.faults.text),
       let plan = selection.applied(to: whole)
@@ -48,7 +49,7 @@ struct SimulationShrink {
       isComplete: shrinker.isComplete, seconds: (ContinuousClock.now - start).inSeconds)
   }
 
-  /// What a reader is told.
+  /// Formats the shrunk schedule, its violations and the replay command.
   static func lines(
     _ found: Found, of report: SimulationReport, _ arguments: SimulationArguments
   ) -> [String] {
@@ -68,8 +69,8 @@ struct SimulationShrink {
 }
 
 extension SimulationRunner {
-  /// The first of these variants that breaks the same promise. As many run at one time as the
-  /// arguments allow.
+  /// Returns the first of `variants` that violates `check`. Runs up to `--jobs` variants in
+  /// parallel.
   func firstVariant(
     _ variants: [UInt64], of seed: UInt64, faults: FaultSelection,
     violating check: KVSimulator.Check

@@ -1,6 +1,6 @@
 package import KVSimulator
 
-/// What many runs came to.
+/// The combined results of many simulation runs.
 package struct SimulationSummary: Sendable {
   package private(set) var runs = 0
   package private(set) var violated: [UInt64] = []
@@ -15,17 +15,19 @@ package struct SimulationSummary: Sendable {
 
   package init() {}
 
-  /// Every profile flushes and compacts well before that, and every one with faults installs
-  /// snapshots.
+  /// Every profile flushes and compacts its log well before this many operations, and every profile
+  /// with faults installs a snapshot.
   private static let operationsThatFillALog: UInt64 = 10_000
-  /// Of so many of a kind, a third must have bitten: those that wait for something, such as an
-  /// election, and those that are about a leader where nobody leads, miss often.
+  /// Once a kind of fault was injected this often, a third of the injections must have taken
+  /// effect. The share is low because faults that wait for an election, or target a leader when
+  /// there is none, often have no effect.
   private static let faultsToJudge: UInt64 = 12
-  /// Of so many of a kind, one in so many must have succeeded.
+  /// Once a kind of operation was tried this often, one try in `triesPerSuccess` must have
+  /// succeeded.
   private static let triesToJudge: UInt64 = 40
   private static let triesPerSuccess: UInt64 = 20
 
-  /// What the clients of these runs do.
+  /// The kinds of operation that the clients of these runs issue.
   private var kinds = OperationKind.allCases
 
   package mutating func add(_ report: SimulationReport) {
@@ -44,7 +46,8 @@ package struct SimulationSummary: Sendable {
     counts.add(report.counts)
   }
 
-  /// A run that proves nothing: clients learned too little, or a kind of fault never had an effect.
+  /// Reasons why these runs are invalid as a test, such as too few definite outcomes or a kind of
+  /// fault that never took effect.
   package var problems: [String] {
     var found: [String] = []
     let answered = counts.definite + counts.unknown + counts.refusals
@@ -53,15 +56,16 @@ package struct SimulationSummary: Sendable {
         "\(counts.definite) of \(answered) operations had a definite outcome: too few to judge")
     }
     if counts.definite >= Self.operationsThatFillALog, !kinds.isEmpty {
-      // Recovery was always from the whole log, and no follower needed a snapshot.
+      // Without compaction, every recovery replayed the whole log and no follower needed a
+      // snapshot.
       if counts.compactions == 0 {
         found.append("\(counts.definite) operations, and no log was ever compacted")
       } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
-        // Without faults no follower is behind the compacted log.
+        // A snapshot is expected only with faults, because otherwise no follower falls behind.
         found.append("\(counts.definite) operations, and no snapshot was ever installed")
       }
     }
-    // By a node in two runs, at least.
+    // Require at least one membership change per two runs.
     if changesMembers, counts.memberChanges * 2 < UInt64(runs) {
       found.append("\(counts.memberChanges) members changed in \(runs) runs")
     }
@@ -73,7 +77,7 @@ package struct SimulationSummary: Sendable {
     }
     for kind in kinds {
       let count = counts.kinds[kind.index]
-      // Reads alone can make up what is definite.
+      // Check each kind separately, because reads alone could supply enough definite outcomes.
       if count.tried >= Self.triesToJudge, count.succeeded * Self.triesPerSuccess < count.tried {
         found.append("\(count.succeeded) of \(count.tried) \(kind.rawValue) operations succeeded")
       }
@@ -104,7 +108,7 @@ package struct SimulationSummary: Sendable {
       let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
       lines.append("sagas: " + sagas.joined(separator: ", "))
     }
-    // Without clients there were no nodes either.
+    // A profile without clients has no nodes either, so the remaining counters are all zero.
     guard !kinds.isEmpty else { return lines }
     lines += [
       "operations: \(counts.operations), definite \(counts.definite), refused "

@@ -1,19 +1,19 @@
 internal import Glibc
 
-/// A core that finds itself broken stops the process by a trap. This says which seed was running,
-/// since the trap itself can't.
+/// Prints the replay command when a failed precondition in a core traps, because the trap message
+/// does not include the seed.
 ///
-/// A run never leaves its thread, so the thread that traps names the seed.
+/// A run never changes threads, so the trapping thread identifies the seed.
 enum TrapReport {
   private static let slots = 256
-  /// Pairs of thread and seed, written before a run begins and read by a signal handler.
+  /// Pairs of thread ID and seed. Written before a run starts and read by the signal handler.
   nonisolated(unsafe) private static let running = UnsafeMutablePointer<UInt64>.allocate(
     capacity: 2 * slots)
   nonisolated(unsafe) private static let command = UnsafeMutablePointer<UInt8>.allocate(
     capacity: 1024)
   nonisolated(unsafe) private static var commandLength = 0
 
-  /// Traps from now on end the process with exit code 1 and the command that runs the seed again.
+  /// Installs signal handlers that print `text` followed by the current seed and exit with code 1.
   static func install(command text: String) {
     unsafe running.initialize(repeating: 0, count: 2 * slots)
     for (position, byte) in text.utf8.prefix(1024).enumerated() {
@@ -36,7 +36,7 @@ enum TrapReport {
     }
   }
 
-  /// Calls nothing but what a signal handler may.
+  /// The signal handler. It may call only async-signal-safe functions.
   private static func tell() {
     let me = UInt64(pthread_self())
     say("\nVIOLATED: a core found itself broken and stopped. Replay: ")

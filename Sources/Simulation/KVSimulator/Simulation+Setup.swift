@@ -5,7 +5,7 @@ import KVLog
 import KVNodeCore
 import KVRaft
 
-/// The cluster and its clients, as the seed has them.
+/// Creates the nodes and clients of a run from its seed.
 extension Simulation {
   static func makeNodes(
     _ world: inout World, _ random: inout SeededRandom
@@ -21,10 +21,11 @@ extension Simulation {
       case .lease: true
       case .mixed: random.chance(1, in: 2)
       }
-    // Small buffers in some runs, so that entries are read back from the log.
+    // Half of the runs use small Raft buffers, which forces entries to be read back from the log.
     let hasSmallBuffers = random.chance(1, in: 2)
     let late = lateNode(profile, &random)
-    // Few in some runs, so that rounds compare all records.
+    // Half of the ap runs track only a few recent keys, which forces anti-entropy rounds to compare
+    // all records.
     let remembersFewKeys = profile.quorum != nil && random.chance(1, in: 2)
     return try (0..<profile.nodes).map { index in
       var configuration = NodeConfiguration(
@@ -77,8 +78,8 @@ extension Simulation {
     }
   }
 
-  /// Four of five blank nodes form a cluster without the fifth, which in some runs starts seconds
-  /// after the others.
+  /// Chooses a node that starts 1 to 6 s late, in half of the runs with five fixed members. The
+  /// other four nodes then bootstrap the cluster without it. Returns `nil` if no node is late.
   private static func lateNode(
     _ profile: SimulationProfile, _ random: inout SeededRandom
   ) -> (node: Int, delay: UInt64)? {
@@ -93,12 +94,14 @@ extension Simulation {
   ) -> ClientRunner {
     let profile = world.options.profile
     let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
-    // Clients ask a partition's first replica where they can. With homes each node coordinates.
+    // Clients prefer a partition's first replica. Pinning each client to one node makes every node
+    // coordinate ap requests.
     let haveHomes =
       profile.quorum != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in
       var settings = ClientSettings(endpoints: endpoints)
-      // Some clients are impatient, so that what was done is asked for again.
+      // Every second client has a short attempt timeout, so that it retries requests that were
+      // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
       let client = SimulatedClient(
         index: index, endpoint: profile.nodes + index,

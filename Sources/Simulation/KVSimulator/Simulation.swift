@@ -3,23 +3,25 @@ import KVBase
 import KVNodeCore
 import KVWire
 
-/// One run: a whole cluster with its clients, from one seed, in simulated time.
+/// One deterministic run of a whole cluster and its clients, in simulated time, from one seed.
 ///
-/// It owns the parts and gives each event of the schedule to the one that it is for:
+/// `run` has three phases: client load with faults, recovery after all faults are healed, and final
+/// checks of the replicas' state and the client history. The simulation owns the components below
+/// and dispatches each scheduled event to one of them.
 ///
-/// | part | what it does | acts on |
+/// | component | responsibility | acts on |
 /// | --- | --- | --- |
-/// | `World` | time and schedule, the network, the checks and what they found | – |
-/// | `SimulatedNode` | the core of a node, its turns, log, state, crashes and starts | `World` |
-/// | `ClientRunner` | clients, their lanes, and the judgement of answers | `World` |
-/// | `FaultInjector` | the fault plan | `World`, nodes |
-/// | `MemberOperator`, `AddressOperator` | changes of members and addresses | `World`, nodes |
-/// | `Recovery` | what must be true after healing | looks at all |
+/// | `World` | time, event queue, network, checks and their violations | – |
+/// | `SimulatedNode` | a node's core, event loop, log, state, crashes and restarts | `World` |
+/// | `ClientRunner` | runs the clients and checks their responses | `World` |
+/// | `FaultInjector` | executes the fault plan | `World`, nodes |
+/// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
+/// | `Recovery` | conditions that must hold after healing | reads all |
 ///
-/// Nodes and clients know of each other only by what the network brings.
+/// Nodes and clients communicate only through the simulated network.
 ///
-/// Nothing in it depends on real time, on addresses, or on the order of a dictionary or set, so
-/// that the same seed gives the same run.
+/// Nothing depends on real time, memory addresses, or the iteration order of a dictionary or set,
+/// so the same seed always produces the same run.
 package final class Simulation {
   private static let recoveryPoll: UInt64 = 50_000_000
 
@@ -61,7 +63,7 @@ package final class Simulation {
 
   // MARK: Running
 
-  /// Runs to the end, or to the first violation.
+  /// Runs the simulation to its end, or to the first violation if `stopsAtViolation` is set.
   package func run() -> SimulationReport {
     faults.schedule(&world)
     let profile = world.options.profile
@@ -98,7 +100,8 @@ package final class Simulation {
     if !world.isOver { world.advance(to: end) }
   }
 
-  /// Runs until all is well again, or the limit has passed: when that was.
+  /// Runs until the cluster has recovered or the recovery time limit has passed. Returns the
+  /// simulated time at that point, or 0 if a violation ended the run earlier.
   private func awaitRecovery() -> UInt64 {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
@@ -164,13 +167,14 @@ package final class Simulation {
     }
   }
 
-  /// The node, where its process still runs in this life.
+  /// Returns the node if the process identified by `life` is still running, otherwise `nil`.
   private func running(_ life: SimulatedNode.Life) -> SimulatedNode? {
     let node = nodes[life.index]
     return node.isRunning && node.life == life ? node : nil
   }
 
-  /// With the faults of its first seconds over, a new cluster is formed after a bounded time.
+  /// Checks that every node has bootstrapped. Runs a fixed time after the initial faults have
+  /// ended.
   private func checkFormation() {
     for node in nodes where !node.knowsCluster {
       world.violate(
@@ -178,9 +182,10 @@ package final class Simulation {
     }
   }
 
-  // MARK: The end
+  // MARK: Final checks and report
 
-  /// Keys whose histories the checker gave up on.
+  /// Checks the client history for linearizability. Returns the keys for which the checker reached
+  /// no verdict.
   private func checkHistory() -> [String] {
     guard !world.isOver else { return [] }
     var undecided: [String] = []

@@ -2,7 +2,8 @@ import KVBase
 import KVNodeCore
 import KVState
 
-/// What the scheduler holds. What was meant for an earlier life of a node is dropped.
+/// An event in the scheduler's queue. An event that carries a `Life` is dropped if that process has
+/// ended.
 enum SimulationEvent: Sendable {
   case network(SimulatedNetwork.Event)
   case turn(SimulatedNode.Life)
@@ -25,16 +26,17 @@ enum SimulationEvent: Sendable {
   case flap(fault: Int, isBlocked: Bool)
 }
 
-/// What a node's loop turn is given.
+/// An input to one event loop iteration of a simulated node.
 enum LoopInput: Sendable {
   case core(NodeInput)
-  /// What a tick tells is measured when it is given.
+  /// A timer tick. The node's gauges are measured when the tick is delivered, not when it is
+  /// queued.
   case tick
-  /// The read thread has come to this read.
+  /// The read thread is ready to execute this read.
   indirect case read(NodeOutputs.Read)
-  /// What entries wait for that could not be applied has been read.
+  /// The records that a parked apply request was waiting for have been read from disk.
   indirect case lookedUp(ApplyRequest)
-  /// The same in the ap plane.
+  /// The records that a parked apply request of an ap replica was waiting for have been read.
   indirect case quorumLookedUp(QuorumApplyRequest)
   case quorumStep(PartitionID)
 }

@@ -1,25 +1,25 @@
-/// What one run is.
+/// The parameters of one simulation run.
 package struct SimulationOptions: Sendable {
   package var seed: UInt64
   package var profile: SimulationProfile
-  /// How long clients work and faults happen; then all is healed.
+  /// Duration of the client load and the faults, in simulated seconds. All faults are then healed.
   package var seconds: UInt64 = 60
   package var keepsTrace = false
-  /// Instead of the seed's own.
+  /// A fault plan that replaces the plan generated from the seed.
   package var plan: FaultPlan?
-  /// Other chances than 0 gives, under the same plan.
+  /// A nonzero value keeps the fault plan but changes the run's other random choices.
   package var variant: UInt64 = 0
-  /// A run ends at its first violation, or goes on to its end.
+  /// Whether the run stops at its first violation instead of continuing to its end.
   package var stopsAtViolation = true
-  /// Nodes of a formed cluster start again with other peers than it was formed with, which must
-  /// change nothing.
+  /// Whether nodes of a bootstrapped cluster restart with a different peer list than they were
+  /// bootstrapped with. The different list must have no effect.
   package var changesPeersAtRestart = true
-  /// The node that applies the entry of this number, counted over all nodes from 1, loses power
-  /// before it can say so.
+  /// The node that applies the Nth entry loses power before its core learns the result. Entries are
+  /// counted from 1, across all nodes.
   package var powerLossAtEntry: UInt64?
-  /// This node loses power at this time, after all events of that time.
+  /// Cuts the power of `node` at `time`, after all events scheduled for that time.
   var powerLoss: (node: Int, time: UInt64)?
-  /// A fault that is built in; only where the build has planted faults.
+  /// Name of the planted fault to enable. Requires a build with the `PlantedFaults` trait.
   package var plant: String?
 
   package init(seed: UInt64, profile: SimulationProfile, seconds: UInt64 = 60) {

@@ -47,7 +47,7 @@ extension SimulationProfile {
     }
   }
 
-  /// What a profile is for, in a line.
+  /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String {
     switch name {
     case "cp": "every kind of fault, mixed"

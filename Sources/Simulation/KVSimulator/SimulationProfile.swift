@@ -1,70 +1,74 @@
 package import KVBase
 import KVNodeCore
 
-/// What a run is made of, but for its seed.
+/// The cluster shape, workload and fault mix of a run. The seed determines everything else.
 package struct SimulationProfile: Sendable {
   package var name: String
   package var nodes = 3
-  /// Nodes join, leave and are replaced: those beyond the first three come later.
+  /// Whether nodes join, leave and are replaced. The first three nodes bootstrap the cluster and
+  /// the others join later.
   package var changesMembers = false
-  /// With `changesMembers`: this one change is made instead of random ones.
+  /// With `changesMembers`, a single membership change to make instead of random ones.
   var onlyChange: MoveScenario?
-  /// With `changesMembers`: see `MoveInterference`.
+  /// With `changesMembers`, whether `MoveInterference` aborts, pauses and limits replica moves.
   package var interferesWithMoves = false
-  /// Nodes move to other addresses, and nodes of another cluster take the old ones.
+  /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
   package var partitions = 4
   package var workload = Workload()
-  /// The clients' keyspace is ap, with these settings; `nil`: it is cp.
+  /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.
   package var quorum: QuorumSettings?
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000
-  /// When faults begin and end; `nil`: from the time when the cluster serves to the end of the
-  /// load.
+  /// The interval in which faults occur, in nanoseconds. `nil` means from the time the cluster
+  /// serves requests until the end of the load.
   package var faultSpan: Range<UInt64>?
-  /// After `faultSpan` until every node knows its cluster, where that is held against the clock.
+  /// Time after `faultSpan` within which every node must have bootstrapped; `nil` for no deadline.
   package var formsWithinNanoseconds: UInt64?
-  /// How far a clock's rate may be off. The lease's margin allows 45,000 on both sides.
+  /// Maximum error of a clock's rate. The lease's drift margin allows 45,000 ppm on both sides.
   package var clockBoundPartsPerMillion = 45_000
   package var reads = Reads.mixed
-  /// Log bytes between two flushes, and kept for followers: small, so that snapshots happen.
+  /// Log bytes written between two state flushes. This and `logKeepBytes` (the log kept for
+  /// followers) are small so that followers need snapshots.
   package var flushBytes = 4 << 10
   package var logKeepBytes = 16 << 10
   package var hintKeepBytes = Limits.hintBytes
   package var segmentBytes = 8 << 10
-  /// What a follower may have to apply before it takes no more entries.
+  /// Maximum apply backlog of a follower, in bytes. Beyond it the follower accepts no entries.
   package var backlogBytes = Limits.backlogBytes
   package var snapshotChunkBytes = 512
 
-  /// Small ones make replicas read entries back, and send them one by one.
+  /// Size of the Raft buffers. Small buffers make replicas read entries back from the log and send
+  /// them one at a time.
   package var buffers = Buffers.mixed
 
-  /// Sessions of a group: few, and they are evicted all the time.
+  /// Maximum number of client sessions per group. A small value causes constant eviction.
   package var sessionsPerGroup = Limits.sessionsPerGroup
-  /// Clients now and then end their sessions, and go on.
+  /// Whether clients occasionally end their sessions and then continue to send requests.
   package var clientsLeave = false
-  /// Beside clients comes a program that numbers its commands wrongly: see `Misuse`.
+  /// Whether clients also send different commands under reused sequence numbers. See `Misuse`.
   package var clientsMisuse = false
-  /// By client, in turn: how far its machine's clock is ahead, in milliseconds.
+  /// Clock offsets of the clients' machines, in milliseconds ahead, assigned to clients
+  /// round-robin.
   package var clientClocksAhead: [Int64] = [0]
 
-  /// How slow disks are when nothing is wrong with them; 1: good ones.
+  /// Latency multiplier of every disk while no fault is active; 1 is a fast disk.
   package var diskSlowness: UInt64 = 1
-  /// What a sync waits for before it begins, always.
+  /// Fixed queueing delay before every sync.
   package var diskQueueNanoseconds: UInt64 = 0
-  /// How late a frame is that an unruly link lets others overtake.
+  /// Maximum extra delay of a frame that an unreliable link reorders or duplicates.
   package var latenessNanoseconds: UInt64 = 50_000_000
 
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }
 
-  /// Those that the cluster is formed of.
+  /// Number of nodes that bootstrap the cluster.
   var formingNodes: Int {
     if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
     return changesMembers ? min(3, nodes) : nodes
   }
-  /// The meta group and the partitions.
+  /// Number of Raft groups: the meta group plus one per partition.
   package var groups: Int { partitions + 1 }
 
   package init(name: String, faults: [(kind: FaultKind, weight: UInt64)] = []) {
@@ -74,7 +78,7 @@ package struct SimulationProfile: Sendable {
 }
 
 extension SimulationProfile {
-  /// Everything.
+  /// A cp keyspace under every kind of fault except `restore`.
   package static var cp: SimulationProfile {
     SimulationProfile(
       name: "cp",
@@ -87,7 +91,7 @@ extension SimulationProfile {
       })
   }
 
-  /// Transfers between a few accounts, under everything.
+  /// Sagas that transfer amounts between a few accounts, under the faults of `cp`.
   package static var sagas: SimulationProfile {
     var profile = cp
     profile.name = "sagas"
@@ -95,19 +99,19 @@ extension SimulationProfile {
     return profile
   }
 
-  /// An ap keyspace under everything.
+  /// An ap keyspace under the faults of `cp`.
   package static var ap: SimulationProfile {
     var profile = cp
     profile.name = "ap"
     profile.quorum = QuorumSettings()
-    // They are muted at a commit, and nothing is written to the groups here.
+    // This fault triggers on a leader's commit, and ap clients write nothing to the Raft groups.
     profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 600_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
     return profile
   }
 
-  /// The same, and sagas that write there once they are past their pivot.
+  /// Like `ap`, with sagas that write to the ap keyspace after their pivot step.
   package static var apSagas: SimulationProfile {
     var profile = ap
     profile.name = "ap-sagas"
@@ -115,7 +119,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// The same, where concurrent writes are all kept.
+  /// Like `ap`, with concurrent writes kept as siblings.
   package static var apSiblings: SimulationProfile {
     var profile = ap
     profile.name = "ap-siblings"
@@ -123,7 +127,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// One replica long away while keys are deleted, and messages that come seconds late.
+  /// One replica is unreachable for a long time while keys are deleted. Messages arrive seconds
+  /// late.
   package static var apAway: SimulationProfile {
     var profile = SimulationProfile(
       name: "ap-away",
@@ -139,8 +144,9 @@ extension SimulationProfile {
     return profile
   }
 
-  /// A deleted key must stay deleted, in short runs of few keys: a replica is away while they are
-  /// deleted, what it is owed is forgotten, and the others forget deletions as soon as they may.
+  /// Tests that a deleted key stays deleted, in short runs with few keys. A replica is unreachable
+  /// during the deletes, hints are disabled, and the other replicas purge tombstones as early as
+  /// they may.
   package static var apDeleted: SimulationProfile {
     var profile = apAway
     profile.name = "ap-deleted"
@@ -156,8 +162,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Writes that are acknowledged before they are durable, on slow disks. Nothing crashes: that may
-  /// lose them.
+  /// Writes are acknowledged before they are durable, on slow disks. There are no crashes, because
+  /// a crash may legitimately lose such writes.
   package static var apPeriodic: SimulationProfile {
     var profile = SimulationProfile(
       name: "ap-periodic",
@@ -172,7 +178,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Clocks that run fast and slow, and jump beyond what versions may be given by.
+  /// Clocks drift, and jump further than the skew at which a node may still assign versions.
   package static var apClocks: SimulationProfile {
     var profile = SimulationProfile(
       name: "ap-clocks",
@@ -186,7 +192,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Elections and crashes over slow disks: what a vote that was not durable would break.
+  /// Elections and crashes on slow disks. Exposes votes that are sent before they are durable.
   package static var crashVotes: SimulationProfile {
     var profile = SimulationProfile(
       name: "crash-votes",
@@ -199,7 +205,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Leaders that get one old entry through and then no more, as in figure 8 of the Raft paper.
+  /// Leaders replicate one old entry and are then cut off, as in figure 8 of the Raft paper.
   package static var figure8: SimulationProfile {
     var profile = SimulationProfile(
       name: "figure-8",
@@ -214,7 +220,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Leaders cut off or asleep while others take over; reads by lease, clocks within the bound.
+  /// Leaders are isolated or paused while others take over. Reads use the lease, and clock drift
+  /// stays within its bound.
   package static var lease: SimulationProfile {
     var profile = SimulationProfile(
       name: "lease",
@@ -228,7 +235,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Followers that fall behind what the log keeps, and clients that try again.
+  /// Followers fall behind the retained log and need snapshots, and clients retry.
   package static var snapshot: SimulationProfile {
     var profile = SimulationProfile(
       name: "snapshot",
@@ -266,7 +273,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Clocks far beyond the bound, and reads that don't rely on them.
+  /// Clock drift far beyond the lease's bound. Reads use ReadIndex, which does not rely on clocks.
   package static var clocks: SimulationProfile {
     var profile = SimulationProfile(
       name: "clocks",
@@ -279,8 +286,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Answers that get lost, so that clients try again what was done already, and partitions that
-  /// keep too few sessions for the clients, whose clocks are wrong.
+  /// Responses are lost, so clients retry mutations that were already applied. Partitions keep
+  /// fewer sessions than there are clients, and the clients' clocks are wrong.
   package static var sessions: SimulationProfile {
     var profile = SimulationProfile(
       name: "sessions",
@@ -297,8 +304,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// A new cluster whose nodes crash, lose power and start again in its first two seconds, and are
-  /// then left alone: it must be formed.
+  /// Nodes of a new cluster crash, lose power and restart during the first two seconds. After that
+  /// there are no faults, and bootstrap must complete.
   package static var forming: SimulationProfile {
     var profile = SimulationProfile(
       name: "forming",
@@ -306,13 +313,13 @@ extension SimulationProfile {
     profile.faultSpan = 10_000_000..<2_000_000_000
     profile.meanGapNanoseconds = 130_000_000
     profile.longestFaultNanoseconds = 80_000_000
-    // So that it takes about as long to form a cluster as from one crash to the next.
+    // Slow disks make bootstrap take about as long as the interval between two crashes.
     profile.diskSlowness = 100
     profile.formsWithinNanoseconds = 4_000_000_000
     return profile
   }
 
-  /// Reads that any replica may serve, of replicas that sleep and of such as hear little.
+  /// Stale reads, which any replica may serve, while replicas are paused or poorly connected.
   package static var stale: SimulationProfile {
     var profile = SimulationProfile(
       name: "stale",
@@ -326,7 +333,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// State stores that can't keep up, for longer than followers take entries without applying any.
+  /// State stores fall behind for long enough that followers reach their apply backlog limit.
   package static var pressure: SimulationProfile {
     var profile = SimulationProfile(
       name: "pressure",
@@ -337,7 +344,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Leaders that end over slow disks: what a new one says before it has committed anything.
+  /// Leaders fail on slow disks. Tests the messages that a new leader sends before its first
+  /// commit.
   package static var succession: SimulationProfile {
     var profile = SimulationProfile(
       name: "succession", faults: [(.crashLeader, 8), (.isolateLeader, 4), (.pauseLeader, 2)])
@@ -348,8 +356,9 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Every sync takes longer than an election time-out: so long a candidate waits for votes, and it
-  /// must not have left the term by then. No other fault: the first elections show it.
+  /// Every sync takes longer than an election timeout. A candidate therefore waits that long for
+  /// its votes and must stay in its term meanwhile. No faults are needed, because the first
+  /// elections already test this.
   package static var diskQueue: SimulationProfile {
     var profile = SimulationProfile(name: "disk-queue")
     profile.diskQueueNanoseconds = 650_000_000
@@ -359,7 +368,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Connections that end in every way: refused, broken, given up, or without a word.
+  /// Connections end in every possible way: refused, broken, abandoned, or silently half-open.
   package static var links: SimulationProfile {
     var profile = SimulationProfile(
       name: "links",

@@ -1,6 +1,6 @@
 package import JepsenHistory
 
-/// How often each kind of fault was carried out, and how often it had an effect.
+/// How often one kind of fault was injected, and how often it took effect.
 package struct FaultCount: Hashable, Sendable {
   package var injected: UInt64 = 0
   package var bit: UInt64 = 0
@@ -8,7 +8,7 @@ package struct FaultCount: Hashable, Sendable {
   package init() {}
 }
 
-/// What happened in a run, counted.
+/// Event counters of a run.
 package struct SimulationCounts: Hashable, Sendable {
   package var operations: UInt64 = 0
   package var definite: UInt64 = 0
@@ -19,27 +19,28 @@ package struct SimulationCounts: Hashable, Sendable {
   package var cleanShutdowns: UInt64 = 0
   package var compactions: UInt64 = 0
   package var logReads: UInt64 = 0
-  /// Requests of which entries waited for records that were not in memory.
+  /// Apply requests that had to wait for records to be read from disk.
   package var parkedApplies: UInt64 = 0
-  /// Nodes that a person had join, leave, or get another disk, during the load.
+  /// Membership changes made during the load: joins, removals, disk replacements and address
+  /// changes.
   package var memberChanges: UInt64 = 0
-  /// In which a group was seen to move back.
+  /// Runs in which a replica move of a partition was seen to be aborted.
   package var runsWithAborts: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
   package var framesWithoutConnection: UInt64 = 0
   package var elections: UInt64 = 0
   package var entriesChecked: UInt64 = 0
-  /// Of all nodes.
+  /// Entries applied, summed over all nodes.
   package var entriesApplied: UInt64 = 0
   package var readsChecked: UInt64 = 0
   package var duplicatesSuppressed: UInt64 = 0
   package var leaseReads: UInt64 = 0
   package var imagesCompared: UInt64 = 0
-  /// By `OperationKind.index`.
+  /// Attempts and successes per kind of operation, indexed by `OperationKind.index`.
   package var kinds = [OperationCount](
     repeating: OperationCount(), count: OperationKind.allCases.count)
-  /// Those that have ended, by outcome, as any one replica of each home has them.
+  /// Finished sagas by outcome, counted on one replica of each coordinator partition.
   package var sagas: [String: Int] = [:]
   package var network = NetworkCounts()
   package var disk = DiskCounts()
@@ -47,26 +48,26 @@ package struct SimulationCounts: Hashable, Sendable {
   package init() {}
 }
 
-/// The end of one run.
+/// The result of one simulation run.
 package struct SimulationReport: Sendable {
   package var seed: UInt64
   package var profile: String
   package var simulatedNanoseconds: UInt64
   package var violations: [Violation]
-  /// Keys whose histories the checker gave up on.
+  /// Keys for which the linearizability checker reached no verdict.
   package var undecided: [String]
   package var counts: SimulationCounts
-  /// What sagas have made, where the workload was a script: as one node has it.
+  /// The records that a scripted workload's sagas wrote, read from one node.
   package var records: [String: String] = [:]
-  /// By `FaultKind.index`.
+  /// Counts per kind of fault, indexed by `FaultKind.index`.
   package var faults: [FaultCount]
-  /// Each with its victims and its proof.
+  /// Every injected fault, with its target nodes and the evidence of its effect.
   package var injected: [InjectedFault]
   package var traceHash: UInt64
   package var traceLines: [String]
   package var history: [HistoryOperation]
   package var plan: FaultPlan
-  /// From the last fault's end until every key could be read again.
+  /// Time from healing the faults until the cluster had recovered and every key had been read.
   package var recoveryNanoseconds: UInt64
 }
 

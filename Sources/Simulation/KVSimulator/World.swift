@@ -1,8 +1,9 @@
 import KVBase
 import KVNodeCore
 
-/// What the parts of a run share: time, the network, and what watches. Nodes, clients and faults
-/// act on it; it calls none of them.
+/// The state shared by all components of a run: time, the network and the observer.
+///
+/// Nodes, clients and faults act on the world. The world never calls them.
 struct World {
   let options: SimulationOptions
   private var scheduler = Scheduler()
@@ -21,9 +22,9 @@ struct World {
   // MARK: Time
 
   var time: UInt64 { scheduler.time }
-  /// When the load and the faults end.
+  /// The time at which the client load and the faults end, in nanoseconds.
   var loadEnds: UInt64 { options.seconds * 1_000_000_000 }
-  /// The first violation ends a run, where it was asked to.
+  /// Whether a violation has ended the run. Always false unless `stopsAtViolation` is set.
   var isOver: Bool { options.stopsAtViolation && !observer.violations.isEmpty }
 
   mutating func schedule(_ event: SimulationEvent, at time: UInt64) {
@@ -38,7 +39,7 @@ struct World {
 
   mutating func advance(to end: UInt64) { scheduler.advance(to: end) }
 
-  // MARK: What is observed
+  // MARK: Tracing and violations
 
   mutating func record(
     _ a: UInt64, _ b: UInt64, _ c: UInt64, _ text: @autoclosure () -> String
@@ -52,7 +53,8 @@ struct World {
 
   mutating func collectFindings() { observer.collectFindings(at: scheduler.time) }
 
-  /// Who leads a group, and in which term; of several the one in the highest.
+  /// Returns the running leader of `group` and its term. If several nodes claim to lead, returns
+  /// the one with the highest term.
   func leader(of group: Int) -> (node: Int, term: UInt64)? {
     let replicas = observer.raft.groups[group].replicas
     var best: Int?
@@ -62,9 +64,9 @@ struct World {
     return best.map { ($0, replicas[$0].term) }
   }
 
-  // MARK: The network
+  // MARK: Network
 
-  /// Puts what the network has decided into the schedule.
+  /// Moves the network's pending events into the scheduler.
   mutating func drainNetwork() {
     for (due, event) in transports.network.scheduled {
       scheduler.schedule(.network(event), at: due)
@@ -72,8 +74,8 @@ struct World {
     transports.network.scheduled.removeAll(keepingCapacity: true)
   }
 
-  /// Begins to open a connection; a dial too many is a violation, since a link that fails backs
-  /// off.
+  /// Starts opening a connection. Reports a violation if `opener` dials too often, because a
+  /// failing link must back off.
   mutating func dial(from opener: Int, to acceptor: Int) -> Int {
     if let what = transports.countDial(from: opener, to: acceptor, time: time) {
       violate(.backoff, what)
@@ -81,7 +83,7 @@ struct World {
     return transports.network.open(from: opener, to: acceptor, time: time)
   }
 
-  /// Carries out what a node's core asks for.
+  /// Executes a connection command from a node's core.
   mutating func carryOut(_ order: NodeOutputs.ConnectionOrder, of node: Int) {
     switch order {
     case .open(let connection, let address):
@@ -111,7 +113,8 @@ struct World {
     }
   }
 
-  /// What an event of the network brings, and to whom; `nil` where nobody learns of it.
+  /// Converts a network event into an input for a node or client. Returns `nil` if no endpoint
+  /// observes the event.
   mutating func arrival(of event: SimulatedNetwork.Event) -> Arrival? {
     let arrival = transports.arrival(of: event, time: scheduler.time, &observer)
     drainNetwork()

@@ -5,11 +5,13 @@ import KVCommand
 import KVQuorum
 import KVWire
 
-/// Judges what clients are answered: at once against what was applied and acknowledged, and at the
-/// end of a run as a history.
+/// Checks the responses that clients receive.
+///
+/// Each response is checked immediately against the applied log and earlier acknowledgements. At
+/// the end of the run, the recorded history is checked for linearizability.
 struct AnswerJudge {
   private(set) var history: [HistoryOperation] = []
-  /// By `Receipt.Served`.
+  /// Number of responses, indexed by the raw value of `Receipt.Served`.
   private var servedCounts = [UInt64](repeating: 0, count: 8)
 
   func count(of served: Receipt.Served) -> UInt64 { servedCounts[Int(served.rawValue)] }
@@ -73,7 +75,8 @@ struct AnswerJudge {
       return
     }
     if pending.operation.isSaga { return }
-    // Of ap keyspaces only what `lastWriteWins` keeps at `quorum` has an order.
+    // In an ap keyspace, only `lastWriteWins` keys that are always accessed at `quorum` or `all`
+    // are linearizable.
     if let quorum = world.options.profile.quorum,
       quorum.conflict != .lastWriteWins || !pending.operation.isOfQuorums
     {
@@ -121,7 +124,7 @@ struct AnswerJudge {
     case .linearizable, .quorum:
       effects.checkRealTime(
         receipt.index, group: receipt.group, floors: pending.floors, what: what)
-      // What was read has happened, for everybody who asks from now on.
+      // Every linearizable operation that starts from now on must observe the index of this read.
       effects.acknowledge(receipt.index, group: receipt.group)
     case .session:
       effects.checkSession(
@@ -181,7 +184,7 @@ struct AnswerJudge {
     return operation
   }
 
-  /// Whether the history of each key has an order that explains it.
+  /// Checks that the history of each key is linearizable.
   func checkHistory() -> [LinearizabilityFinding] {
     let checker = LinearizabilityChecker()
     var findings: [LinearizabilityFinding] = []
@@ -190,7 +193,7 @@ struct AnswerJudge {
       switch verdict {
       case .linearizable: break
       case .violated(let what):
-        // One witness shows it; each takes a while to be found.
+        // Finding a witness is slow, and one is enough to demonstrate the violation.
         var witness: Witness?
         if !hasWitness {
           let operations = history.filter { $0.key == key }
@@ -207,6 +210,6 @@ struct AnswerJudge {
 
 enum LinearizabilityFinding {
   case violated(String, Witness?)
-  /// The checker gave up on the key.
+  /// The checker reached its search limit for this key without a verdict.
   case undecided(key: String)
 }

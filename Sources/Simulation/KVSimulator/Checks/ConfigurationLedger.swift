@@ -1,19 +1,21 @@
 import KVBase
 
-/// The configurations of one group as its committed log makes them, against which every other
-/// statement of one is held: a reset's, and what a node finds when it starts.
+/// Tracks one group's configuration at each index of its committed log.
+///
+/// Configurations from other sources are checked against the ledger: those in log resets and those
+/// that a node recovers at startup.
 struct ConfigurationLedger: Sendable {
   private struct Change: Sendable {
     var index: UInt64
     var configuration: GroupConfiguration
   }
 
-  /// By rising index; the first is that of the group's creation.
+  /// Committed configurations in ascending index order. The first is the group's initial one.
   private var committed: [Change] = []
-  /// All configuration entries that were written, committed or not.
+  /// All configuration entries that any replica has written, whether committed or not.
   private var written: [(mark: EntryMark, change: Change)] = []
 
-  /// An entry was written by some replica.
+  /// Records an entry that a replica wrote, if it is a configuration entry.
   mutating func wrote(_ entry: LogEntry, _ mark: EntryMark) {
     guard entry.kind == .configuration else { return }
     var reader = ByteReader(entry.payload)
@@ -24,7 +26,7 @@ struct ConfigurationLedger: Sendable {
       (mark, Change(index: entry.index.rawValue, configuration: configuration)))
   }
 
-  /// An entry is known to be committed.
+  /// Records that the entry at `index` is committed.
   mutating func committed(_ index: UInt64, _ mark: EntryMark) {
     guard let first = written.first(where: { $0.change.index == index && $0.mark == mark }) else {
       return
@@ -32,9 +34,11 @@ struct ConfigurationLedger: Sendable {
     committed.append(first.change)
   }
 
-  /// The sets of nodes, by position, whose majorities must hold a committed entry; `nil`: no
-  /// configuration is known. What follows a joint entry needs the outgoing voters only until the
-  /// leader has left that configuration.
+  /// Returns the voter sets, as node indexes, in each of which a majority must hold the committed
+  /// entry at `index`. Returns `nil` if no configuration is known.
+  ///
+  /// An entry after a joint configuration needs the outgoing voters only while that configuration
+  /// is still the leader's latest.
   func voters(committing index: UInt64, by leader: ReplicaView? = nil) -> [[Int]]? {
     guard let last = committed.last(where: { $0.index <= index }) else { return nil }
     var sets = [last.configuration.voters]
@@ -46,15 +50,15 @@ struct ConfigurationLedger: Sendable {
     return sets.map { $0.map { Int($0.node.rawValue) - 1 } }
   }
 
-  /// The last configuration in a replica's log.
+  /// Returns the latest configuration in the log of `replica`.
   func inForce(at replica: ReplicaView) -> GroupConfiguration? {
     let held = written.filter { replica.mark(at: $0.change.index) == $0.mark }.map(\.change)
     let last = held.max { $0.index < $1.index } ?? committed.last { $0.index <= replica.base }
     return last?.configuration
   }
 
-  /// Somebody says what the configuration is as of a committed index. Answers what it is instead,
-  /// where it is another; the first statement of all is believed.
+  /// Checks a configuration that a node reports for a committed index. Returns the correct
+  /// configuration if it differs, otherwise `nil`. The first report is taken as correct.
   mutating func check(
     _ stated: GroupConfiguration, asOf index: UInt64
   ) -> GroupConfiguration? {

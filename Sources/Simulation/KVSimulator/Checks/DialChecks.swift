@@ -1,20 +1,21 @@
 import KVBase
 import KVLink
 
-/// Counts how often an endpoint dials another: a link that fails again and again backs off.
+/// Checks that failing links back off, by counting how often each endpoint dials each other one.
 struct DialChecks: Sendable {
   static let window: UInt64 = 1_000_000_000
 
-  /// More dials of one endpoint to another within `window` are no back-off.
+  /// Maximum number of dials from one endpoint to another within `window`.
   ///
-  /// A link whose every attempt fails at once, with every jitter at its shortest and a clock that
-  /// runs half as fast again as it should, dials `failing` times. While it does so the other side
-  /// may show itself, which begins the back-off anew; twice that number leaves room for it.
+  /// In the worst case a link dials `worstCaseDials` times: every attempt fails immediately, every
+  /// jitter is minimal, and the clock runs 50% fast. The peer may also reappear during the window,
+  /// which resets the back-off. Doubling the count allows for that.
   static let limit = 2 * failing
 
   private static var failing: Int {
     let settings = LinkSettings.toNode
-    // The first one, and the one that follows the loss of a stable connection at once.
+    // Two dials need no back-off: the first, and the immediate redial after a stable connection is
+    // lost.
     var dials = 2
     var length = settings.shortestBackoff
     var passed = TimeAmount.zero
@@ -27,7 +28,7 @@ struct DialChecks: Sendable {
   }
 
   private let endpoints: Int
-  /// By opener and acceptor: the times of the last dials, at most `limit`, and where the next goes.
+  /// For each pair of opener and acceptor, a ring buffer of the last `limit` dial times.
   private var dials: [(times: [UInt64], next: Int)]
 
   init(endpoints: Int) {
@@ -35,7 +36,8 @@ struct DialChecks: Sendable {
     dials = Array(repeating: ([], 0), count: endpoints * endpoints)
   }
 
-  /// What is wrong with this dial; `nil` where nothing is.
+  /// Records a dial. Returns a description of the excessive dial rate, or `nil` if the rate is
+  /// allowed.
   mutating func dialed(from opener: Int, to acceptor: Int, time: UInt64) -> String? {
     let at = opener * endpoints + acceptor
     guard dials[at].times.count == Self.limit else {
@@ -50,7 +52,7 @@ struct DialChecks: Sendable {
     return "\(Self.limit + 1) times within \((time - earliest) / 1_000_000) ms"
   }
 
-  /// A new process knows nothing of what the last one tried.
+  /// Clears an endpoint's dial history, because a new process starts without back-off state.
   mutating func restarted(_ endpoint: Int) {
     for acceptor in 0..<endpoints { dials[endpoint * endpoints + acceptor] = ([], 0) }
   }

@@ -1,8 +1,10 @@
 import KVBase
 
-/// What the disk of one replica has durably: what a finished sync covers, whatever the node was
-/// told of it. An entry that a write has begun to replace is no longer counted, since either may be
-/// found after a loss of power.
+/// The durable contents of one replica's log on the simulated disk.
+///
+/// An entry is durable once a completed sync covers it, regardless of whether the node has been
+/// notified. An entry stops counting as soon as a write starts to overwrite it, because either
+/// version may survive a power loss.
 struct DurableLog: Sendable {
   private enum Write: Sendable {
     case entries(from: UInt64, [EntryMark])
@@ -19,20 +21,20 @@ struct DurableLog: Sendable {
   }
 
   private(set) var base: UInt64 = 0
-  /// From `base` + 1 on.
+  /// Fingerprints of the durable entries, starting at index `base + 1`.
   private var marks: [EntryMark] = []
   private(set) var generation: Generation?
   private(set) var hardState = HardState()
-  /// Handed to the log, in order, with the number of the persist.
+  /// Writes submitted to the log and not yet synced, in order, each with its persist number.
   private var pending: [(number: UInt64, write: Write)] = []
 
   var last: UInt64 { base + UInt64(marks.count) }
   var hasPending: Bool { !pending.isEmpty }
 
-  // MARK: What is handed to the log
+  // MARK: Submitted writes
 
   mutating func writes(_ number: UInt64, _ entries: [EntryMark], from index: UInt64) {
-    // After a reset on its way, entries belong to the log that it begins.
+    // If a reset is in flight, these entries belong to the new log and overwrite nothing on disk.
     if !pending.contains(where: { $0.write.isReset }) { truncate(from: index) }
     for at in pending.indices {
       guard case .entries(let from, let marks) = pending[at].write else { continue }
@@ -57,9 +59,9 @@ struct DurableLog: Sendable {
     marks.removeLast(Int(last - index + 1))
   }
 
-  // MARK: What the disk has done
+  // MARK: Completed syncs
 
-  /// A sync that covered the persists up to `number` has ended well.
+  /// Records a successful sync that covered all persists up to `number`.
   mutating func synced(_ number: UInt64) {
     var done = 0
     while done < pending.count, pending[done].number <= number {
@@ -83,9 +85,9 @@ struct DurableLog: Sendable {
     pending.removeFirst(done)
   }
 
-  // MARK: A start
+  // MARK: Recovery
 
-  /// The first index whose entry is found to be another one than was durable.
+  /// Returns the first index at which the recovered entry differs from the durable one, if any.
   func firstDifference(foundAfter foundBase: UInt64, _ found: [EntryMark]) -> UInt64? {
     let through = min(last, foundBase + UInt64(found.count))
     var index = max(base, foundBase) + 1
@@ -96,7 +98,8 @@ struct DurableLog: Sendable {
     return nil
   }
 
-  /// Opening a log makes durable what it finds.
+  /// Replaces the contents with the recovered log, because opening a log makes its contents
+  /// durable.
   mutating func recover(
     base: UInt64, _ found: [EntryMark], _ hardState: HardState, _ generation: Generation
   ) {

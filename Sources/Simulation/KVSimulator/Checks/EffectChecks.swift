@@ -1,12 +1,13 @@
 package import KVBase
 package import KVCommand
 
-/// What the committed log did to each key, and which mutations of clients took effect: told by the
-/// first replica that applies an entry, compared with what clients are answered.
+/// A model of the committed log's effect on each key, and of which client mutations took effect.
+///
+/// The first replica to apply an entry updates the model. Client responses are checked against it.
 package struct EffectChecks: Sendable {
   struct Version: Sendable {
     var index: UInt64
-    /// `nil`: deleted.
+    /// `nil` if the key was deleted.
     var value: Bytes?
   }
 
@@ -21,12 +22,12 @@ package struct EffectChecks: Sendable {
     var index: UInt64
   }
 
-  /// What entries up to one of them have made of a key.
+  /// The expected value of a key as of a log index.
   struct Expected {
     var keyspace: KeyspaceID
     var key: Bytes
     var index: UInt64
-    /// `nil`: deleted.
+    /// `nil` if the key was deleted.
     var value: Bytes?
   }
 
@@ -40,15 +41,15 @@ package struct EffectChecks: Sendable {
     var group: UInt32
   }
 
-  /// By key: its versions, by rising index.
+  /// All versions of each key, in ascending index order.
   private var versions: [GroupKey: [Version]] = [:]
-  /// By group and index: the key that an entry changed.
+  /// The key that each log entry changed.
   private var changed: [Position: GroupKey] = [:]
   private var effective: [Mutation: (group: UInt32, index: UInt64)] = [:]
-  /// What each group has answered for a mutation: the fingerprint of the command.
+  /// For each mutation and group, the fingerprint of the command that the group responded to.
   private var answered: [AnsweredMutation: UInt64] = [:]
-  /// By group: the highest index that any client was told of, and of which every later
-  /// linearizable answer must know.
+  /// For each group, the highest index acknowledged to any client. Every later linearizable
+  /// response must reflect at least this index.
   private var acknowledged: [UInt64]
   private(set) var found: [(check: Check, what: String)] = []
   package private(set) var readsChecked: UInt64 = 0
@@ -71,7 +72,7 @@ package struct EffectChecks: Sendable {
 
   // MARK: Effects
 
-  /// The first replica applied an entry that carries a command.
+  /// Updates the model with a command entry. Called only for the first replica that applies it.
   package mutating func applied(_ entry: LogEntry, _ result: CommandResult, group: GroupID) {
     guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else {
       return
@@ -83,7 +84,7 @@ package struct EffectChecks: Sendable {
     else { return }
     let index = entry.index.rawValue
     guard version == entry.index else {
-      // The session answered for an earlier entry.
+      // The entry is a retry: the client session returned the result of an earlier entry.
       duplicatesSuppressed += 1
       return
     }
@@ -115,8 +116,8 @@ package struct EffectChecks: Sendable {
 
   // MARK: State
 
-  /// What a replica that has applied `last` holds for the key that an entry changed; `nil` where it
-  /// changed none.
+  /// Returns the expected value of the key that `entry` changed, on a replica that has applied the
+  /// log through `last`. Returns `nil` if the entry changed no key.
   func expected(after entry: LogIndex, _ group: GroupID, through last: LogIndex) -> Expected? {
     guard let key = changed[Position(group: group.rawValue, index: entry.rawValue)],
       let version = versions[key]?.last(where: { $0.index <= last.rawValue })
@@ -125,7 +126,8 @@ package struct EffectChecks: Sendable {
       keyspace: KeyspaceID(key.keyspace), key: key.key, index: version.index, value: version.value)
   }
 
-  /// The first of a replica's records that is not what the log has made of its key by `index`.
+  /// Compares a replica's records with the model as of `index`. Returns a description of the first
+  /// difference, or `nil` if there is none.
   func difference(
     _ records: [(keyspace: KeyspaceID, key: Bytes, Record)], _ group: GroupID, at index: LogIndex
   ) -> String? {
@@ -144,7 +146,8 @@ package struct EffectChecks: Sendable {
       ? nil : "there are \(records.count), and the log has left \(expected)"
   }
 
-  /// Log time is at least what the clock of the leader was that proposed the entry.
+  /// Checks that the client's creation time is not too far ahead of the entry's log time. The check
+  /// is sound because log time is at least the clock of the leader that proposed the entry.
   private mutating func checkCreation(of client: ClientID, _ entry: LogEntry, group: GroupID) {
     let (latest, overflows) = entry.logTimeMilliseconds.addingReportingOverflow(
       Limits.creationAheadMilliseconds)
@@ -155,7 +158,7 @@ package struct EffectChecks: Sendable {
         + "client \(client)")
   }
 
-  /// A number stands for the first command that came under it.
+  /// Checks that a sequence number is accepted only for the first command that used it.
   private mutating func checkIdentity(
     of command: Command, _ entry: LogEntry, _ result: CommandResult, group: GroupID
   ) {
@@ -180,20 +183,21 @@ package struct EffectChecks: Sendable {
         + "\(result)")
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// What every linearizable answer to a question asked now must know, by group.
+  /// Returns the lowest index of `group` that a linearizable operation starting now may observe.
   package func floor(of group: GroupID) -> UInt64 { acknowledged[Int(group.rawValue)] }
 
   package var floors: [UInt64] { acknowledged }
 
-  /// A client was told of an index: from now on it is history.
+  /// Records that `index` was acknowledged to a client, so later operations must observe it.
   package mutating func acknowledge(_ index: LogIndex, group: GroupID) {
     let at = Int(group.rawValue)
     acknowledged[at] = max(acknowledged[at], index.rawValue)
   }
 
-  /// A linearizable answer, and the floors when it was asked for.
+  /// Checks that a linearizable response is at least as new as `floors`, the acknowledged indexes
+  /// at the time of the request.
   package mutating func checkRealTime(
     _ index: LogIndex, group: GroupID, floors: [UInt64], what: @autoclosure () -> String
   ) {
@@ -206,7 +210,7 @@ package struct EffectChecks: Sendable {
     }
   }
 
-  /// What a read answered, against the log: the record must be the key's at the index named.
+  /// Checks that a read returned the key's value as of the log index in its receipt.
   package mutating func checkContent(
     _ record: Record?, key: Bytes, keyspace: KeyspaceID, group: GroupID, at index: LogIndex,
     what: @autoclosure () -> String
@@ -237,7 +241,7 @@ package struct EffectChecks: Sendable {
       ?? "deleted at version \(version.index)"
   }
 
-  /// A session read names the index that it was served at.
+  /// Checks that a session read was served at or after the latest index that the session has seen.
   package mutating func checkSession(
     _ index: LogIndex, group: GroupID, after: LogIndex, what: @autoclosure () -> String
   ) {

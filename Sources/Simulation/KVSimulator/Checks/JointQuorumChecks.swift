@@ -3,11 +3,13 @@ import KVCommand
 import KVQuorum
 import KVWire
 
-/// While replicas move, it matters which nodes hold an acknowledged ap write: its level must be met
-/// among the partition's replicas, and in a joint phase among the old ones and among the new ones.
-/// A write is judged by the maps that its coordinator had during the call; one must allow it.
+/// Checks which nodes hold an acknowledged ap write while replicas move.
+///
+/// The write's consistency level must be met among the partition's replicas. In the joint phase of
+/// a move, it must be met among both the old and the new replicas. A write passes if this holds
+/// under at least one of the cluster maps that its coordinator had during the request.
 struct JointQuorumChecks {
-  /// By node, oldest first.
+  /// The cluster maps that each node has had, oldest first.
   private var maps: [[(since: UInt64, map: ClusterMap)]]
 
   init(nodes: Int) { maps = Array(repeating: [], count: nodes) }
@@ -16,8 +18,11 @@ struct JointQuorumChecks {
     if maps[node].last?.map.epoch != map.epoch { maps[node].append((time, map)) }
   }
 
-  /// What is wrong with the acknowledgement of a call that began at `start`; `nil`: nothing.
-  /// `holders`: the nodes that have applied the write. Only those count that had answered.
+  /// Checks the acknowledgement of a write that started at `start`. Returns a description of the
+  /// violation, or `nil` if there is none.
+  ///
+  /// - Parameter holders: The nodes that have applied the write. A holder counts only if it had
+  ///   responded to the coordinator.
   func problem(_ receipt: QuorumReceipt, _ holders: Set<Int>, since start: UInt64) -> String? {
     let held = maps[Int(receipt.node.rawValue) - 1]
     guard !held.isEmpty, receipt.isSynced, receipt.level == .quorum || receipt.level == .all else {

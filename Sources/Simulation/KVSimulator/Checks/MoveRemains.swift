@@ -2,11 +2,13 @@ import KVBase
 import KVCommand
 import KVState
 
-/// What a node must not have once all moves have ended: a replica that the map does not name, a
-/// configuration other than the map's (learners, a joint one), and rows in its store of replicas
-/// that left, of abandoned snapshots, or of hints for replicas that left.
+/// Finds data that a node should no longer have after all replica moves have finished:
 ///
-/// The meta rows of an ap replica that left may stay: they are its tombstone.
+/// - a replica that the cluster map does not assign to the node;
+/// - a Raft configuration that differs from the map's, such as extra learners or a joint one;
+/// - rows of removed replicas, of abandoned snapshots, or of hints for removed replicas.
+///
+/// The meta rows of a removed ap replica may remain, because they are its tombstone.
 enum MoveRemains {
   static func find(on node: SimulatedNode, _ map: ClusterMap, _ raft: RaftChecks) -> [String] {
     var found: [String] = []
@@ -41,7 +43,8 @@ enum MoveRemains {
     return found.map { "after all moves \(node.id) has \($0)" }
   }
 
-  /// `replicas`: of the partition; none where the node is not among them.
+  /// Returns the key ranges in which a node may have rows of an ap partition. `replicas` lists the
+  /// partition's replicas, or is empty if the node is not one of them.
   private static func apRanges(
     _ key: StateKey, replicas: [ReplicaID]
   ) -> [(from: Bytes, to: Bytes)] {

@@ -1,19 +1,21 @@
 import KVBase
 import KVQuorum
 
-/// A write to an ap keyspace: who has it, what its client was told, and whether it may be lost.
+/// A write to an ap keyspace: which nodes hold it, whether it was acknowledged, and whether it may
+/// legitimately be lost.
 struct ObservedUpdate {
   let version: Version
   let record: QuorumRecord
-  /// Nodes whose state was given it by an update, not by a merge.
+  /// Nodes that applied the write as an update. Nodes that received it by a merge are not included.
   var holders: Set<Int> = []
   var isAcknowledged = false
-  /// By one replica alone: with its disk the write may go.
+  /// Whether only one replica acknowledged the write. Such a write may be lost with that disk.
   var isAtOne = false
-  /// What its client had been shown, and so has superseded.
+  /// The versions that the client had read, which this write supersedes.
   var shown: [Version] = []
-  /// Holders whose disks are gone, and whether any was lost before a round had spread the write:
-  /// a node that leaves loses nothing.
+  /// Holders whose disks are gone. `hasLostHolder` is set if one of these disks was lost before
+  /// anti-entropy had replicated the write. A node that leaves the cluster in an orderly way loses
+  /// nothing.
   var departed: Set<Int> = []
   var hasLostHolder = false
   var isGone: Bool { isAtOne && hasLostHolder && departed == holders }

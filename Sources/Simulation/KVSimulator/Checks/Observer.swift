@@ -2,15 +2,15 @@ internal import JepsenHistory
 import KVBase
 import KVNodeCore
 
-/// What watches a run from outside: the log of its events, the counters, and the checks with what
-/// they have found.
+/// Observes a run from outside the cores. Holds the event trace, the counters, the checks and the
+/// violations that they found.
 struct Observer {
   private static let maximumViolations = 64
 
   private(set) var trace: Trace
   private(set) var violations: [Violation] = []
   var counts = SimulationCounts()
-  /// What the sagas of a script have made.
+  /// The records that a scripted workload's sagas wrote.
   var sagaRecords: [String: String] = [:]
   var raft: RaftChecks
   var votes = VoteChecks()
@@ -54,7 +54,7 @@ struct Observer {
       Violation(timeNanoseconds: time, check: check, what: what, witness: witness))
   }
 
-  /// Makes violations of what the checks have found since the last call.
+  /// Converts the checks' findings since the last call into violations.
   mutating func collectFindings(at time: UInt64) {
     if raft.hasFound {
       for (check, what) in raft.removeFindings() { violate(check, what, at: time) }

@@ -4,43 +4,42 @@ import KVQuorum
 import KVState
 import KVWire
 
-/// What is promised of ap keyspaces, seen from outside: from the entries that replicas apply, from
-/// what their states say of themselves, and from what clients were told.
+/// Checks the guarantees of ap keyspaces from outside the cores. The inputs are the entries that
+/// replicas apply, the status that replicas report, and the responses that clients receive.
 ///
-/// - Versions are never given twice; stable times, fences and ceilings only rise, over restarts
-///   too, and no replica is stable beyond its fence.
-/// - Replicas that have committed a stable time hold the same at and below it, but for keys that
-///   were written later.
-/// - What was acknowledged is there at the end, or superseded by a write that has seen it.
-/// - At the end all replicas hold the same, are stable beyond all that was written, and owe
-///   nothing.
+/// - No version is assigned twice. Stable times, fences and ceilings never decrease, even across
+///   restarts, and no replica's stable time exceeds its fence.
+/// - Replicas that committed the same stable time hold the same data at and below it, except for
+///   keys that were written later.
+/// - Every acknowledged write is present at the end, or superseded by a write that has seen it.
+/// - At the end, replicas have converged, are stable past every write, and have no hints.
 struct QuorumChecks {
-  /// What the first replica that committed a stable time held at and below it.
+  /// The records of the first replica that committed a given stable time.
   private struct Committed {
     let stable: HybridTime
     let records: [KeyedRecord]
     let node: String
   }
 
-  /// By key; for look-up only.
+  /// All writes to each key. Used only for lookups, so dictionary order cannot affect a run.
   private var updates: [KeyName: [ObservedUpdate]] = [:]
-  /// What was acknowledged before it was written, which periodic writes may be.
+  /// Writes acknowledged before any replica logged them, which periodic durability allows.
   private var early: [(key: KeyName, version: Version)] = []
-  /// The same keys, in the order of their first write.
+  /// The keys of `updates`, in the order of their first write.
   private var names: [KeyName] = []
-  /// By node, then by partition.
+  /// The latest status of each replica, indexed by node and then by partition.
   private var statuses: [[QuorumStatus?]]
   private let partitions: Int
-  /// Of each partition.
+  /// Number of replicas per partition.
   private let replication: Int
-  /// So not all nodes have replicas of all partitions.
+  /// Whether membership changes, in which case a node may lack replicas of some partitions.
   private let changesMembers: Bool
-  /// By partition: the last few.
+  /// The last eight committed stable times of each partition.
   private var committed: [[Committed]]
-  /// By node: the latest time in anything that it has merged of a key; for look-up only.
+  /// For each node and key, the latest timestamp that the node has merged. Used only for lookups.
   private var latest: [[KeyName: HybridTime]]
   var siblings = SiblingChecks()
-  /// By key; for look-up only.
+  /// For each key, the highest version acknowledged at `quorum` or `all`. Used only for lookups.
   private var highest: [KeyName: Version] = [:]
   private var findings: [(Check, String)] = []
   private(set) var statesCompared: UInt64 = 0
@@ -61,7 +60,7 @@ struct QuorumChecks {
     return findings
   }
 
-  /// Of a key that is written once, with a version of that time: whether it was.
+  /// Checks that a key was written exactly once, with timestamp `time`. Returns any violation.
   func problem(withOnlyWrite name: KeyName, at time: HybridTime) -> String? {
     let versions = (updates[name] ?? []).map(\.version)
     guard versions.count == 1, versions[0].time == time else {
@@ -70,10 +69,10 @@ struct QuorumChecks {
     return nil
   }
 
-  // MARK: What replicas do
+  // MARK: Replica events
 
-  /// Whoever writes an entry to a log has it from here on: a crash may leave it there although the
-  /// node never got to know.
+  /// Records entries when a node submits them to its log. They count from this moment because they
+  /// may survive a crash even if the node never learns that they are durable.
   mutating func written(_ entries: [QuorumEntry], by node: Int) {
     for case .update(let keyed, _, _) in entries {
       guard let version = keyed.record.givenVersion else { continue }
@@ -99,7 +98,7 @@ struct QuorumChecks {
     }
   }
 
-  /// Entries that are durable in the node's log go to its state.
+  /// Records durable entries that a node applies to its state.
   mutating func applied(_ entries: [QuorumEntry], _ partition: PartitionID, by node: Int) {
     for entry in entries {
       switch entry {
@@ -117,7 +116,7 @@ struct QuorumChecks {
     }
   }
 
-  /// What the replica held and promised is no longer there: it has left, or begins anew.
+  /// Discards the state tracked for a replica that was removed or cleared for a new copy.
   private mutating func forget(_ partition: PartitionID, of node: Int) {
     statuses[node][Int(partition.rawValue)] = nil
     latest[node] = latest[node].filter { key, _ in
@@ -125,7 +124,7 @@ struct QuorumChecks {
     }
   }
 
-  /// Another disk takes the place of the node's.
+  /// Discards the state tracked for a node whose disk is replaced.
   mutating func forget(_ node: Int, isLost: Bool) {
     for name in names {
       let stable = highestStable(of: Ring.partition(of: name.key, partitions: partitions))
@@ -146,7 +145,8 @@ struct QuorumChecks {
     latest[node][keyed.name] = max(latest[node][keyed.name] ?? .zero, keyed.record.latest)
   }
 
-  /// Whether the replica has committed another stable time: `compare` is to follow.
+  /// Checks a replica's status. Returns true if its stable time rose; the caller then calls
+  /// `compare`.
   mutating func reported(_ status: QuorumStatus, by node: Int, _ name: String) -> Bool {
     let at = Int(status.partition.rawValue)
     let before = statuses[node][at] ?? QuorumStatus(partition: status.partition)
@@ -166,7 +166,7 @@ struct QuorumChecks {
     return status.stable > before.stable
   }
 
-  /// The first replica becomes stable through a time: all have merged everything up to it.
+  /// When the first replica reaches `stable`, checks that all nodes have merged the same up to it.
   private mutating func checkExchange(
     _ partition: PartitionID, through stable: HybridTime, _ name: String
   ) {
@@ -183,10 +183,10 @@ struct QuorumChecks {
     }
   }
 
-  /// Of each partition, when anything was last applied on the node.
+  /// Returns the status of each of the node's replicas as of its last apply.
   func lastStatuses(of node: Int) -> [QuorumStatus] { statuses[node].compactMap { $0 } }
 
-  /// What a replica holds that has just committed `stable`.
+  /// Compares the records of a replica that just committed `stable` with the first one that did.
   mutating func compare(
     _ records: [KeyedRecord], _ partition: PartitionID, stable: HybridTime, _ name: String
   ) {
@@ -200,7 +200,7 @@ struct QuorumChecks {
     for key in Set(records.map(\.name) + first.records.map(\.name)).sorted() {
       let theirs = first.records.first { $0.name == key }?.record
       let mine = records.first { $0.name == key }?.record
-      // What was written later may have superseded what lies below.
+      // A write above the stable time may have superseded the versions below it.
       guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
       let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
       if a != b {
@@ -217,11 +217,11 @@ struct QuorumChecks {
     record.map { $0.latest > stable } ?? false
   }
 
-  // MARK: What clients are told
+  // MARK: Client responses
 
-  /// What has happened to a key when a call of it begins.
+  /// The acknowledged writes to a key at the moment a request for it starts.
   struct Known {
-    /// The highest version that was acknowledged at `quorum` or `all`.
+    /// The highest version acknowledged at `quorum` or `all`.
     fileprivate var acknowledged = Version.zero
     fileprivate var siblings = SiblingChecks.Known()
   }
@@ -230,9 +230,9 @@ struct QuorumChecks {
     Known(acknowledged: highest[key] ?? .zero, siblings: siblings.known(of: key))
   }
 
-  /// - Parameters:
-  ///   - shown: What the write's client had been shown.
-  ///   - known: What was known when it began, where all calls of the key ask majorities.
+  /// Checks an acknowledged write. `shown` lists the versions that its client had read. `known` is
+  /// the key's state at the start of the write, or `nil` unless the key is always accessed at
+  /// `quorum` or `all`.
   mutating func acknowledged(
     _ operation: PlannedOperation, _ receipt: QuorumReceipt, shown: [Version], known: Known?,
     isPeriodic: Bool
@@ -251,7 +251,7 @@ struct QuorumChecks {
       }
       early.append((key, version))
     }
-    // Of what goes by itself nobody can say here when it must be there.
+    // A write with a time to live expires, so this check cannot tell when it must be present.
     var stays = operation.timeToLive == nil
     if case .delete = operation.kind { stays = false }
     siblings.acknowledged(key, stays ? version : nil, shown: shown)
@@ -267,7 +267,7 @@ struct QuorumChecks {
     }
   }
 
-  /// The nodes that have applied a write.
+  /// Returns the nodes that have applied a write.
   func holders(of version: Version, _ key: KeyName) -> Set<Int> {
     updates[key]?.first { $0.version == version }?.holders ?? []
   }
@@ -290,16 +290,17 @@ struct QuorumChecks {
       ))
   }
 
-  /// A read at `quorum` of a key that is written at `quorum` and `all` only, among siblings.
+  /// Checks a `quorum` read of a `siblings` key that is only written at `quorum` or `all`.
   mutating func checkRead(_ found: FoundValues, _ key: KeyName, known: Known) {
     for what in siblings.judge(found.values.map(\.version), of: key, after: known.siblings) {
       findings.append((.acknowledgedWrite, "a read at quorum: \(what)"))
     }
   }
 
-  // MARK: The end
+  // MARK: Final checks
 
-  /// Partitions whose replicas are not settled. `holds`: whether a node has one of a partition.
+  /// Describes the replicas that have not converged. `holds` tells if a node replicates a
+  /// partition.
   func unsettled(nodes: [String], holds: (Int, PartitionID) -> Bool) -> [String] {
     var unsettled: [String] = []
     for partition in committed.indices {
@@ -322,14 +323,14 @@ struct QuorumChecks {
     return unsettled
   }
 
-  /// The latest version that any replica of a partition has applied.
+  /// Returns the timestamp of the latest write that any replica of the partition has applied.
   private func written(_ partition: Int) -> HybridTime {
     names.filter { Int(Ring.partition(of: $0.key, partitions: partitions).rawValue) == partition }
       .flatMap { updates[$0] ?? [] }.filter { !$0.holders.isEmpty }.map(\.version.time).max()
       ?? .zero
   }
 
-  /// What a settled replica holds.
+  /// Checks the final records of a converged replica against all recorded writes.
   mutating func checkEnd(
     _ records: [KeyedRecord], stable: HybridTime, holds: (KeyName) -> Bool, _ name: String
   ) {
@@ -371,7 +372,8 @@ struct QuorumChecks {
     }
   }
 
-  /// The write is there, or a later one was made; where nothing is, the last of them has ended.
+  /// Whether the write is present or superseded. An absent key needs a deletion or an expired
+  /// value.
   private func isThere(
     _ update: ObservedUpdate, _ record: QuorumRecord?, _ key: KeyName, _ stable: HybridTime
   ) -> Bool {
@@ -384,6 +386,6 @@ struct QuorumChecks {
 }
 
 extension KeyName {
-  /// A key of the clients' keyspace.
+  /// Creates the name of a key in the clients' keyspace.
   init(_ key: String) { self.init(.default, Bytes(key)) }
 }

@@ -3,34 +3,41 @@ import KVNodeCore
 import KVQuorum
 import KVState
 
-/// What replicas of ap partitions write to their nodes' logs, judged as it is written. What is
-/// wrong there need not show in any record: a fence that is not kept deletes something only where a
-/// write happens to be late.
+/// Checks the entries of ap replicas as they are written to the log.
 ///
-/// - The times that a node gives rise, over restarts too, and lie between the ceiling that it began
-///   with and one that is durable. So no version is given twice in a partition.
-/// - They lie above every mark that the node has named, and a mark lies below what is on its way.
-/// - No replica takes an update first-hand at or below its fence, is stable beyond it, or merges
-///   what is as of a stable time that it has not taken over.
-/// - Nothing is taken that is too far ahead of the node's own clock.
-/// - Who has joined a version of the replicas heeds no coordinator that knows of less.
-/// - What others are told to be durable is (`QuorumPromises`).
+/// These bugs need not be visible in any record. For example, ignoring a fence loses data only if a
+/// write happens to arrive late.
+///
+/// - The timestamps that a node assigns increase, even across restarts. They lie above the clock
+///   ceiling that the process started with and at or below a durable ceiling. No version is
+///   therefore assigned twice in a partition.
+/// - Assigned timestamps lie above every mark that the node has reported in an anti-entropy round,
+///   and a mark lies below every in-flight write.
+/// - A replica never accepts an update from a coordinator at or below its fence, and its stable
+///   time never exceeds its fence. It never merges records from a stable time that it has not
+///   adopted.
+/// - A replica accepts no timestamp that is too far ahead of its node's clock.
+/// - A replica that has joined an epoch of the replica set rejects coordinators with an older
+///   epoch.
+/// - Everything that a replica reports as durable is durable (`APDurabilityChecks`).
 struct QuorumLogChecks {
   private struct Replica {
     var fence = HybridTime.zero
     var stable = HybridTime.zero
-    /// The highest that it named to others.
+    /// The highest mark that the replica has reported in an anti-entropy round.
     var mark = HybridTime.zero
-    /// The last time that was given to a version. Partitions may write what they hold in any order.
+    /// The last timestamp that the replica assigned. Tracked per replica because a node may log the
+    /// writes of different partitions in any order.
     var given = HybridTime.zero
-    /// It is new, and gets what another one has: nobody asks it anything.
+    /// Whether the replica is new and is copying another replica's records. It serves no requests
+    /// yet.
     var isFilling = false
     var joined = Epoch(0)
-    /// When it had, in the order of what this is told.
+    /// The value of the logical clock `moment` when the replica joined the epoch `joined`.
     var joinedAt: UInt64 = 0
   }
 
-  /// An update on its way to a node.
+  /// Identifies an update sent to a node.
   private struct Sent: Hashable {
     var version: Version
     var to: NodeID
@@ -38,20 +45,21 @@ struct QuorumLogChecks {
 
   private struct Node {
     var replicas: [Replica]
-    /// Of the log when the process began.
+    /// The clock ceiling in the log when the process started.
     var firstCeiling = HybridTime.zero
     var ceiling = HybridTime.zero
-    /// The highest that its wall clock has shown since its last write.
+    /// The highest wall clock reading since the node's last log write.
     var wallMilliseconds: UInt64 = 0
-    /// By number of the write that has them.
+    /// Ceilings that are not durable yet, each with the number of its log write.
     var undurable: [(number: UInt64, ceiling: HybridTime)] = []
-    /// What it gave and has not applied itself.
+    /// Writes to which this node has assigned a timestamp and that it has not applied yet.
     var open: [(partition: PartitionID, time: HybridTime)] = []
   }
 
   private var nodes: [Node]
   private var promises: QuorumPromises
-  /// The version of the replicas that its coordinator knew, and when; for look-up only.
+  /// For each sent update, the coordinator's replica set epoch and the `moment` of sending. Used
+  /// only for lookups, so dictionary order cannot affect a run.
   private var sent: [Sent: (epoch: Epoch, at: UInt64)] = [:]
   private var moment: UInt64 = 0
   private var findings: [(Check, String)] = []
@@ -73,10 +81,10 @@ struct QuorumLogChecks {
     "n\(node + 1), \(partition)"
   }
 
-  // MARK: Starts
+  // MARK: Restarts
 
-  /// A process begins with what is durable: what was written and lost binds it no longer, but for
-  /// what it told others.
+  /// Resets a node to its durable state after a restart. Writes lost in the crash no longer
+  /// constrain the node, but the values that it sent to other nodes still do.
   mutating func recovered(_ statuses: [QuorumStatus], by node: Int) {
     for at in nodes[node].replicas.indices {
       let status = statuses.first { Int($0.partition.rawValue) == at }
@@ -91,20 +99,21 @@ struct QuorumLogChecks {
     promises.recovered(statuses, by: node)
   }
 
-  /// Another disk takes the place of the node's, with replicas that gave nothing yet.
+  /// Resets a node whose disk is replaced. Its new replicas have assigned no timestamps yet.
   mutating func forget(_ node: Int) {
     nodes[node].replicas = nodes[node].replicas.map { _ in Replica() }
   }
 
-  // MARK: What is written
+  // MARK: Log writes
 
-  /// A turn that writes nothing. What it took may wait for a stalled log while the clock is set
-  /// back (`sim --profile ap-aborts --seconds 30`, seed 23).
+  /// Records the wall clock in an event loop iteration without a log write. Updates accepted in
+  /// that iteration may wait for a stalled log while the clock is set back (`sim --profile
+  /// ap-aborts --seconds 30`, seed 23).
   mutating func gathered(wallMilliseconds: UInt64, by node: Int) {
     nodes[node].wallMilliseconds = max(nodes[node].wallMilliseconds, wallMilliseconds)
   }
 
-  /// Everything that a node writes for its ap replicas in one turn.
+  /// Checks all ap entries that a node writes in one event loop iteration.
   mutating func written(
     _ entries: [WrittenQuorumEntries], wallMilliseconds: UInt64, by node: Int
   ) {
@@ -119,7 +128,7 @@ struct QuorumLogChecks {
         switch entry {
         case .ceiling(let ceiling): nodes[node].undurable.append((written.number, ceiling))
         case .update(let keyed, _, _):
-          // A saga's write comes with a version that was given before, and may come twice.
+          // A saga's write uses a version that was reserved earlier, and it may arrive twice.
           guard let version = keyed.record.givenVersion,
             Int(version.replica.node.rawValue) == node + 1,
             !keyed.name.key.hasPrefix(Bytes(Workload.note))
@@ -225,7 +234,7 @@ struct QuorumLogChecks {
     nodes[node].replicas[Int(partition.rawValue)].given = max(replica.given, time)
   }
 
-  /// The node's log has this write and all before it durably.
+  /// Records that the node's log writes up to `number` are durable.
   mutating func persisted(_ number: UInt64, by node: Int) {
     let count = nodes[node].undurable.prefix { $0.number <= number }.count
     for written in nodes[node].undurable.prefix(count) {
@@ -248,7 +257,7 @@ struct QuorumLogChecks {
     }
   }
 
-  // MARK: What is said
+  // MARK: Outgoing messages
 
   mutating func sends(_ message: QuorumMessage, from node: Int) {
     if case .update(_, let keyed, _, _) = message.body, let version = keyed.record.givenVersion {
@@ -276,7 +285,7 @@ struct QuorumLogChecks {
   }
 }
 
-/// Entries of an ap replica in one write of a node's log.
+/// The entries of one ap replica within one write to a node's log.
 struct WrittenQuorumEntries {
   var number: UInt64
   var partition: PartitionID
@@ -284,10 +293,11 @@ struct WrittenQuorumEntries {
 }
 
 extension QuorumRecord {
-  /// The version of the write that leaves this where nothing was before.
+  /// The version of the write that produces this record when applied to an absent key.
   var givenVersion: Version? {
     if let last = live.last { return last.version }
-    // A deletion among siblings: the latest of its claims is its own.
+    // A sibling deletion has no live value. Its own version is the latest one that it marks as
+    // seen.
     return seen.rows.compactMap { row in
       row.intervals.last.map { Version(time: $0.through, replica: row.replica) }
     }.max()

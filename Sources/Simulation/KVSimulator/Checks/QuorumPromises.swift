@@ -3,15 +3,16 @@ import KVNodeCore
 import KVQuorum
 import KVState
 
-/// What a replica of an ap partition tells another one to be durable must be in its node's log when
-/// the message leaves: a write that it has stored, records that it has merged, a fence that it
-/// keeps. Answers name the number of a question only, so questions are kept.
+/// Checks that an ap replica acknowledges an update, a merge or a fence only after it is durable in
+/// the node's log.
+///
+/// A response carries only the number of its request, so the requests are recorded as well.
 struct QuorumPromises {
   private enum Promise: Hashable {
     case update(KeyName, Version)
-    /// By keys, and the latest time in their records.
+    /// A merge, identified by its keys and the latest timestamp in its records.
     case merge([KeyName], HybridTime)
-    /// That, or a higher one.
+    /// A fence at this time. A higher durable fence also satisfies the claim.
     case fence(PartitionID, HybridTime)
 
     init?(_ entry: QuorumEntry, _ partition: PartitionID) {
@@ -33,17 +34,18 @@ struct QuorumPromises {
   private struct Question: Hashable {
     var partition: PartitionID
     var from: ReplicaID
-    /// What a round gives has one number, and differs by receiver.
+    /// Part of the key because an anti-entropy round uses one request number for all receivers but
+    /// sends them different records.
     var to: ReplicaID
     var number: UInt64
   }
 
   private struct Node {
-    /// By number of the write that has them.
+    /// Claims that are not durable yet, each with the number of its log write.
     var undurable: [(number: UInt64, promise: Promise)] = []
-    /// Updates and merges; for look-up only.
+    /// Durable updates and merges. Used only for lookups, so set order cannot affect a run.
     var durable: Set<Promise> = []
-    /// By partition.
+    /// The durable fence of each partition.
     var fences: [HybridTime]
 
     mutating func persisted(_ promise: Promise) {
@@ -64,7 +66,8 @@ struct QuorumPromises {
   }
 
   private var nodes: [Node]
-  /// For look-up only.
+  /// For each request, the durability claim that a response to it would make. Used only for
+  /// lookups, so dictionary order cannot affect a run.
   private var asked: [Question: Promise] = [:]
 
   init(nodes: Int, partitions: Int) {
@@ -93,7 +96,8 @@ struct QuorumPromises {
     nodes[node].undurable.removeFirst(count)
   }
 
-  /// What the message says to be durable and is not; `nil`: nothing.
+  /// Records a request or checks a response. Returns a description of the item that the response
+  /// acknowledges although it is not durable, or `nil` if there is none.
   mutating func sends(_ message: QuorumMessage, from node: Int) -> String? {
     func ask(_ number: UInt64, _ promise: Promise) {
       let question = Question(

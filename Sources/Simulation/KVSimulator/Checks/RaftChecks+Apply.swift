@@ -4,14 +4,15 @@ package import KVLog
 package import KVState
 
 extension RaftChecks {
-  // MARK: The disk and the state
+  // MARK: Durability and apply
 
   package mutating func persisted(_ number: UInt64, by node: NodeID) {
     let at = Int(node.rawValue) - 1
     for group in groups.indices { groups[group].replicas[at].persisted(number) }
   }
 
-  /// Entries were handed to a node's state. Answers those that no replica applied before.
+  /// Checks entries that a node applied. Returns the positions in `request.entries` of the entries
+  /// that no replica had applied before.
   package mutating func applied(
     _ request: ApplyRequest, _ result: ApplyResult, by node: NodeID
   ) -> Range<Int> {
@@ -40,8 +41,9 @@ extension RaftChecks {
     return compareResults(request, result, group, at)
   }
 
-  /// A follower takes entries. What it had to apply before may not be more than its bound; twice
-  /// that leaves room for what the replica counts otherwise, such as what it proposed itself.
+  /// Checks that a follower accepts new entries only while its apply backlog is within the limit.
+  /// The check allows twice the limit because the replica counts differently, for example for
+  /// entries that it proposed itself.
   mutating func checkBacklog(_ group: Int, _ node: Int, _ entries: [LogEntry]) {
     let replica = groups[group].replicas[node]
     guard !replica.isLeader else { return }
@@ -55,7 +57,8 @@ extension RaftChecks {
     groups[group].replicas[node].backlog.wrote(entries)
   }
 
-  /// What a node knows to be committed and has not applied, in all groups.
+  /// Returns the number of entries, over all groups, that a node knows to be committed but has not
+  /// applied.
   func unappliedEntries(on node: Int) -> UInt64 {
     groups.reduce(0) { sum, group in
       let replica = group.replicas[node]
@@ -64,7 +67,8 @@ extension RaftChecks {
     }
   }
 
-  /// Applying is a function of the entries alone: every replica answers what the first one did.
+  /// Checks that apply is deterministic: every replica must return the same result for an entry as
+  /// the first replica did.
   private mutating func compareResults(
     _ request: ApplyRequest, _ result: ApplyResult, _ group: Int, _ node: Int
   ) -> Range<Int> {
@@ -89,7 +93,8 @@ extension RaftChecks {
     return 0..<0
   }
 
-  /// The chained hash of everything applied, compared with other replicas' at the same index.
+  /// Compares a replica's chained hash of all applied entries with that of other replicas at
+  /// `index`.
   package mutating func checkDigest(_ group: Int, _ node: Int, index: UInt64, digest: UInt64) {
     guard let known = groups[group].digests[index] else {
       groups[group].digests[index] = digest
@@ -102,7 +107,7 @@ extension RaftChecks {
     }
   }
 
-  /// A node starts again: what its disk has must hold what was durable.
+  /// Checks that a restarted node has recovered everything that was durable in one group.
   package mutating func recovered(
     _ node: NodeID, _ id: GroupID, log: RecoveredLog, entries: [LogEntry], status: GroupStatus
   ) {
@@ -146,7 +151,7 @@ extension RaftChecks {
     if status.appliedIndex > .zero {
       checkDigest(group, at, index: status.appliedIndex.rawValue, digest: status.digest)
     }
-    // One without voters stands where the log has none yet.
+    // A configuration without voters is a placeholder for a log that has no configuration yet.
     for stated in log.configurations
     where !stated.configuration.voters.isEmpty && !isReplaced(stated.index.rawValue, group, at) {
       checkConfiguration(
@@ -159,7 +164,7 @@ extension RaftChecks {
     }
   }
 
-  /// The entry that the replica has there is another one than was committed.
+  /// Whether the replica's entry at `index` differs from the committed entry.
   private func isReplaced(_ index: UInt64, _ group: Int, _ node: Int) -> Bool {
     guard index > 0, index <= UInt64(groups[group].committed.count),
       let mark = groups[group].replicas[node].mark(at: index)
@@ -167,8 +172,7 @@ extension RaftChecks {
     return mark != groups[group].committed[Int(index) - 1].mark
   }
 
-  /// A node starts again and finds nothing of the groups that are not among these: nothing of them
-  /// was durable.
+  /// Checks that a restarted node had no durable replica of any group missing from `found`.
   package mutating func recovered(_ node: NodeID, only found: [GroupID]) {
     let at = Int(node.rawValue) - 1
     for group in groups.indices where !found.contains(GroupID(UInt32(group))) {
@@ -184,7 +188,7 @@ extension RaftChecks {
     }
   }
 
-  /// The last index applied on each node, for the end of a run.
+  /// Returns the applied index of `group` on each node, for the final convergence check.
   package func appliedIndexes(of group: Int) -> [UInt64] {
     groups[group].replicas.map(\.appliedIndex)
   }

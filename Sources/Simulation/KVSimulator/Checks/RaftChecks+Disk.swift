@@ -3,18 +3,18 @@ import KVLog
 import KVNodeCore
 import KVRaft
 
-/// What the simulated disks have, and what is promised of it.
+/// Tracks the contents of the simulated disks and checks messages and recoveries against them.
 extension RaftChecks {
   // MARK: Writes and syncs
 
-  /// Entries that `observe` has added to a replica's view.
+  /// Submits to the disk model the entries that `observe` has just added to a replica's view.
   mutating func wroteEntries(_ group: Int, _ node: Int, _ number: UInt64, from index: UInt64) {
     let marks = groups[group].replicas[node].marks(from: index)
     groups[group].disks[node].writes(number, marks, from: index)
   }
 
-  /// A sync of a node's disk that covered the persists up to `number` has ended, and all that it
-  /// covered is durable there. The node may be told so later, or earlier where it is at fault.
+  /// Records that a sync has made a node's persists up to `number` durable. The node is notified
+  /// separately: normally later, but a bug may notify it earlier.
   mutating func synced(_ number: UInt64, by node: NodeID) {
     let at = Int(node.rawValue) - 1
     for group in groups.indices { groups[group].disks[at].synced(number) }
@@ -22,14 +22,14 @@ extension RaftChecks {
 
   // MARK: Messages
 
-  /// Whether a node has handed anything to its log that is not durable: only then can it say more
-  /// than its disk has.
+  /// Whether a node has log writes that are not durable yet. Only then can one of its messages
+  /// claim more than its disk holds.
   func awaitsDisk(_ node: Int) -> Bool {
     groups.contains { $0.disks[node].hasPending }
   }
 
-  /// A message leaves a node. What it promises is durable on the node's disk: a vote in its term,
-  /// and the entries that an append response says are held.
+  /// Checks an outgoing Raft message. A granted vote, its term, and the entries that an append
+  /// response acknowledges must be durable on the sender's disk.
   mutating func sends(_ message: PeerMessage, from node: Int) {
     let group = Int(message.group.rawValue)
     guard group < groups.count else { return }
@@ -49,7 +49,7 @@ extension RaftChecks {
           + "disk has term \(disk.hardState.term) with "
           + (disk.hardState.vote.map { "a vote for \($0)" } ?? "no vote"))
     case .raft(.appendResponse(let response)):
-      // What was said in an earlier term may have been replaced since.
+      // Entries acknowledged in an earlier term may have been overwritten since.
       guard case .accepted(let match) = response.outcome,
         message.term == groups[group].replicas[node].hardState.term,
         match.rawValue > disk.last || message.term > disk.hardState.term
@@ -63,7 +63,8 @@ extension RaftChecks {
     }
   }
 
-  /// A leader may send entries before it writes them, where its log is busy.
+  /// Records the entries that a leader sends, because it may send them before it writes them if its
+  /// log is busy.
   private mutating func sends(
     _ append: RaftMessage.AppendRequest, from node: Int, of group: Int
   ) {
@@ -81,9 +82,9 @@ extension RaftChecks {
     }
   }
 
-  // MARK: Starts
+  // MARK: Recovery
 
-  /// A log that was opened again, against what its disk had, entry by entry.
+  /// Compares a reopened log, entry by entry, with the entries that were durable on its disk.
   mutating func compareDisk(_ group: Int, _ node: Int, _ log: RecoveredLog, _ found: [EntryMark]) {
     let disk = groups[group].disks[node]
     let base = log.baseIndex.rawValue
@@ -93,7 +94,7 @@ extension RaftChecks {
           .durability,
           "\(name(node)) had entry \(index) of g\(group) durable, and found another in its place")
       }
-      // What the node knew to be durable is compared without a look at the disk.
+      // `recovered` already reports the loss of entries that the node knew to be durable.
       let known = groups[group].replicas[node].durableLast
       if base + UInt64(found.count) < disk.last, disk.last > known {
         report(

@@ -2,42 +2,44 @@ package import KVBase
 import KVCommand
 package import KVLog
 
-/// Raft's promises, checked from outside: fed with what nodes persist, apply and announce, each
-/// entry looked at once per replica. It shares no code with the core.
+/// Checks Raft's safety properties from outside the core, with which it shares no code.
+///
+/// The driver passes in the records that nodes persist, the entries that they apply and the events
+/// that they emit. Each entry is examined once per replica.
 package struct RaftChecks: Sendable {
   struct Committed: Sendable {
     var mark: EntryMark
-    /// The term of the replica from which this was learned: the entry was committed in it or
-    /// before.
+    /// Term of the first replica seen to commit the entry. It was committed in this term or
+    /// earlier.
     var learnedInTerm: UInt64
   }
 
   struct Group: Sendable {
-    /// By term.
+    /// The node that leads each term.
     var leaders: [UInt64: Int] = [:]
-    /// By index - 1: what was ever seen there, with the term of the entry before.
+    /// Every entry ever seen at each index (position `index - 1`), with its predecessor's term.
     var seen: [[(mark: EntryMark, previousTerm: UInt64)]] = []
-    /// By index - 1.
+    /// The committed log; position `index - 1` holds the entry at `index`.
     var committed: [Committed] = []
-    /// By index.
+    /// The state digest at each applied index.
     var digests: [UInt64: UInt64] = [:]
     var replicas: [ReplicaView]
     var identities: ReplicaIdentities
-    /// By node: what its disk has.
+    /// The durable log contents of each node.
     var disks: [DurableLog]
     var configurations = ConfigurationLedger()
-    /// By index - 1: what the first replica that applied an entry answered.
+    /// The result of each entry on the first replica that applied it, at position `index - 1`.
     var results: [CommandResult] = []
 
-    /// By the last committed configuration.
+    /// Node indexes of the voters in the last committed configuration.
     var voters: [Int] { configurations.voters(committing: .max)?.first ?? Array(replicas.indices) }
   }
 
   var groups: [Group]
-  /// What a follower may have to apply, in bytes, before it takes no more entries.
+  /// Maximum apply backlog of a follower, in bytes. Beyond it the follower accepts no entries.
   var backlogBytes = Limits.backlogBytes
   private(set) var found: [(check: Check, what: String)] = []
-  /// Entries compared, so that a run can say how much was checked.
+  /// Number of entries compared, for the run's report.
   package private(set) var entriesChecked: UInt64 = 0
   package private(set) var elections: UInt64 = 0
 
@@ -50,7 +52,7 @@ package struct RaftChecks: Sendable {
       count: groups)
   }
 
-  /// The node's disk is gone, and another one takes its place: its replicas are others, too.
+  /// Discards the state tracked for a node whose disk is replaced. Its next replicas are new ones.
   mutating func forget(_ node: NodeID) {
     for group in groups.indices {
       let at = Int(node.rawValue) - 1
@@ -73,9 +75,9 @@ package struct RaftChecks: Sendable {
 
   func name(_ node: Int) -> String { "n\(node + 1)" }
 
-  // MARK: A turn's outputs
+  // MARK: Event loop outputs
 
-  /// What a node asked to persist, and what it announced in the same turn.
+  /// Checks the log records and events that a node produced in one event loop iteration.
   package mutating func turn(
     of node: NodeID, persists: [(number: UInt64, records: [LogRecord])], events: [NodeEvent]
   ) {
@@ -140,7 +142,7 @@ package struct RaftChecks: Sendable {
       if index == .zero, let gone = groups[group].identities.make(configuration, on: node) {
         report(.admission, "\(name(node)) makes a replica of g\(group) again: \(gone) is gone")
       }
-      // One that joins the group does not know who votes there.
+      // A joining replica does not know the group's voters yet.
       if !configuration.voters.isEmpty {
         checkConfiguration(configuration, asOf: index.rawValue, group, node, "a reset")
       }
@@ -211,7 +213,8 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// An entry is first written by the leader of its term, announced or not.
+  /// Records the first node to write an entry of a term as that term's leader, even if it has not
+  /// reported its role yet.
   private mutating func checkOrigin(_ group: Int, _ node: Int, from: UInt64) {
     let replica = groups[group].replicas[node]
     guard from <= replica.last else { return }
@@ -233,7 +236,7 @@ package struct RaftChecks: Sendable {
       "\(name(node)) removed entry \(index) (term \(mark.term)) of g\(group), which is committed")
   }
 
-  /// A replica's log is to begin anew: for a new replica, or after a snapshot.
+  /// Checks a log reset, which occurs when a replica is created or installs a snapshot.
   private mutating func checkReset(
     _ group: Int, _ node: Int, _ index: UInt64, _ term: UInt64, _ generation: Generation
   ) {
@@ -267,14 +270,14 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// What `who` says is the group's configuration as of an index, where that is committed.
+  /// Checks a configuration as of `index`, if that index is committed. `who` names its source.
   mutating func checkConfiguration(
     _ configuration: GroupConfiguration, asOf index: UInt64, _ group: Int, _ node: Int,
     _ who: String
   ) {
     guard index <= UInt64(groups[group].committed.count) else { return }
     guard let known = groups[group].configurations.check(configuration, asOf: index) else { return }
-    // A replica that joins notes in its log who it is, before the group's own log says so.
+    // A joining replica adds itself as a learner in its own log before the group's log does.
     let own = configuration.learners.filter { Int($0.node.rawValue) - 1 == node }
     if own.contains(where: { known.adding(learner: $0) == configuration }) { return }
     report(
@@ -316,7 +319,8 @@ package struct RaftChecks: Sendable {
     guard isNew else { return }
     elections += 1
     let replica = groups[group].replicas[node]
-    // By log matching, holding the last committed entry means holding all before it.
+    // By the Log Matching property, holding the last committed entry implies holding all earlier
+    // ones.
     guard let at = groups[group].committed.lastIndex(where: { $0.learnedInTerm < term }) else {
       return
     }
@@ -332,7 +336,8 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// Compares what `node` says is committed, as far as its log has been handed out.
+  /// Checks the entries that `node` reports as committed, as far as it has submitted them to its
+  /// log.
   private mutating func compareCommitted(_ group: Int, _ node: Int) {
     let replica = groups[group].replicas[node]
     let through = min(replica.commitClaimed, replica.last)
@@ -345,7 +350,7 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// One replica's committed entry against what the others committed there.
+  /// Checks a replica's committed entry against the entry that other replicas committed at `index`.
   mutating func agree(_ group: Int, _ node: Int, index: UInt64, _ mark: EntryMark) {
     let count = UInt64(groups[group].committed.count)
     if index <= count {

@@ -1,7 +1,8 @@
 import KVBase
 
-/// The entries that one replica was sent as follower in this life and has not applied, as it wrote
-/// them: those of one write count as committed once all of them are.
+/// The sizes of the unapplied entries that a follower has received since its process started.
+///
+/// Entries are grouped by log write. A write counts as committed only when all of its entries are.
 struct ReceivedEntries: Sendable {
   private var writes: [(through: UInt64, bytes: Int)] = []
 

@@ -3,19 +3,21 @@ import KVCommand
 import KVLink
 import KVNodeCore
 
-/// What must be true after the load, when all faults are healed: the cluster serves, its nodes are
-/// connected, and its replicas become equal.
+/// The conditions that must hold after the load has ended and all faults are healed: the cluster
+/// serves requests, its nodes are connected, and its replicas have converged.
 struct Recovery {
-  /// After the end of the faults until all of it is true. Sagas that met under the faults end
-  /// first, and what they write in an ap keyspace is settled after that.
+  /// Returns the time allowed for recovery after the faults end, in nanoseconds. Sagas in an ap
+  /// profile get longer: conflicting sagas must finish first, and only then can their ap writes
+  /// converge.
   static func limit(_ profile: SimulationProfile) -> UInt64 {
     if profile.changesMembers { return 60_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.quorum != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
-  /// After the end of the faults until every node has a connection to every other: silence is
-  /// noticed, a refused attempt backs off, one that is lost gives up; and a node that dies in its
-  /// first write after the end of the faults starts again.
+  /// Time allowed after the faults end for all nodes to reconnect, in nanoseconds. It covers
+  /// detecting a silent peer, backing off after a refused attempt, and timing out a lost attempt.
+  /// The extra second covers the restart of a node that crashes in its first write after the faults
+  /// end.
   static let reconnectionLimit =
     LinkSettings.toNode.silenceLimit.nanoseconds + LinkSettings.toNode.longestBackoff.nanoseconds
     + LinkSettings.toNode.connectTimeout.nanoseconds + 1_000_000_000
@@ -24,7 +26,7 @@ struct Recovery {
 
   init(_ nodes: [SimulatedNode]) { self.nodes = nodes }
 
-  /// Without the nodes that are no members by the newest map.
+  /// The nodes that are members according to the newest cluster map, or all nodes before bootstrap.
   private var members: [SimulatedNode] {
     guard let map = nodes.newestMap, map.isFormed else { return nodes }
     return nodes.filter { map.member($0.id) != nil }
@@ -61,7 +63,7 @@ struct Recovery {
     }
   }
 
-  /// Says what is not true at the limit.
+  /// Reports a violation for each recovery condition that does not hold at the time limit.
   func reportMissing(_ clients: ClientRunner, _ world: inout World) {
     checkConnections(&world)
     for node in members where !node.isRunning {
@@ -99,7 +101,7 @@ struct Recovery {
     }
   }
 
-  /// Groups whose replicas have applied different entries, with the last of each.
+  /// Returns the groups whose voters differ in applied index, with each voter's index.
   private func divergedGroups(_ world: World) -> [(group: Int, applied: [UInt64])] {
     let raft = world.observer.raft
     return raft.groups.indices.compactMap { group in
@@ -113,7 +115,7 @@ struct Recovery {
 extension [SimulatedNode] {
   var newestMap: ClusterMap? { compactMap { $0.process.map }.max { $0.epoch < $1.epoch } }
 
-  /// Which of these nodes do not know by gossip that all the others are up, in words.
+  /// Returns one message for each of these nodes whose gossip does not report all the others as up.
   func undiscovered(at time: UInt64) -> [String] {
     compactMap { node in
       let up = node.process.core?.members(thatAre: .up, now: node.now(time).instant) ?? []

@@ -1,13 +1,16 @@
 import KVBase
 
-/// Which replica of a group is on which node. What one has promised that is gone, with its disk or
-/// by a move, no other may speak for: so a node's next replica has a higher id than those before.
+/// Tracks which replica of a group is on each node.
+///
+/// A replica disappears with its disk or by a move. A new replica must not take over its identity,
+/// because it lacks the old one's votes and acknowledgements. A node's next replica must therefore
+/// have a higher ID than all earlier ones.
 struct ReplicaIdentities: Sendable {
-  /// By node: the replica that was made there last.
+  /// The current replica on each node.
   private(set) var present: [ReplicaID?]
-  /// By node: the last one that is gone.
+  /// The most recently removed replica of each node.
   private var gone: [ReplicaID?]
-  /// On disks that were lost: what they held was held when it was committed.
+  /// Replicas on lost disks. They still count toward the majority that committed their entries.
   private(set) var lost: [ReplicaView] = []
 
   init(nodes: Int) {
@@ -25,7 +28,8 @@ struct ReplicaIdentities: Sendable {
     present[node] = nil
   }
 
-  /// A replica is made. The one before it where that speaks for both, else `nil`.
+  /// Records a new replica on `node`. Returns the node's removed replica if the new ID is not
+  /// higher than that replica's, otherwise `nil`.
   mutating func make(_ configuration: GroupConfiguration, on node: Int) -> ReplicaID? {
     let id = configuration.members.last { Int($0.node.rawValue) - 1 == node }
     present[node] = id

@@ -1,6 +1,6 @@
 import KVBase
 
-/// What one entry is, as seen from outside: its term and a hash of all else.
+/// Identifies a log entry by its term and a hash of its payload, log time and kind.
 struct EntryMark: Hashable, Sendable {
   var term: UInt64
   var hash: UInt64
@@ -18,33 +18,33 @@ struct EntryMark: Hashable, Sendable {
   }
 }
 
-/// One replica's log as its persists and recoveries tell it.
+/// A model of one replica's log, built from its persists and recoveries.
 struct ReplicaView: Sendable {
   var base: UInt64 = 0
   var baseTerm: UInt64 = 0
-  /// From `base` + 1 on.
+  /// Fingerprints of the entries, starting at index `base + 1`.
   private(set) var marks: [EntryMark] = []
-  /// The last entry whose persist was confirmed.
+  /// Index of the last entry whose persist was confirmed to the node.
   private(set) var durableLast: UInt64 = 0
-  /// Persists on their way, and the last entry of each that still stands.
+  /// In-flight persists, each with the index of its last entry that has not been truncated since.
   private var pending: [(number: UInt64, last: UInt64)] = []
   private var pendingGenerations: [(number: UInt64, generation: Generation)] = []
   private var pendingHardStates: [(number: UInt64, state: HardState)] = []
   var hardState = HardState()
   private(set) var durableHardState = HardState()
-  /// Of the data that the replica has, or will have when its last reset is durable.
+  /// Generation of the replica's data, including a reset that is not durable yet.
   private(set) var generation: Generation?
   private(set) var durableGeneration: Generation?
   var isLeader = false
   var term: UInt64 = 0
   var appliedIndex: UInt64 = 0
   private var unappliedAtRemoval: Range<UInt64> = 0..<0
-  /// Committed entries up to here were compared.
+  /// Index up to which committed entries have been compared with other replicas.
   var commitSeen: UInt64 = 0
-  /// What the node says is committed. As leader it may say so before it hands the entry to its own
-  /// log: others hold it.
+  /// The commit index that the node reports. A leader may report an entry as committed before it
+  /// submits the entry to its own log, because followers hold it.
   var commitClaimed: UInt64 = 0
-  /// What a leader sent and is not applied.
+  /// Entries received from a leader and not applied yet.
   var backlog = ReceivedEntries()
 
   var last: UInt64 { base + UInt64(marks.count) }
@@ -62,7 +62,7 @@ struct ReplicaView: Sendable {
     index == base ? baseTerm : mark(at: index)?.term
   }
 
-  /// Drops what is at `index` and after it.
+  /// Removes the entries from `index` on.
   mutating func truncate(from index: UInt64) {
     guard index <= last else { return }
     marks.removeLast(Int(last - index + 1))
@@ -75,7 +75,7 @@ struct ReplicaView: Sendable {
 
   mutating func awaits(_ number: UInt64) { pending.append((number, last)) }
 
-  /// A reset on its way.
+  /// Records an in-flight reset.
   mutating func awaits(_ number: UInt64, _ generation: Generation) {
     awaits(number)
     pendingGenerations.append((number, generation))
@@ -85,7 +85,7 @@ struct ReplicaView: Sendable {
     pendingHardStates.append((number, state))
   }
 
-  /// The log is to begin after `base`; until that is durable, the disk has what it had.
+  /// Resets the log to start after `base`. The disk keeps the old log until the reset is durable.
   mutating func reset(base: UInt64, term: UInt64, generation: Generation) {
     self.generation = generation
     self.base = base
@@ -96,21 +96,22 @@ struct ReplicaView: Sendable {
     for at in pending.indices { pending[at].last = min(pending[at].last, base) }
   }
 
-  /// The replica is no longer on the node, and does not come back there.
+  /// Records that the replica was permanently removed from the node.
   mutating func remove() {
     let unapplied = appliedIndex + 1..<max(appliedIndex, durableLast) + 1
     self = ReplicaView()
     unappliedAtRemoval = unapplied
   }
 
-  /// A removed replica's state stays until the removal is durable, and an apply that waited for
-  /// files goes on meanwhile (`sim --profile saga-members --seconds 30`, seed 80). Whether this is
-  /// the next entry of such an apply.
+  /// Whether `index` is the next entry of an apply that outlived the replica's removal.
+  ///
+  /// A removed replica's state remains until the removal is durable. An apply that was waiting for
+  /// disk reads can continue during that time (`sim --profile saga-members --seconds 30`, seed 80).
   mutating func appliesAfterRemoval(_ index: UInt64) -> Bool {
     generation == nil && unappliedAtRemoval.popFirst() == index
   }
 
-  /// The entry at `index` is durable here, and is this one.
+  /// Whether this replica durably holds the given entry at `index`.
   func holds(_ mark: EntryMark, at index: UInt64) -> Bool {
     durableLast >= index && (index <= base || self.mark(at: index) == mark)
   }
@@ -130,7 +131,7 @@ struct ReplicaView: Sendable {
     }
   }
 
-  /// The node starts again from what its disk has.
+  /// Resets the view to the log that the node recovered at a restart.
   mutating func recover(
     base: UInt64, baseTerm: UInt64, marks: [EntryMark], hardState: HardState,
     generation: Generation, applied: UInt64

@@ -3,26 +3,27 @@ import KVCommand
 import KVSaga
 import KVState
 
-/// What sagas have left when all has come to rest, told by the state of one node: each account has
-/// what the completed ones have added to it, no more and no less.
+/// Checks the final state left by sagas, reading one replica of each group. Each account's balance
+/// must equal the sum of the additions of all completed sagas.
 struct SagaChecks {
   private var balances: [Bytes: Int64] = [:]
   private var expected: [Bytes: Int64] = [:]
-  /// By outcome.
+  /// Number of finished sagas by outcome.
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
-  /// Steps in the ap keyspace that have taken effect: their keys, and the times of their versions.
+  /// Key and timestamp of each ap write of a completed saga.
   private(set) var notes: [(key: Bytes, time: HybridTime)] = []
-  /// What examples have made.
+  /// The records written by scripted example sagas.
   private(set) var records: [String: String] = [:]
 
-  /// Whether others than sagas write such records. The keys of accounts and of examples are words.
+  /// Whether this key is written by ordinary clients rather than by sagas. Sagas write the keys
+  /// with the account prefix, and the example sagas write keys that contain a slash.
   static func isOfOthers(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
     keyspace < .sagas && !key.hasPrefix(Bytes(Workload.account))
       && !key.array.contains(UInt8(ascii: "/"))
   }
 
-  /// The state of a group.
+  /// Adds the saga records, account balances and example records of one group's state.
   mutating func add(_ image: StateImage) throws(WireError) {
     for (keyspace, key, record) in try image.records() {
       if keyspace == .sagas {

@@ -1,44 +1,49 @@
 import KVBase
 import KVQuorum
 
-/// What becomes of the values of a `siblings` keyspace, judged by what clients saw. A write may
-/// supersede what its client was shown, and nothing else; what the records say of themselves proves
-/// nothing here, since a wrong claim is such a record.
+/// Checks that a write to a `siblings` keyspace supersedes only the versions that its client had
+/// read.
+///
+/// The check relies on the clients' observations alone. The causal metadata in the records proves
+/// nothing here, because wrong metadata is the very bug to be detected.
 struct SiblingChecks {
-  /// What is known of a key at some time.
+  /// The acknowledged writes to a key at one point in time.
   struct Known {
-    /// Puts that were acknowledged.
+    /// Versions of the acknowledged puts.
     fileprivate(set) var acknowledged: Set<Version> = []
-    /// By how many acknowledged writes a version was superseded; for look-up only.
+    /// For each version, the number of acknowledged writes that superseded it. Used only for
+    /// lookups, so dictionary order cannot affect a run.
     fileprivate var superseded: [Version: Int] = [:]
 
-    /// A write at level `one` went with the only disk that had it.
+    /// Forgets a write at level `one` that was lost with the only disk that held it.
     mutating func lose(_ version: Version, shown: [Version]) {
       acknowledged.remove(version)
       for old in shown { superseded[old]? -= 1 }
     }
   }
 
-  /// For look-up only.
+  /// The acknowledged writes to each key. Used only for lookups, so dictionary order cannot affect
+  /// a run.
   private var known: [KeyName: Known] = [:]
-  /// What writes that were begun may have superseded.
+  /// For each key, the versions that a started write may have superseded.
   private var maybeGone: [KeyName: Set<Version>] = [:]
 
   func known(of key: KeyName) -> Known { known[key] ?? Known() }
 
-  /// A write begins whose client was shown these.
+  /// Records the start of a write whose client had read the versions `shown`.
   mutating func begins(_ key: KeyName, shown: [Version]) {
     guard !shown.isEmpty else { return }
     maybeGone[key, default: []].formUnion(shown)
   }
 
-  /// `version`: of a put; `nil`: a deletion.
+  /// Records an acknowledged write. `version` is `nil` for a deletion or a value that will expire.
   mutating func acknowledged(_ key: KeyName, _ version: Version?, shown: [Version]) {
     if let version { known[key, default: Known()].acknowledged.insert(version) }
     for old in shown { known[key, default: Known()].superseded[old, default: 0] += 1 }
   }
 
-  /// What is wrong with what is there now, when at least `known` had happened before: sentences.
+  /// Checks a key's live versions, given that at least the writes in `known` preceded them. Returns
+  /// one message for each lost or resurrected sibling.
   func judge(_ live: [Version], of key: KeyName, after known: Known) -> [String] {
     let there = Set(live)
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()

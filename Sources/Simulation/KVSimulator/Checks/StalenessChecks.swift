@@ -1,19 +1,21 @@
 package import KVBase
 
-/// A read with a maximum age lacks nothing that was acknowledged to anyone longer ago than that.
+/// Checks bounded staleness: a read with a maximum age must reflect everything that was
+/// acknowledged to any client longer ago than that age.
 package struct StalenessChecks: Sendable {
   private struct Acknowledged: Sendable {
     var time: UInt64
     var index: UInt64
   }
 
-  /// By group: when the highest acknowledged index rose, and to what.
+  /// For each group, every increase of the highest acknowledged index, with its time.
   private var acknowledged: [[Acknowledged]]
   private let clockBoundPartsPerMillion: UInt64
   private(set) var found: [(check: Check, what: String)] = []
   package private(set) var readsChecked: UInt64 = 0
 
-  /// A replica counts the age by its own clock, whose rate may be off by so much.
+  /// `clockBoundPartsPerMillion` is the maximum rate error of the clock by which a replica measures
+  /// the age.
   package init(groups: Int, clockBoundPartsPerMillion: Int) {
     acknowledged = Array(repeating: [], count: groups)
     self.clockBoundPartsPerMillion = UInt64(clockBoundPartsPerMillion)
@@ -26,14 +28,14 @@ package struct StalenessChecks: Sendable {
     return found
   }
 
-  /// A client was told of an index.
+  /// Records that `index` was acknowledged to a client at `time`.
   package mutating func acknowledge(_ index: LogIndex, group: GroupID, at time: UInt64) {
     let at = Int(group.rawValue)
     guard index.rawValue > acknowledged[at].last?.index ?? 0 else { return }
     acknowledged[at].append(Acknowledged(time: time, index: index.rawValue))
   }
 
-  /// A read that was asked for at `start` was served as of `index`.
+  /// Checks a read that started at `start` and was served at `index`.
   package mutating func check(
     _ index: LogIndex, group: GroupID, maximumAge: TimeAmount, start: UInt64,
     what: @autoclosure () -> String
@@ -43,7 +45,7 @@ package struct StalenessChecks: Sendable {
     let age =
       maximumAge.nanoseconds / million * million * million
       / (million - clockBoundPartsPerMillion)
-    // Clocks are read to the millisecond here and there.
+    // Allow an extra millisecond, because some code reads clocks at millisecond resolution.
     let allowed = age + 1_000_000
     guard start > allowed else { return }
     let history = acknowledged[Int(group.rawValue)]

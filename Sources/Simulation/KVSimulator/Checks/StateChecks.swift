@@ -2,19 +2,19 @@ import KVBase
 import KVCommand
 import KVState
 
-/// Replicas that have applied the same entries hold the same state, byte by byte, and its records
-/// are what the log makes them.
+/// Checks that replicas at the same applied index hold byte-identical state, and that their records
+/// match the model of the log.
 ///
-/// A replica is looked at as of one index, and compared with whoever was looked at there before:
-/// the donor of a snapshot when it begins to read it and the receiver once it has it, and all
-/// replicas at the end of a run.
+/// Each state is compared with the first one examined at the same index. States are examined on the
+/// sender of a snapshot when it opens the snapshot, on the receiver once it has installed it, and
+/// on all replicas at the end of a run.
 struct StateChecks: Sendable {
   private struct Position: Hashable, Sendable {
     var group: UInt32
     var index: UInt64
   }
 
-  /// Who was looked at first, and what it held.
+  /// The first replica examined at each group and index, with its state.
   private var seen: [Position: (who: String, image: StateImage)] = [:]
   private(set) var found: [(check: Check, what: String)] = []
   private(set) var imagesCompared: UInt64 = 0
@@ -30,7 +30,8 @@ struct StateChecks: Sendable {
     if found.count < 32 { found.append((.equalState, what)) }
   }
 
-  /// - Parameter who: the replica, as a sentence begins with it.
+  /// Compares a replica's state with other replicas and with the model of the log. `who` names the
+  /// replica in messages.
   mutating func compare(
     _ image: StateImage, _ group: GroupID, _ who: String, _ effects: EffectChecks
   ) {
@@ -46,7 +47,7 @@ struct StateChecks: Sendable {
       seen[position] = (who, image)
     }
     do throws(WireError) {
-      // What sagas have made of their accounts is checked at the end.
+      // Records written by sagas are checked separately at the end of the run.
       let records = try image.records().filter { SagaChecks.isOfOthers($0.keyspace, $0.key) }
       if let difference = effects.difference(records, group, at: image.index) {
         report("the records of \(group) as of entry \(image.index) on \(who): \(difference)")
@@ -56,7 +57,7 @@ struct StateChecks: Sendable {
     }
   }
 
-  /// What an entry has made of its key, as a read finds it on a replica that applied it.
+  /// Checks that a read on a replica that applied an entry returns the value expected from the log.
   mutating func compare(
     _ record: Record?, with expected: EffectChecks.Expected, _ group: GroupID, _ who: String
   ) {
@@ -74,7 +75,7 @@ struct StateChecks: Sendable {
         + (expected.value.map { "put \($0)" } ?? "deleted it"))
   }
 
-  /// A check of one replica against itself: what a start would find is what it answers from.
+  /// Checks that the state that a replica would load at a restart equals the state that it serves.
   mutating func compare(
     _ image: StateImage, stored: StateImage?, _ group: GroupID, _ who: String
   ) {

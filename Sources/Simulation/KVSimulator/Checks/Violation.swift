@@ -1,90 +1,95 @@
 package import JepsenHistory
 
-/// A promise that was checked from outside the cores.
+/// A guarantee that the simulator checks from outside the cores. The raw value is the name in
+/// reports.
 package enum Check: String, Sendable, CaseIterable {
-  /// One leader per group and term (Raft paper §5.2).
+  /// Each group has at most one leader per term (Raft paper §5.2).
   case electionSafety = "election safety"
-  /// A leader has the votes of a majority of each voter set of the last configuration in its log
-  /// (§6).
+  /// A leader has won a majority in each voter set of the latest configuration in its log (§6).
   case electionQuorum = "election quorum"
-  /// A replica gives one vote a term, and its term never goes back.
+  /// A replica votes at most once per term, and its term never decreases.
   case oneVote = "one vote a term"
   /// A leader never overwrites or deletes entries of its log (§5.3).
   case leaderAppendOnly = "leader append-only"
-  /// The same index and term mean the same entry and the same entries before it (§5.3).
+  /// If two logs have an entry with the same index and term, they are identical up to that entry
+  /// (§5.3).
   case logMatching = "log matching"
   /// A leader holds every entry committed in earlier terms (§5.4).
   case leaderCompleteness = "leader completeness"
-  /// The same index has the same entry and the same effect everywhere (§5.4.3).
+  /// All replicas apply the same entry at a given index, with the same result (§5.4.3).
   case stateMachineSafety = "state-machine safety"
-  /// What is committed is durable on a majority.
+  /// A committed entry is durable on a majority of the voters.
   case durableMajority = "durable majority"
-  /// What was durable is there after a crash.
+  /// Durable data survives a crash.
   case durability = "durability"
-  /// A group's configuration at an index is what the committed log makes it, wherever it is said:
-  /// by a reset, and by what a node finds when it starts.
+  /// The configuration in a log reset, or recovered at startup, matches the committed log at that
+  /// index.
   case configuration = "configuration"
-  /// Entries are applied in order, once, and not before they are durable on the node.
+  /// A node applies entries in order, exactly once, and only after they are durable on its own
+  /// disk.
   case applyOrder = "apply order"
-  /// A follower that has as much to apply as it may have takes no more entries.
+  /// A follower whose apply backlog is full accepts no more entries.
   case applyBacklog = "apply backlog"
-  /// What a message promises is durable on its sender's disk when it leaves.
+  /// A vote or acknowledgement is sent only after the state that it reports is durable on the
+  /// sender.
   case sentBeforeDurable = "sent before durable"
-  /// Replicas that have applied the same entries hold the same records, sessions, configuration and
-  /// dropped keyspaces, byte by byte, and what the log makes of each record.
+  /// Replicas at the same applied index hold byte-identical records, sessions, configuration and
+  /// dropped keyspaces. Each record has the value that follows from the log.
   case equalState = "equal state"
   /// A client's mutation takes effect at most once.
   case exactlyOnce = "exactly once"
-  /// A command is never answered with what another one did that came under the same number.
+  /// A command never receives the result of a different command with the same sequence number.
   case commandIdentity = "command identity"
-  /// No command is committed whose client was created later than log time and its bound.
+  /// No command is committed if its client's creation time is further ahead of log time than
+  /// allowed.
   case creationTime = "creation time"
-  /// A linearizable answer is not older than what was acknowledged before it was asked for.
+  /// A linearizable operation observes everything that was acknowledged before it started.
   case realTime = "real-time order"
-  /// What a read answers is what the log says at the index that it names.
+  /// A read returns the key's value as of the log index in its receipt.
   case readContent = "read content"
-  /// A session never sees its reads go back.
+  /// A session read never returns data older than the session has already seen.
   case sessionOrder = "session order"
-  /// A read with a maximum age lacks nothing that was acknowledged longer ago.
+  /// A read with a maximum age reflects everything that was acknowledged longer ago than that age.
   case staleness = "staleness"
-  /// The history of each key has an order that explains it.
+  /// The history of each key is linearizable.
   case linearizability = "linearizability"
-  /// With all faults healed the cluster serves again.
+  /// The cluster serves requests again after all faults are healed.
   case liveness = "liveness"
-  /// With all faults healed the replicas become equal.
+  /// Replicas converge after all faults are healed.
   case convergence = "convergence"
-  /// With all faults healed every node has a connection to every other.
+  /// Every node is connected to every other node after all faults are healed.
   case connection = "connection"
-  /// A link that fails waits before it is dialed again.
+  /// A failed link backs off before it is dialed again.
   case backoff = "back-off"
-  /// A link is in a state that it can be in, and waits for nothing longer than its settings say.
+  /// Every link is in a valid state and waits no longer than its configured timeouts.
   case linkInvariant = "link invariant"
-  /// A node stops only where its disk gives it a reason.
+  /// A node never stops by itself unless its disk fails or is lost, or it has left the cluster.
   case nodeStopped = "node stopped"
-  /// A node that has lost its disk, or belongs to another cluster, takes no part.
+  /// A node that has lost its disk, or belongs to another cluster, does not participate.
   case admission = "admission"
-  /// A version of an ap keyspace names one write.
+  /// Each version in an ap keyspace identifies exactly one write.
   case versions
-  /// Stable times, fences and ceilings only rise, and replicas that are stable through a time hold
-  /// the same up to it.
+  /// Stable times, fences and ceilings never decrease. Replicas with the same stable time hold the
+  /// same data up to that time.
   case stableTime = "stable time"
-  /// What an ap keyspace acknowledged is there, or superseded by a write that has seen it.
+  /// An acknowledged ap write is present, or superseded by a write that has seen it.
   case acknowledgedWrite = "acknowledged write"
-  /// Of an operation that has ended nothing is counted any more: what is not given back lowers a
-  /// bound for ever. Nothing is stored of a replica that has moved away.
+  /// A finished operation has released everything that it counted against a limit; a leak would
+  /// lower the limit permanently. No data remains of a replica that has moved away.
   case leftOver = "left over"
-  /// A saga ends whole or undone, each of its effects once, and nothing of it is left at its keys.
+  /// A saga ends completed or compensated, each of its effects occurs once, and it leaves no write
+  /// intents at its keys.
   case sagas
-  /// Nodes understand what nodes say.
+  /// Every message that a node sends is valid for its receiver.
   case peerProtocol = "peer protocol"
 }
 
-/// A promise that was broken: when, and how.
+/// A failed check, with its simulated time and a description.
 package struct Violation: Sendable, Hashable {
   package var timeNanoseconds: UInt64
   package var check: Check
   package var what: String
-  /// Operations that show it by themselves, where the check has such.
+  /// Operations that are sufficient to demonstrate the violation, if the check provides them.
   package var witness: Witness?
 
   package init(timeNanoseconds: UInt64, check: Check, what: String, witness: Witness? = nil) {

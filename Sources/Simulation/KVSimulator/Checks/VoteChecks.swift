@@ -2,8 +2,10 @@ import KVBase
 import KVNodeCore
 import KVRaft
 
-/// Counts the votes of each election from outside, by the last configuration in the winner's log.
-/// An election by any other voters is a second quorum, whether or not two leaders come of it.
+/// Recounts the votes of each election against the latest configuration in the winner's log.
+///
+/// An election won with any other set of voters is a violation even if no second leader results,
+/// because it shows that a second quorum exists.
 struct VoteChecks {
   private struct Candidacy: Hashable {
     var group: GroupID
@@ -11,7 +13,8 @@ struct VoteChecks {
     var candidate: ReplicaID
   }
 
-  /// For look-up only.
+  /// The replicas that granted their vote to each candidacy. Used only for lookups, so dictionary
+  /// order cannot affect a run.
   private var granted: [Candidacy: [ReplicaID]] = [:]
 
   mutating func sent(_ message: PeerMessage) {
@@ -22,7 +25,8 @@ struct VoteChecks {
     granted[candidacy, default: []].append(message.from)
   }
 
-  /// What is wrong with the election that a node has just won; `nil`: nothing.
+  /// Checks the election that `node` has just won. Returns a description of the violation, or `nil`
+  /// if the node had the required majorities.
   func problem(
     withLeader node: Int, of id: GroupID, in term: Term, _ raft: RaftChecks
   ) -> String? {

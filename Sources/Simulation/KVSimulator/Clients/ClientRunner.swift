@@ -3,18 +3,21 @@ import KVClientCore
 import KVCommand
 import KVWire
 
-/// What clients do: lanes think of an operation, wait for its answer, and think again. After the
-/// load they read every key once, linearizably, until each has been read.
+/// Runs the simulated clients.
+///
+/// During the load, each lane of a client starts an operation, waits for its response, pauses, and
+/// repeats. After the load, the lanes read every key linearizably, retrying until each read
+/// succeeds.
 struct ClientRunner {
   private static let finalReadTimeout = TimeAmount.seconds(3)
 
   private let clients: [SimulatedClient]
   private var workload: Workload
   private(set) var answers = AnswerJudge()
-  /// Keys that are still to be read after the load; `nil` before its end.
+  /// Keys that remain to be read after the load; `nil` until the load has ended.
   private var keysToRead: [String]?
 
-  /// Of the clients' keyspace, where that is ap.
+  /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.
   private let quorum: QuorumSettings?
 
   init(_ clients: [SimulatedClient], workload: Workload, quorum: QuorumSettings?) {
@@ -23,7 +26,7 @@ struct ClientRunner {
     self.quorum = quorum
   }
 
-  /// Lanes that wait for an answer.
+  /// Number of lanes that are waiting for a response.
   var openOperations: Int {
     clients.reduce(0) { $0 + $1.lanes.count { $0.pending != nil } }
   }
@@ -40,7 +43,7 @@ struct ClientRunner {
     run(client, &world)
   }
 
-  /// `nil`: there is nothing left to do.
+  /// Returns a lane's next operation, or `nil` if the scripted workload is exhausted.
   private mutating func nextOperation(
     _ client: SimulatedClient, _ lane: Int, time: UInt64
   ) -> PlannedOperation? {
@@ -60,7 +63,7 @@ struct ClientRunner {
     if clients[index].receive(arrival, &world) { run(clients[index], &world) }
   }
 
-  /// The load is over.
+  /// Starts reading every key that was used. Called when the load ends.
   mutating func beginFinalReads(_ world: inout World) {
     let end = world.loadEnds - 1
     keysToRead =
@@ -82,9 +85,10 @@ struct ClientRunner {
     run(client, &world)
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
-  /// Carries out what the core asks for. That may complete calls, and completions may begin others.
+  /// Executes the client core's outputs until none are left. Outputs can complete calls, and a
+  /// completion can start a new call.
   private mutating func run(_ client: SimulatedClient, _ world: inout World) {
     while let outputs = client.carryOutSteps(&world) {
       for completion in outputs.completions { complete(completion, client, &world) }

@@ -1,7 +1,7 @@
 import KVWire
 
-/// What a client does, as it is counted: a run in which a kind hardly ever succeeds tests little of
-/// what is promised of it.
+/// The categories in which client operations are counted. If one kind rarely succeeds in a run, the
+/// run has barely tested its guarantees.
 package enum OperationKind: String, Sendable, CaseIterable {
   case linearizableRead = "linearizable read"
   case quorumRead = "quorum read"
@@ -16,8 +16,8 @@ package enum OperationKind: String, Sendable, CaseIterable {
 
   package var index: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 
-  /// What the clients of a profile do, if it has any; in an ap keyspace `staleRead` is a read at
-  /// level `one`.
+  /// Returns the kinds of operation that a profile's clients issue; empty if it has no clients. In
+  /// an ap keyspace, `staleRead` means a read at level `one`.
   package static func done(in profile: String) -> [OperationKind] {
     if profile == SagaRulesRun.profile { return [] }
     let profile = SimulationProfile.named(profile)
@@ -31,7 +31,7 @@ package enum OperationKind: String, Sendable, CaseIterable {
 
 package struct OperationCount: Hashable, Sendable {
   package var tried: UInt64 = 0
-  /// Of these, how many had their effect, or were answered with what was read.
+  /// Number of tried operations that took effect or, for reads, returned a result.
   package var succeeded: UInt64 = 0
 
   package init() {}

@@ -3,15 +3,16 @@ import KVClientCore
 import KVQuorum
 import KVWire
 
-/// What a client has learned of an ap keyspace, and what is held against it.
+/// A client's session state for an ap keyspace, used to build requests and to check session reads.
 struct QuorumSession {
   private var memory = SessionMemory()
-  /// By key: what the last read gave for a write that supersedes it, and what it showed.
+  /// For each key, the causal context and the versions that the last read returned.
   private var contexts: [String: (context: Bytes, shown: [Version])] = [:]
-  /// By key: the latest version that was written or read.
+  /// For each key, the latest version that the client has written or read.
   private var latest: [String: Version] = [:]
 
-  /// Among siblings a delete needs the context of a read: where there is none, that comes first.
+  /// Returns `operation`, or a read of its key if it is a delete that cannot be issued yet. In a
+  /// `siblings` keyspace, a delete needs the causal context of an earlier read.
   func possible(_ operation: PlannedOperation, _ settings: QuorumSettings?) -> PlannedOperation {
     guard settings?.conflict == .siblings, case .delete = operation.kind,
       contexts[operation.key] == nil
@@ -19,7 +20,8 @@ struct QuorumSession {
     return PlannedOperation(kind: .read(.quorum), key: operation.key, level: operation.level)
   }
 
-  /// The versions that a write supersedes, as far as its client knows.
+  /// Sets the session or causal context in `options`. Returns the versions that a write will
+  /// supersede, as far as the client knows.
   mutating func fill(
     _ options: inout CallOptions, _ operation: PlannedOperation, _ random: inout SeededRandom
   ) -> [Version] {
@@ -28,7 +30,7 @@ struct QuorumSession {
       options.consistency = level
       if level == .session { options.session = memory }
       return []
-    // Most writes have seen what they replace.
+    // Most writes carry the context of the last read, and so supersede the values that it returned.
     default:
       let isDelete = if case .delete = operation.kind { true } else { false }
       guard random.chance(4, in: 5) || isDelete, let seen = contexts[operation.key] else {
@@ -44,10 +46,11 @@ struct QuorumSession {
     latest[key] = max(latest[key] ?? .zero, receipt.version)
   }
 
-  /// The latest version of a key that was written or read.
+  /// Returns the latest version of `key` that the client has written or read.
   func seen(_ key: String) -> Version { latest[key] ?? .zero }
 
-  /// Why a session read may not be answered so; `nil`: it may.
+  /// Records a read. Returns a description of the violation if a session read returned a version
+  /// older than `seen`, otherwise `nil`.
   mutating func read(
     _ found: FoundValues, _ receipt: QuorumReceipt, _ key: String, after seen: Version?,
     _ conflict: ConflictPolicy
@@ -55,7 +58,7 @@ struct QuorumSession {
     if !found.context.isEmpty { contexts[key] = (found.context, found.values.map(\.version)) }
     memory.add(receipt, keyspace: "default", key: Bytes(key))
     if receipt.version.replica.rawValue != 0 { latest[key] = max(self.seen(key), receipt.version) }
-    // Of siblings the latest may be gone, superseded by an earlier one.
+    // With siblings, a write with an earlier version may legitimately supersede the latest one.
     guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }
     return "\(receipt.version), after its client had seen \(seen)"
   }

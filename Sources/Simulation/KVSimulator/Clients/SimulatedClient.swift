@@ -4,52 +4,56 @@ import KVCommand
 import KVQuorum
 import KVWire
 
-/// One client process: the client's core and its connections, as the real client's interpreter runs
-/// them, and lanes that each do one operation after the other.
+/// One client process. Drives a `ClientCore` and its connections like the real client library does.
+///
+/// The client has several lanes. Each lane issues one operation at a time.
 final class SimulatedClient {
-  /// An operation that a lane waits for.
+  /// The in-flight operation of a lane.
   struct Pending {
     var call: CallID
     var operation: PlannedOperation
     var start: UInt64
-    /// What was acknowledged to anyone when it began, by group.
+    /// For each group, the highest index acknowledged to any client when the operation started.
     var floors: [UInt64]
-    /// What this client had seen of the key's group when it began.
+    /// For a session read, the highest index of the key's group that this client had seen at the
+    /// start.
     var after: LogIndex
-    /// Of a stale read: how old what it is answered may be.
+    /// For a stale read, the maximum age of the result.
     var maximumAge: TimeAmount?
-    /// Of a session read in an ap keyspace: the version that its client had seen when it began.
+    /// For a session read in an ap keyspace, the latest version that the client had seen at the
+    /// start.
     var seen = Version.zero
-    /// Of a write in an ap keyspace: what its client was shown, and may have superseded.
+    /// For an ap write, the versions that the client had read and that the write may supersede.
     var shown: [Version] = []
-    /// What was known of the key when it began, where it is one of quorums alone.
+    /// The key's acknowledged writes at the start. Set only for ap keys that are always accessed at
+    /// `quorum` or `all`.
     var known: QuorumChecks.Known?
   }
 
   struct Lane {
     var pending: Pending?
-    /// The value last seen of each register, for a cas that has a chance.
+    /// The value last read from each register. A cas expects this value, so that it can succeed.
     var lastSeen: [String: String?] = [:]
   }
 
   let index: Int
   private let endpoint: Int
-  /// The one node that lets it in; `nil`: all do.
+  /// The only node that accepts this client's connections; `nil` if all nodes do.
   private let home: Int?
   private var core: ClientCore
   private var outputs = ClientOutputs()
-  /// Emptied ones, to be used again.
+  /// Cleared output buffers, kept for reuse.
   private var spareOutputs: [ClientOutputs] = []
   var random: SeededRandom
   var lanes: [Lane]
-  /// By peer of the core.
+  /// The network connection to each peer, indexed by the core's `PeerID`.
   private var connections: [Int?] = []
   private var lastCall: UInt64 = 0
-  /// Of its machine: milliseconds.
+  /// How far the wall clock of the client's machine is ahead, in milliseconds.
   private let clockAhead: Int64
-  /// Calls that end its sessions: no lane waits for them.
+  /// In-flight `endSessions` calls. No lane waits for them.
   private var leaving: [CallID] = []
-  /// The wake-up that is scheduled.
+  /// Time of the scheduled wake-up, or `.max` if there is none.
   private var wakeAt: UInt64 = .max
   var seen: SeenByClient
   var quorums = QuorumSession()
@@ -69,7 +73,7 @@ final class SimulatedClient {
     seen = SeenByClient(groups: groups)
   }
 
-  /// The clocks of clients' machines have an exact rate.
+  /// Returns the client's clock readings at `time`. Client clocks have an offset but do not drift.
   private static func now(_ time: UInt64, clockAhead: Int64) -> Now {
     Now(
       instant: Instant(nanoseconds: time + 1_000_000_000),
@@ -79,7 +83,7 @@ final class SimulatedClient {
 
   private func now(_ time: UInt64) -> Now { Self.now(time, clockAhead: clockAhead) }
 
-  /// The number of a lane in histories.
+  /// Returns the process number that identifies a lane in the history.
   func process(lane: Int) -> Int { index * lanes.count + lane }
 
   // MARK: Inputs
@@ -129,7 +133,8 @@ final class SimulatedClient {
       call, operation.call, options: options, now: now(world.time), into: &outputs)
   }
 
-  /// Ends the sessions of the groups where nothing is in flight; the client goes on.
+  /// Ends the client's sessions in all groups that have no request in flight. The client keeps
+  /// running.
   func endSessions(_ world: inout World) {
     lastCall += 1
     leaving.append(CallID(lastCall))
@@ -138,7 +143,7 @@ final class SimulatedClient {
       now: now(world.time), into: &outputs)
   }
 
-  /// Whether the call was one of `endSessions`, which has ended.
+  /// Returns true if `call` was started by `endSessions`, and stops tracking it.
   func hasLeft(_ call: CallID) -> Bool {
     guard let position = leaving.firstIndex(of: call) else { return false }
     leaving.remove(at: position)
@@ -154,7 +159,8 @@ final class SimulatedClient {
     }
   }
 
-  /// A wake-up is due. False where another one has taken its place.
+  /// Ticks the core at a scheduled wake-up. Returns false if another wake-up has superseded this
+  /// one.
   func wake(_ world: inout World) -> Bool {
     guard wakeAt == world.time else { return false }
     wakeAt = .max
@@ -168,7 +174,7 @@ final class SimulatedClient {
     return true
   }
 
-  /// Something arrived. False where the core was given nothing.
+  /// Passes a network event to the core. Returns false if the event was dropped instead.
   func receive(_ arrival: ClientArrival, _ world: inout World) -> Bool {
     let now = now(world.time)
     switch arrival {
@@ -191,7 +197,8 @@ final class SimulatedClient {
     connections.firstIndex(of: connection).map { PeerID(UInt32($0)) }
   }
 
-  /// Whether the core is to see it: nodes send what can be read.
+  /// Reports a violation if a node's HELLO or response cannot be decoded. Returns whether to pass
+  /// the frame to the core.
   private func check(_ frame: Frame, _ world: inout World) -> Bool {
     switch frame.type {
     case .hello where (try? Hello(decoding: frame.payload)) == nil:
@@ -210,8 +217,8 @@ final class SimulatedClient {
 
   // MARK: Outputs
 
-  /// Carries out the next steps that the core asks for. The completions with them are to be looked
-  /// at, and the outputs given back; `nil`: there are none.
+  /// Executes the core's pending steps and returns its outputs, or `nil` if there are none. The
+  /// caller must process the completions and then pass the outputs to `reuse`.
   func carryOutSteps(_ world: inout World) -> ClientOutputs? {
     guard !outputs.isEmpty else { return nil }
     var carried = spareOutputs.popLast() ?? ClientOutputs()
@@ -252,7 +259,7 @@ final class SimulatedClient {
     }
   }
 
-  /// Now and then another command goes out under the number of one.
+  /// For one request in 32, also sends a different command with the same sequence number.
   private func misuse(_ frame: Frame, _ connection: Int, _ world: inout World) {
     guard random.chance(1, in: 32), let payload = Misuse.request(beside: frame.payload) else {
       return
@@ -288,16 +295,16 @@ final class SimulatedClient {
   }
 }
 
-/// What a client has learned from receipts.
+/// The log indexes that a client has learned from its receipts.
 struct SeenByClient {
-  /// By key: the group that serves it.
+  /// The group that serves each key.
   private var groups: [String: GroupID] = [:]
-  /// By group: the newest index.
+  /// The highest index seen in each group.
   private var indexes: [LogIndex]
 
   init(groups: Int) { indexes = Array(repeating: .zero, count: groups) }
 
-  /// The newest index seen of the key's group; `nil` where the group is not known.
+  /// Returns the highest index seen in the key's group, or `nil` if that group is not known yet.
   func index(of key: String) -> LogIndex? { groups[key].map { indexes[Int($0.rawValue)] } }
 
   mutating func add(_ receipt: Receipt, of key: String) {

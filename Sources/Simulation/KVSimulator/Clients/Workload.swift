@@ -5,7 +5,7 @@ import KVCommand
 package import KVSaga
 import KVWire
 
-/// An operation that a client is about to do.
+/// An operation that a client is about to issue.
 struct PlannedOperation: Sendable {
   enum Kind: Sendable {
     case read(Consistency)
@@ -14,25 +14,27 @@ struct PlannedOperation: Sendable {
     case delete
     case add(Int64)
     case append(String)
-    /// Its id is the key.
+    /// Starts a saga. `key` is the saga's ID.
     case saga(SagaPlan)
-    /// Of the saga with that id, if there is one.
+    /// Aborts the saga whose ID is `key`, if it exists.
     case abort
-    /// Of mode cp, beside an ap one. Its name is the key.
+    /// Creates a cp keyspace named `key` in a run whose default keyspace is ap.
     case createKeyspace
   }
 
   var kind: Kind
   var key: String
-  /// Of a write; `nil`: the keyspace's own.
+  /// Consistency level of a write; `nil` uses the keyspace's default.
   var level: Consistency?
-  /// Of a write in an ap keyspace; `nil`: its value stays.
+  /// Time to live of a write in an ap keyspace; `nil` if the value never expires.
   var timeToLive: TimeAmount?
 
-  /// All calls of its key in an ap keyspace ask majorities: it behaves like one copy.
+  /// Whether this ap key is always accessed at `quorum` or `all`, so that it behaves like a single
+  /// copy.
   var isOfQuorums: Bool { key.hasPrefix("r") }
 
-  /// Its answer says that it was begun, and the history of the key nothing.
+  /// Whether this is a saga operation or the keyspace creation for one. These are left out of the
+  /// history, because a saga's response only confirms that it has started.
   var isSaga: Bool {
     switch kind {
     case .saga, .abort, .createKeyspace: true
@@ -40,7 +42,7 @@ struct PlannedOperation: Sendable {
     }
   }
 
-  /// The call, as the client's core takes it.
+  /// The operation in the form that `ClientCore` accepts.
   var call: ClientOperation {
     let key = Bytes(key)
     switch kind {
@@ -63,35 +65,37 @@ struct PlannedOperation: Sendable {
   }
 }
 
-/// What clients do: registers with unique values, counters, and lists of unique elements, on few
-/// keys at a time. The keys change every few seconds, so that each key's history stays short enough
-/// to be judged.
+/// Generates client operations on registers with unique values, counters, and lists of unique
+/// elements.
+///
+/// Only a few keys are in use at a time. The keys change every few seconds, so that the history of
+/// each key stays short enough for the linearizability checker.
 package struct Workload: Sendable {
   package var registers = 4
   package var counters = 1
   package var lists = 1
-  /// Nanoseconds before the next set of keys.
+  /// Time after which the clients switch to a new set of keys, in nanoseconds.
   package var epochLength: UInt64 = 5_000_000_000
-  /// Mean pause of a lane between two operations.
+  /// Mean pause between two operations of a lane, in nanoseconds.
   package var meanPause: UInt64 = 110_000_000
   package var clients = 6
-  /// Stale reads of ten reads.
+  /// Number of reads in ten that are stale reads.
   package var staleOfTen: UInt64 = 1
   package var lanes = 2
-  /// Of twenty operations on an ap keyspace.
+  /// Number of operations in twenty that are deletes, in an ap keyspace.
   package var deletesOfTwenty: UInt64 = 3
-  /// Of twenty operations on a cp keyspace.
+  /// Number of operations in twenty that start or abort a saga.
   package var sagasOfTwenty: UInt64 = 0
-  /// Instead of everything else: these, one after the other, each until it has begun.
+  /// Sagas to run in order instead of the random workload. Each is retried until it has started.
   package var script: [SagaPlan]?
   private var nextValue: UInt64 = 0
 
   package init() {}
 
-  /// After each element of a list.
+  /// Terminates each element in a list value.
   static let separator = ";"
 
-  /// What a key is, by its first letter.
+  /// Returns the checker's model for a key, which the key's first letter determines.
   static func model(of key: String) -> LinearizabilityChecker.Model {
     switch key.utf8.first {
     case UInt8(ascii: "c"): .counter
@@ -100,7 +104,7 @@ package struct Workload: Sendable {
     }
   }
 
-  /// What a read of a key found, as histories have it.
+  /// Converts the value that a read returned into its representation in the history.
   static func historyValue(_ text: String?, of key: String) -> HistoryValue? {
     guard model(of: key) == .list else { return text.map { .text($0) } }
     return .list((text ?? "").split(separator: separator).map { .text(String($0)) })
@@ -110,9 +114,11 @@ package struct Workload: Sendable {
     random.below(2 * meanPause)
   }
 
-  /// The next operation on an ap keyspace: registers that are read and written at `quorum` or `all`
-  /// (letter r), and such that are at other levels too (letter o). A few of them are asked for
-  /// rarely, and all the time: the stable time passes what they hold before it is written again.
+  /// Returns the next operation for an ap keyspace.
+  ///
+  /// Keys that start with "r" are always accessed at `quorum` or `all`. Keys that start with "o"
+  /// are also accessed at weaker levels. A few cold keys are accessed rarely but throughout the
+  /// run, so that the stable time passes their values before they are written again.
   mutating func nextOfQuorums(time: UInt64, random: inout SeededRandom) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
       return sagaOfQuorums(time: time, &random)
@@ -131,7 +137,8 @@ package struct Workload: Sendable {
       return PlannedOperation(kind: .read(isSession ? .session : level), key: key)
     case 8..<(20 - deletesOfTwenty):
       let value = unique()
-      // One write in six of all. Histories have no word for the end of a value.
+      // One write in six gets a time to live. Strict keys never do, because a history cannot
+      // express expiry.
       let isShort = !isStrict && nextValue % 3 == 0
       return PlannedOperation(
         kind: .write(value), key: key, level: level,
@@ -140,7 +147,8 @@ package struct Workload: Sendable {
     }
   }
 
-  /// A transfer in a cp keyspace, which has to be there, and then a write in the ap one.
+  /// Returns a saga that makes a transfer in a cp keyspace and then writes to the ap keyspace.
+  /// Occasionally returns the creation of that cp keyspace instead, because the saga needs it.
   private mutating func sagaOfQuorums(
     time: UInt64, _ random: inout SeededRandom
   ) -> PlannedOperation {
@@ -157,9 +165,9 @@ package struct Workload: Sendable {
     return PlannedOperation(kind: .saga(plan), key: id)
   }
 
-  /// The first one that is made.
+  /// ID of the cp keyspace that holds the accounts. It is the first keyspace that clients create.
   private static let keyspaceOfAccounts = KeyspaceID(KeyspaceID.default.rawValue + 1)
-  /// Keys of an ap keyspace that a saga writes once.
+  /// Prefix of the ap keys that sagas write. Each such key is written once.
   static let note = "note "
 
   private static let coldRegisters: UInt64 = 8
@@ -170,13 +178,13 @@ package struct Workload: Sendable {
 
   var hasSagas: Bool { sagasOfTwenty > 0 || script != nil }
 
-  /// `nil`: the script has ended.
+  /// Returns the current saga of the script, or `nil` if all have started.
   mutating func nextOfScript() -> PlannedOperation? {
     guard let plan = script?.first else { return nil }
     return PlannedOperation(kind: .saga(plan), key: plan.title)
   }
 
-  /// A saga of the script has begun.
+  /// Advances the script if `operation` started its current saga.
   mutating func began(_ operation: PlannedOperation) {
     guard case .saga(let plan) = operation.kind, script?.first == plan else { return }
     script?.removeFirst()
@@ -205,7 +213,7 @@ package struct Workload: Sendable {
     return PlannedOperation(kind: kind, key: key)
   }
 
-  /// The next operation of a counter or, above those, of a list.
+  /// Returns an operation on counter `number`, or on a list if `number` is `counters` or higher.
   private mutating func nextOfMany(
     _ number: Int, _ epoch: UInt64, _ random: inout SeededRandom
   ) -> PlannedOperation {
@@ -214,7 +222,7 @@ package struct Workload: Sendable {
     guard random.chance(3, in: 5) else {
       return PlannedOperation(kind: .read(level(&random)), key: key)
     }
-    // Sums and elements of different lengths.
+    // Vary the size, so that sums and list elements differ in length.
     let size = Int(random.below(3))
     return PlannedOperation(
       kind: isCounter
@@ -222,8 +230,8 @@ package struct Workload: Sendable {
       key: key)
   }
 
-  /// Between few accounts, so that sagas meet. Only sagas change them, and all by additions: what
-  /// they must have at the end follows from those that are completed.
+  /// Returns a transfer between a few accounts, so that sagas conflict. Only sagas change the
+  /// accounts, and only by additions, so the final balances follow from the completed sagas.
   private func transfer(time: UInt64, _ random: inout SeededRandom) -> SagaPlan {
     var accounts = Array((0..<5).shuffled(using: &random).prefix(2 + Int(random.below(2))))
     if random.chance(1, in: 4) { accounts.append(accounts[0]) }
@@ -234,7 +242,7 @@ package struct Workload: Sendable {
       let isLast = at == accounts.count - 1
       let delta = isLast ? 0 - sum : Int64(random.below(21)) - 10
       sum += delta
-      // What comes after the pivot may only touch what was touched before it.
+      // Steps after the pivot may only touch keys that were touched before it.
       var step = SagaOperation(
         .default, Bytes("\(Self.account)\(account)"),
         .add(delta: delta, minimum: -15, maximum: 15),
@@ -248,14 +256,14 @@ package struct Workload: Sendable {
       steps.append(step)
     }
     return SagaPlan(
-      // The clocks of nodes may be behind.
+      // Backdate the creation time by one second, because node clocks may be behind.
       createdMilliseconds: SimulatedClock.wallStart + time / 1_000_000 - 1000, title: "transfer",
       steps: steps)
   }
 
   static let account = "account "
 
-  /// Now and then somebody gives up a saga that was started a moment ago.
+  /// With probability 1/12, returns an abort of a recently started saga.
   private mutating func abortOfLast(_ random: inout SeededRandom) -> PlannedOperation? {
     guard nextValue > 0, random.chance(1, in: 12) else { return nil }
     return PlannedOperation(kind: .abort, key: "v\(nextValue - random.below(min(nextValue, 3)))")
@@ -276,7 +284,7 @@ package struct Workload: Sendable {
     }
   }
 
-  /// Every key of an ap keyspace used up to `time`.
+  /// Returns every ap key that the workload can have used up to `time`.
   func quorumKeys(until time: UInt64) -> [String] {
     (0..<Self.coldRegisters).map { Self.quorumKey($0, epoch: nil) }
       + (0...(time / epochLength)).flatMap { epoch in
@@ -284,7 +292,7 @@ package struct Workload: Sendable {
       }
   }
 
-  /// Every key used up to `time`.
+  /// Returns every cp key that the workload can have used up to `time`.
   func keys(until time: UInt64) -> [String] {
     if script != nil { return [] }
     var keys: [String] = []

@@ -1,5 +1,5 @@
-/// What is due when: a binary heap ordered by (time, order of scheduling), so that the order of
-/// events depends on nothing but the seed.
+/// A priority queue of timed events. It is a binary heap ordered by time and then by insertion
+/// order, so the order of events is deterministic.
 package struct EventQueue<Event> {
   private struct Node {
     var time: UInt64
@@ -8,7 +8,7 @@ package struct EventQueue<Event> {
   }
 
   private var heap: [Node] = []
-  /// Payloads stay where they are while their places in the heap move.
+  /// Event payloads, stored outside the heap so that sifting does not move them.
   private var slots: [Event?] = []
   private var freeSlots: [Int] = []
   private var nextSequence: UInt64 = 0
@@ -17,10 +17,10 @@ package struct EventQueue<Event> {
 
   package var isEmpty: Bool { heap.isEmpty }
   package var count: Int { heap.count }
-  /// Nanoseconds of the first event.
+  /// Time of the earliest event, in nanoseconds.
   package var nextTime: UInt64? { heap.first?.time }
 
-  /// Schedules `event` for `time`, after what is scheduled for that time already.
+  /// Schedules `event` for `time`, after any events already scheduled for that time.
   package mutating func schedule(_ event: Event, at time: UInt64) {
     let slot: Int
     if let free = freeSlots.popLast() {
@@ -35,7 +35,7 @@ package struct EventQueue<Event> {
     siftUp(heap.count - 1)
   }
 
-  /// Takes the first event.
+  /// Removes and returns the earliest event.
   package mutating func popFirst() -> (time: UInt64, event: Event)? {
     guard let first = heap.first, let last = heap.popLast() else { return nil }
     if !heap.isEmpty {

@@ -1,4 +1,5 @@
-/// Simulated time, and what is due when: the only clock of a run.
+/// The simulated time, in nanoseconds, and the queue of future events. This is a run's only source
+/// of time.
 struct Scheduler {
   private(set) var time: UInt64 = 0
   private var queue = EventQueue<SimulationEvent>()
@@ -7,7 +8,8 @@ struct Scheduler {
     queue.schedule(event, at: time)
   }
 
-  /// The next event that is due by `end`, at whose time it is now; `nil` where none is.
+  /// Removes the next event that is due by `end` and advances the time to it. Returns `nil` if no
+  /// event is due.
   mutating func next(until end: UInt64) -> SimulationEvent? {
     guard let next = queue.nextTime, next <= end, let (due, event) = queue.popFirst() else {
       return nil
@@ -16,6 +18,6 @@ struct Scheduler {
     return event
   }
 
-  /// Nothing more is due before `end`.
+  /// Advances the time to `end`. No event may be due before then.
   mutating func advance(to end: UInt64) { time = max(time, end) }
 }

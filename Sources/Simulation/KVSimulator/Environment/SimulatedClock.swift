@@ -1,9 +1,8 @@
 import KVBase
 
-/// A machine's clocks: a monotonic one that runs at a rate of its own, and a wall clock that may
-/// jump.
+/// A machine's clocks: a monotonic clock that may drift, and a wall clock that may jump.
 struct SimulatedClock: Sendable {
-  /// Milliseconds since 1970 at the beginning of every run.
+  /// The wall clock time at the start of every run, in milliseconds since 1970.
   static let wallStart: UInt64 = 1_700_000_000_000
 
   private var anchorTrue: UInt64 = 0

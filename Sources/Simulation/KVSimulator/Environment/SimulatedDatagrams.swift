@@ -1,12 +1,13 @@
 import KVBase
 
-/// How datagrams fare on the network's links. They have chances of their own, so that they change
-/// nothing of how connections do.
+/// Decides the loss and delay of datagrams. It has its own random generator, so that datagrams do
+/// not change the random choices made for connections.
 struct SimulatedDatagrams {
   private var random = SeededRandom(seed: 1)
 
-  /// When one that is sent now arrives; `nil`: it gets lost. Nothing holds it: it is lost where its
-  /// way is blocked, and else one in a hundred is.
+  /// Returns the arrival time of a datagram sent at `time`, or `nil` if it is lost. Datagrams are
+  /// never buffered: a blocked link drops all of them, and any other link drops 1% plus its own
+  /// loss rate.
   mutating func arrival(over link: SimulatedNetwork.Link, time: UInt64) -> UInt64? {
     guard link.blocks == 0, !random.chance(10 + link.lossPerMille, in: 1000) else { return nil }
     return time + 40_000 + random.below(200_000 + UInt64(link.slowness) * 500_000)

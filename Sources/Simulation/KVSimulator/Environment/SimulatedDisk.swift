@@ -1,30 +1,31 @@
 import KVBase
 
-/// What the disks did, so that a run can prove that its faults bit.
+/// Disk activity counters, which show whether the injected faults took effect.
 package struct DiskCounts: Sendable, Hashable {
   package var syncs: UInt64 = 0
   package var slowSyncs: UInt64 = 0
   package var failedSyncs: UInt64 = 0
   package var flushes: UInt64 = 0
-  /// Crashes that found log batches which were not durable, and what became of them.
+  /// Number of power losses that destroyed unsynced log data. `batchesKept` counts those in which
+  /// all unsynced data survived.
   package var batchesLost: UInt64 = 0
   package var batchesKept: UInt64 = 0
   package var bytesLost: UInt64 = 0
   package var stateBatchesLost: UInt64 = 0
 }
 
-/// How long a node's disk takes.
+/// Models the latency and the faults of a node's disk.
 struct SimulatedDisk {
   var random: SeededRandom
-  /// 1: healthy.
+  /// Latency multiplier; 1 is a healthy disk.
   var slowness: UInt64 = 1
-  /// What else the device has to write comes before each sync, and takes this long.
+  /// Delay before each sync, which models other writes queued on the device.
   var queueNanoseconds: UInt64 = 0
-  /// Until when nothing ends.
+  /// No disk operation completes before this time.
   var stuckUntil: UInt64 = 0
-  /// The next sync fails.
+  /// Whether the next sync fails.
   var failsNextSync = false
-  /// The state store has more to write than it can: it is under pressure.
+  /// Whether the state store is behind with its writes and reports backpressure.
   var isStoreBehind = false
   var counts = DiskCounts()
 
@@ -32,7 +33,7 @@ struct SimulatedDisk {
     self.random = random
   }
 
-  /// When a sync that begins now ends.
+  /// Returns the completion time of a sync that starts at `time`.
   mutating func syncEnds(_ time: UInt64) -> UInt64 {
     counts.syncs += 1
     let draw = random.next()
@@ -47,7 +48,7 @@ struct SimulatedDisk {
     return max(time, stuckUntil) + (500_000 + random.below(5_000_000)) * slowness
   }
 
-  /// When a read that needs the file ends.
+  /// Returns the completion time of a file read that starts at `time`.
   mutating func readEnds(_ time: UInt64) -> UInt64 {
     max(time, stuckUntil) + (50_000 + random.below(500_000)) * slowness
   }

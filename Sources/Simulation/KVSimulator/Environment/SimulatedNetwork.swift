@@ -1,14 +1,14 @@
 import KVBase
 import KVWire
 
-/// What travels on a connection, in order.
+/// An item sent over a connection. Items are delivered in order.
 enum SimulatedItem: Sendable {
-  /// The transport is being opened.
+  /// A request to open the connection.
   case dial
-  /// It was accepted.
+  /// The acceptor's reply to `dial`.
   case accepted
   case frame(Frame)
-  /// The sender has closed it after everything else that it sent.
+  /// The sender closed the connection after all items before this one.
   case end
 
   var payload: Bytes {
@@ -16,7 +16,7 @@ enum SimulatedItem: Sendable {
   }
 }
 
-/// What the network did, so that a run can prove that its faults bit.
+/// Network activity counters, which show whether the injected faults took effect.
 package struct NetworkCounts: Sendable, Hashable {
   package var sent: UInt64 = 0
   package var delivered: UInt64 = 0
@@ -27,30 +27,30 @@ package struct NetworkCounts: Sendable, Hashable {
   package var lostWithConnection: UInt64 = 0
   package var delayed: UInt64 = 0
   package var connectionsBroken: UInt64 = 0
-  /// Connections of whose end a side did not learn, and what was sent on them since.
+  /// Connections that became half-open. `lostHalfOpen` counts the items sent on them afterwards.
   package var halfOpened: UInt64 = 0
   package var lostHalfOpen: UInt64 = 0
 }
 
-/// Connections between endpoints (nodes first, then clients) over directed links that can be
-/// blocked, slow, or unruly.
+/// Simulates connections between endpoints (nodes first, then clients) over directed links. A link
+/// can be blocked, slow or unreliable.
 ///
-/// A connection is like TCP: in order, and whole until it breaks. A blocked direction holds what is
-/// sent; it is delivered in a burst when the block ends, unless the connection broke before. On an
-/// unruly link frames between nodes are lost, doubled and reordered one by one, which is more than
-/// a connection does, and no more than the cores must bear.
+/// A connection is like TCP: it delivers everything in order until it breaks. A blocked link
+/// buffers items and delivers them in a burst when it is unblocked, unless the connection broke
+/// first. An unreliable link loses, duplicates and reorders individual frames between nodes. TCP
+/// never does that, but the cores must tolerate it.
 ///
-/// A connection is *half open* when it has ended and a side does not know: what that side sends is
-/// lost, and no end ever arrives. Something on the way has forgotten it, or the other machine lost
-/// its power; then whoever sends after it is back is told by a reset.
+/// A connection is *half-open* if it has ended and one side does not know. Data from that side is
+/// lost, and no close ever arrives. This models a middlebox that dropped the connection or a peer
+/// that lost power. Once such a peer is back, it replies to the next frame with a reset.
 struct SimulatedNetwork {
   struct Link {
     var blocks = 0
     var slowness = 0
-    /// What was held back on it, and what it was slow for.
+    /// Number of items buffered while the link was blocked; `delayed` counts those sent while slow.
     var held: UInt64 = 0
     var delayed: UInt64 = 0
-    /// Of a thousand frames.
+    /// Probabilities per frame, in thousandths.
     var lossPerMille: UInt64 = 0
     var duplicatePerMille: UInt64 = 0
     var reorderPerMille: UInt64 = 0
@@ -59,9 +59,9 @@ struct SimulatedNetwork {
 
   enum Event: Sendable {
     case arrive(connection: Int, toOpener: Bool, SimulatedItem)
-    /// One side learns that the connection is gone.
+    /// Notifies one side that the connection has ended.
     case gone(connection: Int, toOpener: Bool, refused: Bool)
-    /// What was held has waited too long.
+    /// Items buffered on a blocked link have timed out.
     case stalled(connection: Int)
   }
 
@@ -69,17 +69,17 @@ struct SimulatedNetwork {
     var opener: Int
     var acceptor: Int
     var isOpen = true
-    /// The other side has answered the attempt to open it.
+    /// Whether the acceptor has accepted the connection.
     var isAccepted = false
     var isStallScheduled = false
-    /// Whether a block holds frames; they stand in `held`.
+    /// Whether a blocked link has buffered items of this connection in `held`.
     var holds = false
-    /// A side that has closed it, and waits only for what it sent to arrive.
+    /// Whether that side has closed the connection while its last items are still in flight.
     var hasOpenerLeft = false
     var hasAcceptorLeft = false
-    /// It has ended, and a side does not know.
+    /// Whether the connection has ended without one side knowing.
     var isHalfOpen = false
-    /// The machine that lost its power is back: it answers a frame of this connection by a reset.
+    /// Whether the machine that lost power is back and will reply to the next frame with a reset.
     var isAnsweredByReset = false
   }
 
@@ -87,20 +87,20 @@ struct SimulatedNetwork {
   private let latenessNanoseconds: UInt64
   private(set) var links: [Link]
   private(set) var connections: [Connection] = []
-  /// By connection and direction (2 × id, + 1 towards the opener): when the last frame arrives, and
-  /// what a block holds back.
+  /// Arrival time of the last item in each direction. This array and `held`, the items buffered by
+  /// a blocked link, are indexed by 2 × connection ID, plus 1 toward the opener.
   private var lastArrival: [UInt64] = []
   private var held: [[SimulatedItem]] = []
-  /// Open ones, in order of opening: what a fault walks through.
+  /// IDs of the open connections, in the order of opening. Faults iterate over this list.
   private var open: [Int] = []
-  /// By endpoint: connections that are half open since it lost its power.
+  /// For each endpoint, the connections that became half-open when it lost power.
   private var forgotten: [[Int]]
   var random: SeededRandom
-  /// What the caller must schedule.
+  /// New events, which the caller must move into the scheduler.
   var scheduled: [(time: UInt64, event: Event)] = []
   private(set) var counts = NetworkCounts()
 
-  /// `latenessNanoseconds`: of what an unruly link lets others overtake.
+  /// `latenessNanoseconds` is the maximum extra delay of a reordered or duplicated frame.
   init(endpoints: Int, latenessNanoseconds: UInt64 = 50_000_000, random: SeededRandom) {
     self.endpoints = endpoints
     self.latenessNanoseconds = latenessNanoseconds
@@ -113,7 +113,7 @@ struct SimulatedNetwork {
 
   private func at(_ from: Int, _ to: Int) -> Int { from * endpoints + to }
 
-  /// What was held back on a link, and sent over it while it was slow, so far.
+  /// Returns how many items the link has buffered while blocked, and carried while slow.
   func effects(from: Int, to: Int) -> (held: UInt64, delayed: UInt64) {
     (links[at(from, to)].held, links[at(from, to)].delayed)
   }
@@ -162,7 +162,7 @@ struct SimulatedNetwork {
 
   // MARK: Connections
 
-  /// Begins to open a connection.
+  /// Starts opening a connection and returns its ID.
   mutating func open(from opener: Int, to acceptor: Int, time: UInt64) -> Int {
     let id = connections.count
     connections.append(Connection(opener: opener, acceptor: acceptor))
@@ -173,7 +173,8 @@ struct SimulatedNetwork {
     return id
   }
 
-  /// One side closes it, after everything that it has sent; the other side learns of it then.
+  /// Closes one side gracefully. The other side is notified after it has received all earlier
+  /// items.
   mutating func closeWhenSent(_ id: Int, byOpener: Bool, time: UInt64) {
     guard connections[id].isOpen else { return }
     send(id, toOpener: !byOpener, .end, time: time)
@@ -236,7 +237,7 @@ struct SimulatedNetwork {
   private mutating func delay(_ link: Link) -> UInt64 {
     let draw = random.next()
     var delay = 40_000 + draw & 0x3_FFFF
-    // One frame of 256 is late.
+    // One frame in 256 gets an extra delay.
     if (draw >> 32) & 0xFF == 0 { delay += 1_000_000 + (draw >> 40) & 0x7F_FFFF }
     if link.slowness > 0 {
       counts.delayed += 1
@@ -276,7 +277,8 @@ struct SimulatedNetwork {
     transmit(id, toOpener: toOpener, item, time: time)
   }
 
-  /// Whether what arrives is still expected.
+  /// Counts an arriving item. Returns false if its receiver or the network has closed the
+  /// connection.
   mutating func delivers(_ id: Int, toOpener: Bool) -> Bool {
     guard connections[id].isOpen, !hasLeft(id, opener: toOpener) else {
       counts.lostWithConnection += 1
@@ -290,8 +292,8 @@ struct SimulatedNetwork {
     opener ? connections[id].hasOpenerLeft : connections[id].hasAcceptorLeft
   }
 
-  /// Ends a connection. Who closed it knows; `toOpener` and `toAcceptor` say who must be told, and
-  /// whether by the network (which a block keeps back) or by its own time-outs.
+  /// Ends a connection at once. `notifyOpener` and `notifyAcceptor` select the sides that must be
+  /// notified. A notification over a blocked link arrives late, as if by a timeout.
   mutating func close(
     _ id: Int, tellOpener: Bool, tellAcceptor: Bool, refused: Bool = false, time: UInt64
   ) {
@@ -308,14 +310,15 @@ struct SimulatedNetwork {
       guard !hasLeft(id, opener: toOpener) else { continue }
       let (from, to) = Self.ends(connections[id], toOpener: toOpener)
       var delay = delay(links[at(from, to)])
-      // The end of a connection does not cross a block: keep-alive finds out.
+      // A close cannot cross a blocked link, so the other side only notices through keep-alive.
       if isBlocked(from: from, to: to) { delay += 500_000_000 + random.below(1_000_000_000) }
       scheduled.append(
         (time + delay, .gone(connection: id, toOpener: toOpener, refused: refused)))
     }
   }
 
-  /// What was held has waited long enough: the connection breaks, unless the block has ended.
+  /// Breaks a connection whose buffered items have timed out, unless the link was unblocked
+  /// meanwhile.
   mutating func stalled(_ id: Int, time: UInt64) {
     connections[id].isStallScheduled = false
     guard connections[id].holds else { return }
@@ -323,7 +326,7 @@ struct SimulatedNetwork {
     close(id, tellOpener: true, tellAcceptor: true, time: time)
   }
 
-  /// Breaks every connection that `isChosen`; both sides learn of it.
+  /// Breaks the connections selected by `isChosen` and notifies both sides. Returns their number.
   mutating func breakConnections(
     time: UInt64, where isChosen: (_ opener: Int, _ acceptor: Int) -> Bool
   ) -> Int {
@@ -335,7 +338,7 @@ struct SimulatedNetwork {
     return chosen.count
   }
 
-  /// Ends every connection that `isChosen` in such a way that at most one side learns of it.
+  /// Ends the connections selected by `isChosen`, notifying at most one side. Returns their number.
   mutating func halfOpenConnections(
     time: UInt64, where isChosen: (_ opener: Int, _ acceptor: Int) -> Bool
   ) -> Int {
@@ -356,7 +359,7 @@ struct SimulatedNetwork {
     close(id, tellOpener: tellOpener, tellAcceptor: tellAcceptor, time: time)
   }
 
-  /// Whether a connection that `opener` has opened to `acceptor` is open.
+  /// Whether an established connection from `opener` to `acceptor` exists.
   func isConnected(from opener: Int, to acceptor: Int) -> Bool {
     open.contains {
       connections[$0].opener == opener && connections[$0].acceptor == acceptor
@@ -365,9 +368,8 @@ struct SimulatedNetwork {
     }
   }
 
-  /// Ends all connections of an endpoint whose process ended. With its power the machine falls
-  /// silent: about half of its connections become half open, and the end of the others is noticed
-  /// after a while.
+  /// Ends all connections of an endpoint whose process has died. After a power loss, about half of
+  /// them become half-open, and the peers of the others notice only after a delay.
   mutating func endpointDied(_ endpoint: Int, losesPower: Bool, time: UInt64) {
     let chosen = open.filter {
       connections[$0].opener == endpoint || connections[$0].acceptor == endpoint
@@ -384,7 +386,8 @@ struct SimulatedNetwork {
     }
   }
 
-  /// The machine has its power again, and knows none of the connections that it had before.
+  /// Restores an endpoint's power. It will reset the connections that the power loss left
+  /// half-open.
   mutating func endpointIsBack(_ endpoint: Int) {
     for id in forgotten[endpoint] { connections[id].isAnsweredByReset = true }
     forgotten[endpoint] = []

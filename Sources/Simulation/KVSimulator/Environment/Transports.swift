@@ -2,7 +2,7 @@ import KVBase
 import KVNodeCore
 import KVWire
 
-/// What the network brings to an endpoint.
+/// An input that the network delivers to a node or a client.
 enum Arrival {
   case node(Int, NodeInput)
   case client(Int, ClientArrival)
@@ -14,24 +14,24 @@ enum ClientArrival {
   case closed(connection: Int, isRefused: Bool)
 }
 
-/// Transports between endpoints: which machine answers, and what nodes and the network call a
-/// connection. What is said on them, and when they are opened again, is decided by the cores'
-/// links.
+/// Connects the cores to `SimulatedNetwork`. It tracks which machine listens at each address and
+/// translates between the cores' connection IDs and the network's. The cores' links decide which
+/// frames to send and when to reconnect.
 ///
-/// An accepted transport has the network's number as its name in a core; one that a node has opened
-/// is named by its core.
+/// A core identifies an accepted connection by the network's ID, and a connection that it dialed by
+/// an ID of its own.
 struct Transports {
   private struct Machine {
     var isRunning = false
-    /// Without it, nobody answers an attempt to connect.
+    /// A machine without power does not respond to connection attempts.
     var hasPower = true
-    /// The transports that the node has opened, as its core and as the network name them.
+    /// The connections that the node has dialed, each with the core's ID and the network's ID.
     var dialed: [(core: ConnectionID, network: Int)] = []
   }
 
   var network: SimulatedNetwork
   private var machines: [Machine]
-  /// By node, oldest first.
+  /// Every address that each node has had, oldest first.
   private var addresses: [[String]]
   private var dials: DialChecks
   private(set) var framesWithoutConnection: UInt64 = 0
@@ -46,13 +46,15 @@ struct Transports {
 
   static func address(of node: Int) -> String { "127.0.0.1:\(7401 + node)" }
 
-  /// The node that has this address, or had it. Clients reach a node by any of them.
+  /// Returns the node that has or once had `address`. Clients can reach a node at any of its
+  /// addresses.
   func node(at address: String) -> Int? { addresses.firstIndex { $0.contains(address) } }
 
-  /// Other nodes reach a node at its latest address only.
+  /// Whether `address` is the node's current address. Other nodes can reach it only at that
+  /// address.
   func listens(_ node: Int, at address: String) -> Bool { addresses[node].last == address }
 
-  /// Gives a node an address that nobody had before.
+  /// Moves a node to an address that was never used before, and returns that address.
   mutating func changeAddress(of node: Int) -> String {
     let address = "127.0.0.\(addresses[node].count + 1):\(7401 + node)"
     addresses[node].append(address)
@@ -80,9 +82,10 @@ struct Transports {
     network.endpointDied(node, losesPower: losesPower, time: time)
   }
 
-  // MARK: Orders
+  // MARK: Commands from the cores
 
-  /// What is wrong with one more dial; `nil` where nothing is.
+  /// Records a dial. Returns a description of the violation if the link failed to back off,
+  /// otherwise `nil`.
   mutating func countDial(from opener: Int, to acceptor: Int, time: UInt64) -> String? {
     dials.dialed(from: opener, to: acceptor, time: time).map {
       "\(name(opener)) dials \(name(acceptor)) \($0)"
@@ -123,7 +126,8 @@ struct Transports {
     return (Int(connection.rawValue), false)
   }
 
-  /// The node's core hears no more of a transport.
+  /// Looks up a connection that the core is closing and forgets it, so that the core gets no more
+  /// events for it.
   private mutating func release(
     _ connection: ConnectionID, of node: Int
   ) -> (network: Int, isOpener: Bool)? {
@@ -132,7 +136,7 @@ struct Transports {
     return found
   }
 
-  // MARK: What arrives
+  // MARK: Delivery
 
   mutating func arrival(
     of event: SimulatedNetwork.Event, time: UInt64, _ observer: inout Observer
@@ -170,7 +174,7 @@ struct Transports {
       }
     }
     guard machines[to].isRunning else {
-      // A machine without power does not answer; one whose process ended refuses.
+      // A powered machine without a process refuses the connection; one without power stays silent.
       if machines[to].hasPower {
         network.close(id, tellOpener: true, tellAcceptor: false, refused: true, time: time)
       }
@@ -187,7 +191,7 @@ struct Transports {
     }
   }
 
-  /// What the node's core calls a connection; `nil` where it has given it up.
+  /// Returns the core's ID for a network connection, or `nil` if the core has already closed it.
   private func coreName(of id: Int, toOpener: Bool, at node: Int) -> ConnectionID? {
     guard toOpener else { return ConnectionID(UInt64(id)) }
     return machines[node].dialed.first { $0.network == id }?.core

@@ -2,7 +2,7 @@ import KVBase
 import KVNodeCore
 import KVWire
 
-/// Copies of a node's data directory, as they were just before and just after its starts.
+/// Copies of a node's data directory, taken just before and just after its most recent starts.
 struct DirectoryCopies {
   struct Copy {
     var recovery: NodeRecovery
@@ -13,15 +13,15 @@ struct DirectoryCopies {
   private static let limit = 4
 
   private(set) var taken: [Copy] = []
-  /// What the node starts on instead of its own directory.
+  /// The copy that the node starts on instead of its own directory, if any.
   var restored: Copy?
   var isRefused = false
 
   mutating func add(_ copy: Copy) { taken = (taken + [copy]).suffix(Self.limit) }
 }
 
-/// A node that runs on an older copy. Its core and its links are the real ones; what it asks of its
-/// disk is dropped, since nothing of it may ever reach another node.
+/// Runs a node on a rolled-back data directory. The node's core and links are the real ones. Its
+/// disk requests are dropped, because nothing that depends on them may ever reach another node.
 extension SimulatedNode {
   func recordStart(_ recovery: NodeRecovery, _ options: SimulationOptions) {
     guard options.comparesStarts else { return }
@@ -30,8 +30,11 @@ extension SimulatedNode {
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
   }
 
-  /// The node stops, and will start on a copy, where all others durably know of something later:
-  /// less is not promised to be recognized. Whether there is such a copy.
+  /// Stops the node and arranges for it to restart on an older copy. Returns false if no copy
+  /// qualifies or a node is already running on one.
+  ///
+  /// A copy qualifies only if every other node has durably recorded a later start or log position,
+  /// because only then is rollback detection guaranteed.
   func restoreCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
@@ -48,7 +51,7 @@ extension SimulatedNode {
     return true
   }
 
-  /// False where the node has its own directory.
+  /// Starts the node on its restored copy. Returns false if the node has its own directory.
   func startCopy(_ world: inout World) -> Bool {
     guard var copy = copies.restored else { return false }
     copy.configuration.history.starts.begin(nonce: UInt64(process.life), logEnd: copy.logEnd)
@@ -62,7 +65,8 @@ extension SimulatedNode {
     return true
   }
 
-  /// False: the core is given nothing in return.
+  /// Executes the outputs of a node that runs on a copy. Always returns false, because the core
+  /// gets no input in return.
   func carryOutOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
     if !carried.peerFrames.isEmpty {
       world.violate(.admission, "\(id) runs on an older copy, and takes part in the cluster")
@@ -77,9 +81,9 @@ extension SimulatedNode {
     return false
   }
 
-  /// The node gets its own directory back. Whether the copy had been refused.
+  /// Gives the node its own directory back. Returns whether its peers had refused the copy.
   func removeCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
-    // Nonces are the numbers of lives: higher ones are the copy's.
+    // A start's nonce is the process's `life` number, so any higher nonce belongs to the copy.
     let own = configuration.history.starts.latest.last?.nonce ?? 0
     for other in nodes {
       let history = other.process.core?.history ?? other.configuration.history
@@ -95,7 +99,8 @@ extension SimulatedNode {
     return true
   }
 
-  /// The files beside log and state.
+  /// Saves the gossip incarnation number and the start history, which are stored outside the log
+  /// and the state.
   func saveFiles(_ carried: NodeOutputs, _ world: inout World) {
     if let number = carried.announcement {
       configuration.announcement = number
@@ -110,7 +115,8 @@ extension SimulatedNode {
 }
 
 extension SimulationProfile {
-  /// The same workload, while nodes start on older copies of their directories and others restart.
+  /// Returns a profile with the same workload in which nodes restart on older copies of their data
+  /// directories while other nodes crash and restart.
   func restoring(as name: String) -> SimulationProfile {
     var profile = self
     profile.name = name

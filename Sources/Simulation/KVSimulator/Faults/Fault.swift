@@ -1,23 +1,25 @@
-/// What can go wrong, with all that is needed to do it again. Nodes are counted from 0.
+/// A fault to inject, with all parameters needed to reproduce it. Nodes are numbered from 0.
 package enum Fault: Hashable, Sendable {
-  /// These nodes, and the clients on their side, against the rest.
+  /// A network partition that separates the nodes in `minority` and the given clients from the
+  /// rest.
   case halves(minority: [Int], clients: [Int], resets: Bool)
   case isolate(node: Int, resets: Bool)
-  /// Whoever leads the group when it begins.
+  /// Isolates the node that leads `group` when the fault starts.
   case isolateLeader(group: Int, resets: Bool)
   case oneWay(from: Int, to: Int)
-  /// The leader is heard, and hears nothing; or the other way round.
+  /// The leader can send to other nodes but receives nothing from them. `muteLeader` is the
+  /// reverse.
   case deafLeader(group: Int)
   case muteLeader(group: Int)
-  /// While it lasts, whoever begins to lead is not heard any more: at once, or from the moment of
+  /// Blocks the messages from each newly elected leader to other nodes, either immediately or from
   /// its first commit on.
   case muteNewLeaders(longestMilliseconds: UInt64)
   case flapping(a: Int, b: Int, periodMilliseconds: UInt64)
-  /// Frames between nodes get lost, doubled and reordered, each so often of a thousand.
+  /// Frames between nodes are lost, duplicated and reordered. The rates are per thousand frames.
   case unruly(loss: UInt64, duplicate: UInt64, reorder: UInt64)
   case slowLinks(node: Int, milliseconds: Int)
   case breakConnections(ofThousand: UInt64)
-  /// So many of a thousand connections end, and at most one side of each learns of it.
+  /// The given share of connections ends, and at most one side of each is notified.
   case halfOpen(ofThousand: UInt64)
   case crash(node: Int, losesPower: Bool)
   case crashLeader(group: Int, losesPower: Bool)
@@ -29,17 +31,19 @@ package enum Fault: Hashable, Sendable {
   case slowDisk(node: Int, factor: UInt64)
   case stuckDisk(node: Int)
   case failedSync(node: Int)
-  /// The state store can't keep up, and nothing is applied on the node.
+  /// The node's state store reports backpressure, so the node applies no entries.
   case storePressure(node: Int)
-  /// A node stops and starts with an empty disk: it is refused, until a person gives it its own.
+  /// The node restarts with an empty disk. Its peers must refuse it until its own disk is put back.
   case wipe(node: Int)
-  /// The same with an older copy of its data directory.
+  /// The node restarts on an older copy of its data directory. Its peers must refuse it.
   case restore(node: Int)
-  /// Within the drift bound where the profile says so.
+  /// Changes the rate of the node's clock. The profile decides whether the rate stays within the
+  /// drift bound.
   case clockRate(node: Int, partsPerMillion: Int64)
   case wallJump(node: Int, milliseconds: Int64)
 
-  /// The nodes that the plan names; a leader is found, and a majority drawn, when it begins.
+  /// The target nodes that are fixed in the plan. Leaders and majorities are only chosen when the
+  /// fault starts.
   var nodes: [Int] {
     switch self {
     case .halves(let minority, _, _): minority
@@ -98,7 +102,7 @@ package enum FaultKind: String, Hashable, Sendable, CaseIterable {
   package var index: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 }
 
-/// A fault and its time.
+/// A fault with its start time and duration.
 package struct PlannedFault: Hashable, Sendable, CustomStringConvertible {
   package var startNanoseconds: UInt64
   package var lengthNanoseconds: UInt64

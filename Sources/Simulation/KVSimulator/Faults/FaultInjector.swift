@@ -1,19 +1,23 @@
 import KVBase
 import KVNodeCore
 
-/// Carries out the fault plan, and counts which faults had an effect.
+/// Executes the fault plan and records which faults took effect.
+///
+/// `Simulation` calls `begin` and `end` at each fault's scheduled times, and `heal` when the load
+/// ends. A fault counts as effective only if there is evidence, such as frames held back on its
+/// links.
 struct FaultInjector {
   private static let drainLimit: UInt64 = 5_000_000_000
 
   let plan: FaultPlan
   private let nodes: [SimulatedNode]
   private var random: SeededRandom
-  /// By place in the plan.
+  /// The state of each active fault, indexed by its position in the plan.
   private var active: [ActiveFault?]
-  /// By `FaultKind.index`.
+  /// Counts per kind of fault, indexed by `FaultKind.index`.
   private(set) var counts = [FaultCount](
     repeating: FaultCount(), count: FaultKind.allCases.count)
-  /// Each one that has ended, in that order.
+  /// The faults that have ended, in the order in which they ended.
   private(set) var injected: [InjectedFault] = []
 
   init(_ plan: FaultPlan, nodes: [SimulatedNode], random: SeededRandom) {
@@ -29,13 +33,13 @@ struct FaultInjector {
     }
   }
 
-  /// Ends all that is at work.
+  /// Ends all active faults.
   mutating func heal(_ world: inout World) {
     for index in plan.faults.indices { end(index, &world) }
     for node in nodes.indices { while world.unmute(node) {} }
   }
 
-  /// What the fault's own links, disk or frames have seen so far.
+  /// Returns the current value of the network or disk counter that shows the fault's effect.
   private func effect(_ fault: Fault, _ active: ActiveFault, _ world: World) -> UInt64 {
     let network = world.transports.network
     switch fault {
@@ -51,7 +55,8 @@ struct FaultInjector {
     }
   }
 
-  /// Who leads a group, as whom a fault is about; `nil`, and said so, where nobody does.
+  /// Makes the leader of `group` the fault's target and records why. Returns `nil` if there is no
+  /// leader.
   private func leader(
     of group: Int, _ active: inout ActiveFault, _ world: World
   ) -> Int? {
@@ -64,7 +69,7 @@ struct FaultInjector {
     return node
   }
 
-  // MARK: Beginning
+  // MARK: Starting faults
 
   mutating func begin(_ index: Int, _ world: inout World) {
     guard world.time < world.loadEnds else { return }
@@ -126,7 +131,7 @@ struct FaultInjector {
     case .failedSync(let node): nodes[node].machine.disk.failsNextSync = true
     case .storePressure(let node): nodes[node].machine.disk.isStoreBehind = true
     case .wipe(let node):
-      // Never more than a minority.
+      // Never wipe the disks of more than a minority of the nodes at a time.
       guard nodes.count(where: { $0.lostDisk != nil }) < (nodes.count - 1) / 2,
         nodes[node].loseDisk(&world)
       else { return }
@@ -142,7 +147,7 @@ struct FaultInjector {
     }
   }
 
-  // MARK: Ending
+  // MARK: Ending faults
 
   mutating func end(_ index: Int, _ world: inout World) {
     guard var ended = active[index] else { return }
@@ -159,8 +164,9 @@ struct FaultInjector {
     world.drainNetwork()
   }
 
-  /// - Parameter seen: what its own links, disk or frames have seen since it began.
-  /// - Returns: what shows that it had an effect, or that it had none.
+  /// Ends a fault and returns the evidence for whether it took effect.
+  ///
+  /// - Parameter seen: The increase of the fault's effect counter since the fault started.
   private func end(
     _ fault: Fault, _ index: Int, _ ended: inout ActiveFault, _ seen: UInt64,
     _ world: inout World
@@ -189,7 +195,7 @@ struct FaultInjector {
       if case .clockRate(let node, _) = fault {
         nodes[node].machine.restoreClockRate(at: world.time)
       }
-      // Versions are given by wall clocks that are near each other: somebody sets them again.
+      // Assigning ap versions needs roughly synchronized wall clocks, so undo the jump.
       if case .wallJump(let node, let milliseconds) = fault, world.options.profile.quorum != nil {
         nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)
       }
@@ -230,7 +236,7 @@ struct FaultInjector {
     }
   }
 
-  // MARK: Partitions
+  // MARK: Network partitions
 
   private mutating func beginPartition(
     _ fault: Fault, _ index: Int, _ active: inout ActiveFault, _ world: inout World
@@ -241,7 +247,7 @@ struct FaultInjector {
       separate(side, resets: resets, &active, &world)
     case .isolate(let node, let resets): separate([node], resets: resets, &active, &world)
     case .isolateLeader(let group, let resets):
-      // Some clients stay with it, as they would in a rack that is cut off.
+      // Some clients stay on the leader's side, as they would if a whole rack were cut off.
       guard let leader = leader(of: group, &active, world) else { return }
       let clients = (nodes.count..<world.transports.network.endpoints).filter { _ in
         random.chance(1, in: 3)
@@ -292,7 +298,7 @@ struct FaultInjector {
     active.blocked = []
   }
 
-  /// A link that comes and goes changes.
+  /// Blocks or unblocks the link of a `flapping` fault and schedules the next change.
   mutating func flap(_ index: Int, isBlocked: Bool, _ world: inout World) {
     guard var active = active[index] else { return }
     flap(index, isBlocked: isBlocked, &active, &world)
@@ -343,7 +349,7 @@ struct FaultInjector {
       active.nodes.append(node)
       guard nodes[node].isRunning else { continue }
       active.ended.append(nodes[node].life)
-      // Half of the losses of power strike in the middle of a write.
+      // Half of the power losses occur in the middle of a log write.
       if losesPower, random.chance(1, in: 2) {
         nodes[node].log.losePowerDuringNextWrite()
       } else {

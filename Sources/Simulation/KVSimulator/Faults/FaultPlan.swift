@@ -1,7 +1,6 @@
 package import KVBase
 
-/// All that will go wrong in a run: a value, made from the seed, which can be printed and carried
-/// out again.
+/// All faults of a run. The plan is generated from the seed and can be printed and replayed.
 package struct FaultPlan: Hashable, Sendable {
   package var faults: [PlannedFault]
 
@@ -11,7 +10,7 @@ package struct FaultPlan: Hashable, Sendable {
 
   package static let none = FaultPlan(faults: [])
 
-  /// Faults of the profile's kinds that begin within `span`.
+  /// Generates random faults of the profile's kinds that start within `span`.
   package static func make(
     _ profile: SimulationProfile, in span: Range<UInt64>, random: inout SeededRandom
   ) -> FaultPlan {
@@ -40,7 +39,8 @@ package struct FaultPlan: Hashable, Sendable {
     }
   }
 
-  /// The node starts again after up to 0.6 s, and is refused when others have answered it.
+  /// Minimum duration of a `wipe` or `restore` fault, in nanoseconds. The node needs up to 0.6 s to
+  /// restart and is refused only once its peers have responded.
   private static let shortestWipe: UInt64 = 1_200_000_000
 
   private static func fault(
@@ -91,7 +91,7 @@ package struct FaultPlan: Hashable, Sendable {
       return .clockRate(
         node: node, partsPerMillion: Int64(random.below(2 * bound + 1)) - Int64(bound))
     case .wallJump:
-      // A clock that is far off gives no versions; one that is a little off does.
+      // A node whose clock is far off assigns no versions, so ap runs also use small jumps.
       let most: Int64 = profile.quorum != nil && coin ? 240 : 10_000
       return .wallJump(
         node: node, milliseconds: Int64(random.below(UInt64(2 * most))) - most)

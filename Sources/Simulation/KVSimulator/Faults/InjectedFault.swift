@@ -1,10 +1,11 @@
 import KVBase
 
-/// A fault that was carried out: to whom, why to these, and what shows that it had an effect.
+/// A fault that was injected: its target nodes, why they were chosen, and the evidence of its
+/// effect.
 package struct InjectedFault: Hashable, Sendable, CustomStringConvertible {
   package var kind: FaultKind
   package var startNanoseconds: UInt64
-  /// Nodes, counted from 0; empty where nothing was done.
+  /// Target nodes, numbered from 0. Empty if the fault targeted no particular node.
   package var victims: [Int]
   package var reason: String
   package var proof: String
@@ -18,22 +19,22 @@ package struct InjectedFault: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// A fault at work: what it needs for its end, and for the proof that it bit.
+/// The state of an active fault, needed to end it and to determine whether it took effect.
 struct ActiveFault {
   var startNanoseconds: UInt64 = 0
-  /// Whom it was done to, and why to these.
+  /// The target nodes. `reason` explains why they were chosen.
   var victims: [Int] = []
   var reason = "drawn from the seed"
-  /// What its end must start or resume.
+  /// Nodes to restart or resume when the fault ends.
   var nodes: [Int] = []
   var blocked: [(from: Int, to: Int)] = []
-  /// Every link that it has touched.
+  /// Every link that the fault has affected.
   var links: [(from: Int, to: Int)] = []
-  /// Processes that it ends: each in the life that it had.
+  /// The processes that the fault stops.
   var ended: [SimulatedNode.Life] = []
-  /// Connections that it broke, or left half open.
+  /// Number of connections that the fault broke or made half-open.
   var connections = 0
-  /// What its own links, disk or frames had seen when it began.
+  /// The value of the fault's effect counter when the fault started.
   var before: UInt64 = 0
   var didBite = false
 }

@@ -1,22 +1,22 @@
 import KVBase
 import KVNodeCore
 
-/// Faults that wait for a node to begin to lead: from then on, or from its first commit on, the
-/// others don't hear it for a while.
+/// Implements the `muteNewLeaders` fault. When a node becomes leader, its messages to other nodes
+/// are blocked for a while, either immediately or from its first commit on.
 struct LeaderMuting {
   private struct Fault {
-    /// In the plan.
+    /// Position of the fault in the plan.
     var number: Int
     var longestMilliseconds: UInt64
     var didBite = false
   }
 
   private var random: SeededRandom
-  /// At work, by rising number.
+  /// The active faults, in plan order.
   private var faults: [Fault] = []
-  /// By node: how often it is muted at present.
+  /// For each node, the number of mutes currently in force.
   private var muted: [Int]
-  /// Nodes that have just begun to lead a group, and are muted at their first commit in it.
+  /// New leaders that will be muted at their first commit in the given group.
   private var watched: [(node: Int, group: GroupID)] = []
 
   init(nodes: Int, random: SeededRandom) {
@@ -29,16 +29,17 @@ struct LeaderMuting {
     faults.insert(Fault(number: number, longestMilliseconds: longestMilliseconds), at: at)
   }
 
-  /// Whether the fault has had an effect.
+  /// Ends a fault and returns whether it took effect.
   mutating func end(_ number: Int) -> Bool {
     guard let at = faults.firstIndex(where: { $0.number == number }) else { return false }
     return faults.remove(at: at).didBite
   }
 
-  /// A node's process has ended.
+  /// Cancels the pending mutes of a node whose process has ended.
   mutating func forget(_ node: Int) { watched.removeAll { $0.node == node } }
 
-  /// For how long the node is to be muted; `nil`: not now.
+  /// Called when a node becomes leader. Returns the nanoseconds to mute it for, or `nil` if it is
+  /// not muted now.
   mutating func nodeLeads(_ node: Int, _ group: GroupID) -> UInt64? {
     guard !faults.isEmpty else { return nil }
     if random.chance(1, in: 2) { return length() }
@@ -46,7 +47,8 @@ struct LeaderMuting {
     return nil
   }
 
-  /// The same for a commit.
+  /// Called when a node commits. Returns the nanoseconds to mute it for, or `nil` if it is not
+  /// muted now.
   mutating func nodeCommits(_ node: Int, _ group: GroupID) -> UInt64? {
     guard let at = watched.firstIndex(where: { $0.node == node && $0.group == group }) else {
       return nil
@@ -63,7 +65,7 @@ struct LeaderMuting {
 
   mutating func mute(_ node: Int) { muted[node] += 1 }
 
-  /// Whether it was muted.
+  /// Lifts one mute. Returns false if the node was not muted.
   mutating func unmute(_ node: Int) -> Bool {
     guard muted[node] > 0 else { return false }
     muted[node] -= 1
@@ -72,7 +74,7 @@ struct LeaderMuting {
 }
 
 extension World {
-  /// A node has announced something.
+  /// Traces an event that a node emitted and mutes the node if a fault calls for it.
   mutating func announced(_ event: NodeEvent, by node: Int) {
     record(9, UInt64(node), 0, "n\(node + 1): \(event)")
     switch event {
@@ -80,7 +82,8 @@ extension World {
       if let length = muting.nodeLeads(node, group) { mute(node, for: length) }
     case .committed(let group, _):
       if let length = muting.nodeCommits(node, group) { mute(node, for: length) }
-    // What an ap replica finds wrong with the others, and says.
+    // In an ap run, an error note means that a replica found an inconsistency. The exception is
+    // `APMonitor`'s note about clock skew, which clock faults are expected to cause.
     case .note(.error, let sentence)
     where options.profile.quorum != nil && !sentence.hasPrefix("no writes to ap keyspaces"):
       violate(.stableTime, "n\(node + 1) says: \(sentence)")
@@ -98,7 +101,7 @@ extension World {
     schedule(.unmute(node: node), at: time + length)
   }
 
-  /// Whether there was something to end.
+  /// Lifts one mute and unblocks the node's links. Returns false if the node was not muted.
   @discardableResult
   mutating func unmute(_ node: Int) -> Bool {
     guard muting.unmute(node) else { return false }

@@ -2,15 +2,17 @@ import KVBase
 import KVCommand
 import KVWire
 
-/// A program that numbers its commands wrongly: beside the request of a client comes another
-/// command under the same client id and sequence. Whichever is applied first has its effect; the
-/// other is to be refused, and not answered with what the first one did.
+/// Simulates a buggy client that reuses sequence numbers.
+///
+/// Next to a client's request, it sends a different command with the same client ID and sequence
+/// number. The command that is applied first takes effect. The other must be refused and must not
+/// receive the first one's result.
 enum Misuse {
-  /// Requests of it are on streams that no client opens.
+  /// Stream ID bit that moves these requests to streams that no real client uses.
   static let streams: UInt32 = 1 << 31
 
-  /// A request like that one, which mutates another key of the same partition; `nil` where that one
-  /// is no mutation of a key. No client reads the key.
+  /// Returns a copy of the request that writes a different key of the same partition, or `nil` if
+  /// the request does not mutate a key. No client reads the new key.
   static func request(beside payload: Bytes) -> Bytes? {
     guard var request = try? Request(decoding: payload),
       case .mutate(let command, _) = request.body,

@@ -7,11 +7,11 @@ import KVNodeCore
   import KVState
 #endif
 
-/// Faults that can be built in, to show that the checks catch them.
+/// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
-  /// What `SimulationOptions.plant` takes, each with a profile that brings it out, and the checks
-  /// that are there to catch it: another one that fails first does not count. Empty where the build
-  /// has no planted faults.
+  /// The valid values of `SimulationOptions.plant`, each with a profile that exposes the fault and
+  /// the checks that are expected to catch it. The fault does not count as caught if a different
+  /// check fails first. Empty in a build without planted faults.
   package static var all: [(name: String, profile: String, checks: [Check])] {
     #if PlantedFaults
       return PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
@@ -81,7 +81,8 @@ package enum Planting {
       case .voteForgottenOnRestart: [.durability]
       case .persistedBeforeSync: [.durability, .sentBeforeDurable]
       case .voteWithoutComparingLogs, .commitOldTermByCounting: [.leaderCompleteness]
-      // The entries of two leaders of one term may be seen before the second of them is.
+      // Conflicting entries from two leaders of one term may be observed before the second leader
+      // is.
       case .electionWithoutMajority: [.electionSafety, .logMatching]
       case .votesTwice: [.oneVote]
       case .campaignsOnce, .campaignsBeforeDurable: [.liveness]
@@ -94,7 +95,7 @@ package enum Planting {
       case .acknowledgeBeforeDurable: [.durableMajority, .sentBeforeDurable]
       case .acknowledgeBeforeCommit: [.realTime, .linearizability]
       case .truncateOnEveryAppend: [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
-      // A log that lacks entries that the state has applied is refused as it is opened.
+      // Opening the log fails if it lacks entries that the state has already applied.
       case .skippedSync, .failedSyncIgnored: [.durability, .nodeStopped, .sentBeforeDurable]
       case .rewriteCutShort: [.durability, .nodeStopped]
       case .leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit,
@@ -103,7 +104,7 @@ package enum Planting {
       case .sessionReadTooEarly: [.sessionOrder]
       case .sessionsIgnored: [.exactlyOnce, .commandIdentity]
       case .evictedWithoutFloor: [.exactlyOnce]
-      // Replicas that evict different clients answer them differently.
+      // Replicas that evict different client sessions return different results.
       case .lastUseForgotten, .forgetSessionsInSnapshot: [.stateMachineSafety, .equalState]
       case .creationTimeUnchecked: [.creationTime]
       case .fingerprintIgnored: [.commandIdentity]
@@ -113,9 +114,9 @@ package enum Planting {
         .deleteLostOnRestart, .appliedTwice:
         [.stateMachineSafety, .readContent, .equalState]
       case .oneEffectLost: [.equalState]
-      // The log begins after what the state has after a crash.
+      // After a crash, there is a gap between the state's applied index and the start of the log.
       case .compactedPastFlush, .installBeforeDurable, .neededSegmentRecycled: [.nodeStopped]
-      // What it acknowledged before may be missed before it is seen to be let in.
+      // The loss of entries that the node had acknowledged may be detected before its admission is.
       case .lostDiskAdmitted, .formsWithoutAsking: [.admission, .stateMachineSafety]
       case .linkNeverReconnects, .silentPeerUnnoticed: [.connection]
       case .linkWithoutBackoff: [.backoff]
@@ -130,7 +131,7 @@ package enum Planting {
       case .epochIgnored, .joinerNotFilled:
         [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
       case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
-      // A state that forgets by age is not what its log makes of it.
+      // A state that purges tombstones by age differs from a replay of its log.
       case .deletionForgottenByAge:
         [.acknowledgedWrite, .stableTime, .linearizability, .durability]
       case .committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst, .markAboveOpenWrite:
@@ -155,7 +156,8 @@ extension SimulationOptions {
       return fault.isPlanted(in: node) ? fault : nil
     }
 
-    /// Another one for each seed, among those of the first seconds.
+    /// The entry that a single-entry fault affects. It varies by seed and falls in the first
+    /// seconds of the run.
     fileprivate var plantedEntry: PlantedEntry {
       var random = SeededRandom(seed: seed &+ 0x0E11)
       return PlantedEntry(
@@ -164,14 +166,15 @@ extension SimulationOptions {
     }
   #endif
 
-  /// Builds the fault of this run into a node's log, which outlives its processes.
+  /// Enables the run's planted fault in a node's log, which outlives the node's processes.
   func plant(in log: inout LogOptions, of node: NodeID) {
     #if PlantedFaults
       log.plantedFault = plantedFault(of: node)
     #endif
   }
 
-  /// Links are looked at from within, but where another check is to find what was planted.
+  /// Whether to check the links' internal invariants. They are skipped under a planted fault that a
+  /// different check must catch.
   var checksLinks: Bool {
     #if PlantedFaults
       if plant == PlantedFault.helloAwaitedTooLong.rawValue { return true }
@@ -197,14 +200,16 @@ extension SimulationOptions {
 }
 
 extension SimulatedNode {
-  /// Builds the fault into the state of the ap plane, before that carries out its log again.
+  /// Enables the run's planted fault in the node's ap state. Must be called before the log is
+  /// replayed.
   func plantInState(_ options: SimulationOptions) {
     #if PlantedFaults
       state.quorums.plantedFault = options.plantedFault(of: id)
     #endif
   }
 
-  /// The same for the node, which has just started.
+  /// Enables the run's planted fault in the core and state machines of a node that has just
+  /// started.
   func plant(_ options: SimulationOptions) {
     #if PlantedFaults
       guard let fault = options.plantedFault(of: id) else { return }

@@ -1,15 +1,17 @@
 internal import KVBase
 
-/// What one run of the failure detector shows: a start, quiet, a restart, a death, and a minute
-/// with slow nodes, if there are any.
+/// Measures the failure detector in one `GossipRun`.
+///
+/// Without slow nodes, the run consists of a cluster start, an idle period, a restart and a crash.
+/// With slow nodes, it lasts one minute and measures only traffic and false positives.
 package struct GossipMeasurement: Sendable {
-  /// Milliseconds; `nil`: not within a minute.
+  /// This and the following durations are in milliseconds; `nil` if not reached within a minute.
   package private(set) var start: UInt64?
   package private(set) var change: UInt64?
   package private(set) var firstSuspicion: UInt64?
   package private(set) var firstDown: UInt64?
   package private(set) var allDown: UInt64?
-  /// Of each node, in a second in which nothing happens.
+  /// Messages per node and second while the cluster is idle. `bytes` has the same basis.
   package private(set) var messages: Double
   package private(set) var bytes: Double
   package private(set) var falsePositives: Int
@@ -26,7 +28,7 @@ package struct GossipMeasurement: Sendable {
       return
     }
     start = run.milliseconds { $0.allKnowAll }
-    // What was said at the start is passed on for a while.
+    // Wait until the updates from the cluster start are no longer being gossiped.
     run.run(seconds: 20)
     run.forgetTraffic()
     run.run(seconds: 5)

@@ -1,15 +1,18 @@
 package import KVBase
 internal import KVGossip
 
-/// The failure detector of up to thousands of nodes on a network that loses datagrams, with some
-/// nodes that stop and go. Everything follows from a seed; there are no nodes around the cores.
+/// Simulates the failure detector on up to thousands of nodes, with datagram loss and with some
+/// nodes that pause repeatedly.
+///
+/// The run is deterministic for a given seed. Only the `GossipCore`s run, without the rest of a
+/// node.
 package struct GossipRun {
   package struct Options: Sendable {
     package var nodes = 100
-    /// Of a hundred datagrams, those that get lost.
+    /// Percentage of datagrams that are lost.
     package var lossPercent: UInt64 = 10
-    /// So many nodes get little processor time: they run for some milliseconds between pauses of
-    /// up to seconds (Lifeguard §V).
+    /// Number of nodes that are starved of CPU time. They run for milliseconds between pauses of up
+    /// to several seconds (Lifeguard §V).
     package var slowNodes = 0
     package var usesLifeguard = true
     package var seed: UInt64 = 1
@@ -35,11 +38,11 @@ package struct GossipRun {
     var inbox: [(Bytes, GossipOutputs.Transport)] = []
   }
 
-  /// A socket's buffer holds about so many datagrams for a process that does not read.
+  /// Approximate number of datagrams that a socket buffers for a paused process.
   private static let inboxLimit = 400
 
   private let options: Options
-  /// The nodes before this one are cut off from all others.
+  /// Nodes with a lower index than this are partitioned from the rest.
   package var cut = 0
   private var random: SeededRandom
   private var queue = EventQueue<Event>()
@@ -48,13 +51,14 @@ package struct GossipRun {
   package private(set) var now: UInt64 = 0
   package private(set) var messages = 0
   package private(set) var bytes = 0
-  /// Pairs of nodes of which the one has the other up.
+  /// Number of ordered pairs of nodes in which the first considers the second up.
   private var upPairs = 0
-  /// By node: how many others have it down.
+  /// For each node, how many other nodes consider it down.
   private var downAt: [Int]
-  /// How often somebody took a node for down that was up and not slow.
+  /// Number of times that a running node that is not slow was declared down.
   package private(set) var falsePositives = 0
-  /// When the node that was stopped was first suspected, and first taken for down.
+  /// The time at which the killed node was first suspected. `firstDown` is when it was first
+  /// declared down.
   package private(set) var firstSuspicion: UInt64?
   package private(set) var firstDown: UInt64?
 
@@ -96,7 +100,7 @@ package struct GossipRun {
     firstDown = nil
   }
 
-  /// The node starts anew, with what its disk has, at another address.
+  /// Restarts a node at a new address. It keeps only its persisted incarnation number.
   package mutating func restart(_ node: Int, at address: String) {
     processes[node].address = address
     start(node)
@@ -122,7 +126,8 @@ package struct GossipRun {
     now = end
   }
 
-  /// Milliseconds until `condition` holds, looked at each 10 ms; `nil`: not within the limit.
+  /// Runs until `condition` holds, checking every 10 ms. Returns the elapsed milliseconds, or `nil`
+  /// if `limit` milliseconds pass first.
   package mutating func milliseconds(
     limit: UInt64 = 60_000, until condition: (borrowing GossipRun) -> Bool
   ) -> UInt64? {
@@ -158,7 +163,7 @@ package struct GossipRun {
     }
   }
 
-  /// Timers come before sockets, as in an event loop.
+  /// Resumes a paused node. Timers fire before sockets are read, as in a real event loop.
   private mutating func resume(_ node: Int) {
     processes[node].isPaused = false
     processes[node].nextTick = .max
@@ -204,7 +209,8 @@ package struct GossipRun {
     schedule(node)
   }
 
-  /// A link resends what is lost, after TCP's shortest time-out.
+  /// Sends a message. A lost datagram is dropped, but a message lost on a link is retransmitted
+  /// after TCP's minimum timeout.
   private mutating func send(_ message: GossipOutputs.Message, from node: Int) {
     messages += 1
     bytes += message.payload.count
@@ -222,7 +228,7 @@ package struct GossipRun {
       .message(to: to, message.payload, message.transport), at: now + delay)
   }
 
-  // MARK: What is found
+  // MARK: Measurements
 
   private mutating func note(_ change: GossipOutputs.Change) {
     if change.before == .up { upPairs -= 1 }
@@ -240,7 +246,7 @@ package struct GossipRun {
     }
   }
 
-  /// Whether every node that runs has `node` like that.
+  /// Whether all other running nodes see `node` with the given liveness and, if specified, address.
   package func everyone(has node: Int, _ liveness: Liveness, at address: String? = nil) -> Bool {
     processes.indices.allSatisfy { other in
       guard other != node, let status = processes[other].core?.status(of: Self.id(node)) else {
@@ -250,7 +256,7 @@ package struct GossipRun {
     }
   }
 
-  /// Before any node was stopped.
+  /// Whether every node considers every other node up. Valid only until a node is first stopped.
   package var allKnowAll: Bool { upPairs == options.nodes * (options.nodes - 1) }
 
   package mutating func forgetTraffic() {

@@ -2,17 +2,20 @@ import KVBase
 import KVCommand
 import KVNodeCore
 
-/// Moves one node after the other to a new address. The node stops; for a second the node with the
-/// same id of another cluster runs at its old address; then it starts at the new one. The next
-/// change begins half a second after all nodes have found each other, and the map has the address.
+/// Moves the nodes to new addresses, one at a time.
+///
+/// The node stops. For one second, the node with the same ID from another cluster runs at its old
+/// address. The node then starts at its new address. The next change starts half a second after all
+/// nodes have discovered each other and the cluster map has the new address.
 struct AddressOperator {
-  /// From a node's start at a new address until all nodes must have found each other.
+  /// Time allowed for all nodes to discover each other after a node starts at a new address, in
+  /// nanoseconds.
   static let discoveryLimit: UInt64 = 30_000_000_000
   private static let foreignStay: UInt64 = 1_000_000_000
   private static let pause: UInt64 = 500_000_000
 
   private let nodes: [SimulatedNode]
-  /// Formed with the same ids, addresses and settings.
+  /// A second cluster, bootstrapped with the same node IDs, addresses and settings.
   private let otherCluster: Simulation
   private var foreign: ForeignNode?
   private var changedAt: UInt64 = 0
@@ -47,7 +50,8 @@ struct AddressOperator {
     }
   }
 
-  /// Whether it was for the address that the foreign node has now.
+  /// Delivers `arrival` to the foreign node if it is addressed to the node being impersonated.
+  /// Returns whether it was.
   mutating func intercept(_ arrival: Arrival, _ world: inout World) -> Bool {
     guard foreign != nil, case .node(next.index, let input) = arrival else { return false }
     foreign?.step(input, &world)

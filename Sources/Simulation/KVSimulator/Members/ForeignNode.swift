@@ -3,13 +3,15 @@ import KVNodeCore
 import KVState
 import KVWire
 
-/// A node of another cluster, started at the address of a member that is down. It dials the
-/// members, and they dial it. No replica may send to it or hear from it, so it needs no disk.
+/// A node of another cluster that runs at the address of a stopped member.
+///
+/// It dials the members, and they dial it. No replica message may pass in either direction, so it
+/// needs no disk.
 struct ForeignNode {
   private let index: Int
   private var core: NodeCore
   private let clock: SimulatedClock
-  /// The time of its own cluster's run at which it started.
+  /// The time in its own cluster's simulation at which the node started.
   private let startedAt: UInt64
   private let arrivedAt: UInt64
 

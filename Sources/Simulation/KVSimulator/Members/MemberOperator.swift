@@ -3,15 +3,18 @@ import KVCommand
 import KVMoves
 import KVNodeCore
 
-/// A person who has nodes join, leave, and come back with another disk, while clients and faults go
-/// on. One change at a time: the next begins when all replicas have moved. After the load everyone
-/// joins again. Where the profile names one change, only that is made.
+/// Simulates an operator who adds nodes, removes nodes and replaces disks during the load and the
+/// faults.
+///
+/// Changes are made one at a time: the next starts when all replica moves have finished. After the
+/// load, every node rejoins. If the profile specifies `onlyChange`, only that change is made.
 struct MemberOperator {
   private static let pause: UInt64 = 100_000_000
 
   private enum Place: Equatable {
     case member
-    /// Added, and not started before the map says with what.
+    /// The node is being added. It starts once the cluster map has assigned it a meta group
+    /// replica.
     case joining
     case leaving
     case outside
@@ -20,16 +23,17 @@ struct MemberOperator {
   private let nodes: [SimulatedNode]
   private var places: [Place]
   private var random: SeededRandom
-  /// Nothing is decided by an older map, as a node may have after a crash.
+  /// The highest cluster map epoch seen. An older map, which a node may have after a crash, is
+  /// ignored.
   private var seen = Epoch(0)
 
   private var interference: MoveInterference?
   private let onlyChange: MoveScenario?
-  /// The node that `onlyChange` is about.
+  /// Index of the node that `onlyChange` applies to.
   private let subject: Int
   private var hasBegun = false
   private var hasSeenAbort = false
-  /// The abort or the replacement that follows the join is still to come.
+  /// Whether the scenario's abort or replacement after the join is still pending.
   private var awaitsFollowUp: Bool
 
   init(_ nodes: [SimulatedNode], _ options: SimulationOptions) {
@@ -43,7 +47,7 @@ struct MemberOperator {
     places = nodes.indices.map { $0 < forming ? .member : .outside }
   }
 
-  /// All changes are complete, and nothing moves.
+  /// Whether all membership changes are complete and no replica is moving.
   var isSettled: Bool {
     guard let map = nodes.newestMap else { return false }
     let gone = onlyChange?.removesNode ?? false ? subject : nil
@@ -59,7 +63,7 @@ struct MemberOperator {
       }
   }
 
-  /// For people: what is not done.
+  /// Describes the unfinished changes, for violation messages.
   var unsettled: String {
     guard let map = nodes.newestMap else { return "there is no map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
@@ -107,7 +111,7 @@ struct MemberOperator {
     }
   }
 
-  /// A partition is moving to the joiner, or has moved there.
+  /// Takes the scenario's next step once a partition is moving or has moved to the joining node.
   private mutating func followJoin(
     _ change: MoveScenario, _ map: ClusterMap, _ world: inout World
   ) {

@@ -1,36 +1,39 @@
 import KVBase
 
-/// One change of a cluster's members.
+/// A membership change that `MoveCrashSweep` can test.
 package enum MoveScenario: String, Sendable, CaseIterable {
   case join, remove, replace
-  /// The joiner is removed as soon as a partition begins to move to it.
+  /// The joining node is removed as soon as a partition starts moving to it.
   case joinAndRemove = "join-remove"
-  /// The move to the joiner is aborted once its ap replicas are joint, or its group moves. When it
-  /// is undone, moves are resumed.
+  /// The move to the joining node is aborted once its ap replicas are in the joint phase or its
+  /// Raft group is moving. Moves are resumed after the abort has completed.
   case joinAndAbort = "join-abort"
-  /// After a join a node is replaced. Its new replicas replay whole logs, entry by entry, in which
-  /// earlier configurations name the lost ones.
+  /// A node is replaced after a join. Its new replicas replay whole logs entry by entry, including
+  /// earlier configurations that list the lost replicas.
   case joinAndReplace = "join-replace"
 
   var addsNode: Bool { self != .remove && self != .replace }
   var removesNode: Bool { self == .remove || self == .joinAndRemove }
 }
 
-/// A change of members, interrupted by a loss of power of each node at each step.
+/// Repeats a membership change once for each combination of step and node, cutting that node's
+/// power at that step.
 ///
-/// A run without faults finds the steps (`MoveSteps`). Runs are deterministic, so each later run
-/// equals it up to its crash. With five nodes and three replicas a partition, the victims include
-/// the meta leader, the group's leader, the joiner, the leaver and a bystander. Every run has all
-/// checks of a simulation, and must complete the change and leave nothing behind within a minute.
+/// A run without faults finds the steps (`MoveSteps`). Runs are deterministic, so every later run
+/// is identical to it up to the crash. With five nodes and three replicas per partition, the
+/// crashed nodes include the meta group's leader, the moving group's leader, the joining node, the
+/// leaving node and an uninvolved node. Every run performs all simulation checks and must complete
+/// the change within a minute, leaving no data behind.
 package struct MoveCrashSweep {
   private let options: SimulationOptions
   private let steps: [UInt64]
-  /// Of the run without a crash.
+  /// The violations found in the run without a crash.
   package let violations: [Violation]
-  /// That run did not do what the scenario is for.
+  /// Whether the run without a crash lacked the snapshot or abort that the scenario is meant to
+  /// test.
   package let isVacuous: Bool
 
-  /// The seed also chooses the node that leaves or is replaced.
+  /// Performs the run without a crash. The seed also selects the node that leaves or is replaced.
   package init(_ change: MoveScenario, isAp: Bool, seed: UInt64) throws {
     options = Self.options(change, isAp: isAp, seed: seed)
     let calm = try Simulation(options)
@@ -52,7 +55,7 @@ package struct MoveCrashSweep {
       profile.flushBytes = 1 << 30
     }
     if change == .join {
-      // The joiner needs a snapshot.
+      // Keep no log, so that the joining node needs a snapshot.
       profile.flushBytes = 1
       profile.logKeepBytes = 0
     }
@@ -60,7 +63,7 @@ package struct MoveCrashSweep {
     return SimulationOptions(seed: seed, profile: profile, seconds: isAp ? 5 : 3)
   }
 
-  /// One for each step and node.
+  /// The crash numbers, one for each combination of step and node.
   package var crashes: Range<Int> { 0..<steps.count * options.profile.nodes }
 
   package func run(crash: Int, keepsTrace: Bool) throws -> SimulationReport {

@@ -1,14 +1,14 @@
 import KVBase
 import KVCommand
 
-/// A person who aborts, pauses and limits moves, drains nodes and chooses leaders, at random while
-/// members change. After the load, moves are resumed.
+/// Simulates an operator who randomly aborts, pauses and limits replica moves, drains nodes and
+/// chooses leaders during membership changes. Moves are resumed after the load.
 struct MoveInterference {
   private var random: SeededRandom
 
   init(seed: UInt64) { random = SeededRandom(seed: ~seed) }
 
-  /// Asked ten times a second.
+  /// Returns the next command to propose, if any. Called ten times per second.
   mutating func next(_ map: ClusterMap, hasLoadEnded: Bool) -> MetaCommand? {
     if map.movePolicy.isPaused, hasLoadEnded || random.chance(1, in: 3) {
       return .pauseMoves(false)
@@ -16,7 +16,8 @@ struct MoveInterference {
     guard !hasLoadEnded else { return nil }
     let member = map.members[Int(random.below(UInt64(map.members.count)))]
     let group = GroupID(UInt32(random.below(UInt64(map.replicaSets.count))))
-    // The last stage is short, and the one in which the group's voters may have changed already.
+    // Abort more often in the `ready` stage. It is short, and the group's voters may already have
+    // changed.
     let isEnding = map.replicaSets.dropFirst().contains {
       $0.move?.stage == .ready && !$0.isMovingBack
     }

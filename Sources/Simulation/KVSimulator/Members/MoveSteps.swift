@@ -3,14 +3,14 @@ import KVLog
 import KVNodeCore
 import KVQuorum
 
-/// The steps of a change of members: the times at which any node begins a log write that holds more
-/// than clients' writes, and at which it learns that this write is durable.
+/// Records the steps of a membership change. A step is a time at which a node starts a log write
+/// that contains more than client writes, or learns that such a write is durable.
 struct MoveSteps {
   private(set) var times: [UInt64] = []
   private var isRecording = false
   private var inFlight: [(node: Int, number: UInt64)] = []
 
-  /// Earlier steps are forgotten.
+  /// Starts recording and discards any earlier steps.
   mutating func begin() {
     isRecording = true
     times = []

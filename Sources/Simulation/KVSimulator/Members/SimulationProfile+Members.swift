@@ -1,18 +1,18 @@
-/// Profiles in which members, or their addresses, change.
+/// Profiles with membership or address changes.
 extension SimulationProfile {
-  /// Nodes join, leave and come back with another disk, under everything.
+  /// Nodes join, leave and have their disks replaced, under the faults of `cp`.
   package static var members: SimulationProfile { cp.changingMembers(name: "members") }
 
-  /// The same with an ap keyspace.
+  /// Like `members`, with an ap keyspace.
   package static var apMembers: SimulationProfile { ap.changingMembers(name: "ap-members") }
 
-  /// Transfers between accounts, while their homes and accounts move to other nodes.
+  /// Saga transfers while their coordinator partitions and accounts move between nodes.
   package static var sagaMembers: SimulationProfile { sagas.changingMembers(name: "saga-members") }
 
-  /// Three nodes that get new disks, under everything.
+  /// Three nodes have their disks replaced, under the faults of `cp`.
   package static var replaced: SimulationProfile { cp.changingMembers(name: "replaced", nodes: 3) }
 
-  /// Members change, and their moves are aborted, paused and limited.
+  /// Membership changes whose replica moves are aborted, paused and limited.
   package static var aborts: SimulationProfile { cp.abortingMoves(name: "aborts") }
   package static var apAborts: SimulationProfile { apSiblings.abortingMoves(name: "ap-aborts") }
 
@@ -22,7 +22,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// See `AddressOperator`.
+  /// Nodes move to new addresses. See `AddressOperator`.
   package static var addresses: SimulationProfile {
     var profile = SimulationProfile(name: "addresses")
     profile.changesAddresses = true
@@ -34,7 +34,8 @@ extension SimulationProfile {
     profile.name = name
     profile.nodes = nodes
     profile.changesMembers = true
-    // A wiped node gets its disk back, which a replacement meanwhile would have fenced.
+    // A `wipe` fault ends by returning the old disk, which a concurrent replacement would have
+    // fenced.
     profile.faults.removeAll { $0.kind == .wipe }
     return profile
   }

@@ -4,7 +4,8 @@ import KVNodeCore
 import KVQuorum
 import KVState
 
-/// The log thread of a node: what gathered while the last sync ran goes under the next one.
+/// Simulates a node's log thread. All writes that queue up during one sync are covered by the next
+/// sync.
 struct LogThread {
   enum Work {
     case persist(NodeOutputs.Persist)
@@ -13,17 +14,17 @@ struct LogThread {
     case cover
   }
 
-  /// A sync that has begun.
+  /// A sync in progress.
   struct Sync {
-    /// The last persist under it, and where the log ends with it.
+    /// Number of the last persist that the sync covers. `end` is the log position after it.
     var number: UInt64
     var end: LogPosition
     var endsAt: UInt64
-    /// The machine loses its power meanwhile.
+    /// The time during the sync at which the machine loses power, if it does.
     var powerLossAt: UInt64?
   }
 
-  /// What a sync came to, with the last persist under it.
+  /// The result of a sync, with the number of the last persist that it covered.
   enum SyncEnd {
     case durable(UInt64, end: LogPosition)
     case failed(UInt64, StorageError)
@@ -34,12 +35,13 @@ struct LogThread {
   private var log: MemoryLog
   private var queue: [Work] = []
   private var syncing: (number: UInt64, end: LogPosition)?
-  /// What the last sync covered is on the disk, whatever the log says of it.
+  /// Whether all completed syncs really reached the disk, regardless of the result that the log
+  /// reported.
   private(set) var isSynced = true
-  /// The machine loses its power during the next write.
+  /// Whether the machine loses power during the next write.
   private var losesPowerWriting = false
   private(set) var writtenBytes: UInt64 = 0
-  /// Measured some ticks ago.
+  /// Cached size of the retained log, refreshed every `ticksPerMeasurement` ticks.
   private var retainedBytes = 0
   private var ticksSinceMeasured = 0
 
@@ -54,7 +56,7 @@ struct LogThread {
     try log.compact(group, through: through)
   }
 
-  /// The ap replicas' state covers the log before these positions.
+  /// Releases each ap replica's log before the given position, which its flushed state covers.
   mutating func release(
     _ positions: [(PartitionID, LogPosition)]
   ) throws(StorageError) {
@@ -69,7 +71,7 @@ struct LogThread {
     try recovery.openPartitions(log, states)
   }
 
-  /// What the state of the ap replicas is given when they are opened.
+  /// Returns the entries that are replayed into the ap replicas' state when they are opened.
   func replayedPartitions() throws(StorageError) -> [(
     partition: PartitionID, entries: [QuorumEntry]
   )] {
@@ -91,7 +93,7 @@ struct LogThread {
     return replayed
   }
 
-  /// The answer to a flush of the state.
+  /// Returns the input that notifies the core of a completed state flush.
   func flushed(
     _ applied: [(group: GroupID, index: LogIndex)], _ configuration: NodeConfiguration
   ) throws(StorageError) -> NodeInput {
@@ -106,7 +108,8 @@ struct LogThread {
 
   // MARK: Work
 
-  /// Writes what has gathered and begins to sync it; reads are answered when the disk has had time.
+  /// Executes the queued work and starts a sync. Log reads complete after a disk delay. Returns
+  /// `nil` if a sync is already running or no persist was queued.
   mutating func start(
     _ node: SimulatedNode.Life, _ disk: inout SimulatedDisk, _ random: inout SeededRandom,
     _ world: inout World
@@ -162,7 +165,7 @@ struct LogThread {
       .answer(node, .core(.logRead(read.number, entries))), at: disk.readEnds(world.time))
   }
 
-  /// The sync that ran has ended; `nil` where none ran.
+  /// Completes the running sync. Returns `nil` if no sync was running.
   mutating func endSync(_ disk: inout SimulatedDisk) -> SyncEnd? {
     guard let (number, end) = syncing else { return nil }
     syncing = nil
@@ -182,16 +185,16 @@ struct LogThread {
     }
   }
 
-  // MARK: Ends and starts
+  // MARK: Crashes and restarts
 
-  /// A new log, for the same node with another disk. This one can be opened again (`end`).
+  /// Returns an empty log for the same node on a new disk. The old log can be reopened with `end`.
   func emptied() throws(StorageError) -> LogThread { LogThread(try log.wiped()) }
 
   var endPosition: LogPosition { log.end }
   var unsyncedBytes: Int { log.extent.end - log.extent.synced }
 
-  /// The process is gone. With the power, writes that were not synced may be lost or torn; without,
-  /// the operating system still has them.
+  /// Ends the process and reopens the log. After a power loss, unsynced writes may be lost or torn.
+  /// After a process crash they survive in the operating system's cache.
   mutating func end(
     losesPower: Bool, _ random: inout SeededRandom, _ counts: inout DiskCounts
   ) throws(StorageError) {

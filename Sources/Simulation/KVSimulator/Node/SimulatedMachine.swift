@@ -1,4 +1,4 @@
-/// What a node runs on: clock and disk, which a crash of the process leaves alone.
+/// The clock and disk of a node's machine. Both survive a crash of the process.
 struct SimulatedMachine {
   var clock: SimulatedClock
   var disk: SimulatedDisk
@@ -10,7 +10,7 @@ struct SimulatedMachine {
     ownDrift = clock.partsPerMillion
   }
 
-  /// The clock's rate is what it is without a fault.
+  /// Resets the clock to the machine's normal drift after a fault.
   mutating func restoreClockRate(at time: UInt64) {
     clock.setRate(partsPerMillion: ownDrift, at: time)
   }

@@ -3,7 +3,7 @@ import KVLog
 import KVNodeCore
 import KVState
 
-/// What a node had on the disk that it has lost.
+/// The contents of a node's original disk, kept while the node runs with an empty one.
 struct LostDisk {
   var log: LogThread
   var state: StateThread
@@ -11,13 +11,14 @@ struct LostDisk {
   var clusterID: UInt64
   var announcement: UInt64
   var history: DirectoryHistory
-  /// The node has been told to stop since.
+  /// Whether the cluster has refused the node since it lost this disk.
   var isRefused = false
 }
 
-/// A node whose disk is lost: it starts with an empty one, under its id.
+/// Disk loss: the node restarts with an empty disk under the same node ID.
 extension SimulatedNode {
-  /// The core says that the node must stop.
+  /// Stops the node at its core's request. This is a violation unless the node has lost its disk or
+  /// is leaving.
   func stop(saying reason: String, _ world: inout World) {
     if lostDisk != nil {
       world.record(8, UInt64(index), 0, "\(id) is refused: \(reason)")
@@ -33,12 +34,12 @@ extension SimulatedNode {
     stop(losesPower: false, &world)
   }
 
-  /// The node stops, and will start again with an empty disk, where it is a member that the cluster
-  /// has registered; else nothing is done. Whether it was.
+  /// Stops the node and gives it an empty disk for its next start. Returns false, and keeps the
+  /// disk, unless the cluster has registered the node as a member.
   func loseDisk(_ world: inout World) -> Bool {
     guard lostDisk == nil, isRunning, knowsCluster else { return false }
     stop(losesPower: false, &world)
-    // It has made its replicas of partitions, so the map names its incarnation.
+    // A node creates partition replicas only after the cluster map has its data directory ID.
     guard log.recovered.count > 1 else { return false }
     do throws(StorageError) {
       let empty = try log.emptied()
@@ -60,7 +61,7 @@ extension SimulatedNode {
     return true
   }
 
-  /// The node stops for good, and its disk is given up: another one takes its place.
+  /// Stops the node and permanently replaces its disk with an empty one.
   func giveDiskUp(_ world: inout World) {
     stop(losesPower: false, &world)
     do throws(StorageError) {
@@ -80,8 +81,8 @@ extension SimulatedNode {
     world.record(9, UInt64(index), 1, "\(id) has given its disk up")
   }
 
-  /// A person has come, who gives the node the disk that it was formed with. Whether the node had
-  /// been refused with the empty one.
+  /// Puts the node's original disk back, as an operator would. Returns whether the cluster had
+  /// refused the node with the empty disk.
   func giveDiskBack(_ world: inout World) -> Bool {
     guard let lost = lostDisk else { return false }
     stop(losesPower: false, &world)
@@ -105,7 +106,8 @@ extension SimulatedNode {
     return lost.isRefused
   }
 
-  /// A member without its disk writes nothing: it would be a vote, or an acknowledgement.
+  /// Checks that a node that has lost its disk writes nothing to its log. Any write would be for a
+  /// vote or an acknowledgement.
   func checkThatItStaysOut(_ carried: NodeOutputs, _ world: inout World) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
     world.violate(.admission, "\(id) has lost its disk, and takes part in the cluster")

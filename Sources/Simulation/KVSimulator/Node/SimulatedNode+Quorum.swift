@@ -6,9 +6,9 @@ import KVPlacement
 import KVQuorum
 import KVState
 
-/// The ap plane of a node, as the server's interpreter carries it out.
+/// Executes a node's ap outputs in the same way as the server's driver.
 extension SimulatedNode {
-  /// True where the core was given something.
+  /// Executes the ap applies and reads. Returns true if the core received an input.
   func carryOutQuorums(
     _ carried: NodeOutputs, now: Now, _ world: inout World
   ) throws(StorageError) -> Bool {
@@ -18,7 +18,7 @@ extension SimulatedNode {
     }
     for read in carried.quorumReads {
       guard let answer = answer(to: read, &world) else { continue }
-      // Some find nothing in memory: the read thread answers.
+      // Short reads complete inline. Long reads and simulated cache misses go to the read thread.
       let isShort =
         switch read.query {
         case .record: !random.chance(1, in: 16)
@@ -29,14 +29,15 @@ extension SimulatedNode {
         process.step(answer, now: now, &outputs)
         hasInput = true
       } else {
-        // What is read is the state as it is now, however long that takes.
+        // The result reflects the state at this moment, even though it is delivered later.
         world.schedule(.answer(life, .core(answer)), at: machine.disk.readEnds(world.time))
       }
     }
     return hasInput
   }
 
-  /// Now and then the records that entries need are not in memory.
+  /// Applies ap entries. One call in eight simulates a cache miss for the records that they need.
+  /// Returns true if the core received an input.
   @discardableResult
   func apply(_ requests: [QuorumApplyRequest], now: Now, _ world: inout World) -> Bool {
     do throws(StorageError) {
@@ -74,7 +75,7 @@ extension SimulatedNode {
     world.observer.quorumLogs.applied(entries, partition, by: index)
   }
 
-  /// What the node gives its log is looked at before anything else is done with it.
+  /// Passes the node's ap log writes to the checks. Must run before the writes are executed.
   func observeQuorums(_ carried: NodeOutputs, now: Now, _ world: inout World) {
     guard world.options.profile.quorum != nil else { return }
     if world.options.profile.changesMembers, let map = process.map {
@@ -100,7 +101,7 @@ extension SimulatedNode {
     world.collectFindings()
   }
 
-  /// The state has carried out again what the log has beyond it.
+  /// Checks the ap replicas after a restart has replayed the log into their state.
   func recovered(
     _ replayed: [(partition: PartitionID, entries: [QuorumEntry])], _ statuses: [QuorumStatus],
     _ world: inout World
@@ -112,7 +113,7 @@ extension SimulatedNode {
     try check(statuses, &world)
   }
 
-  /// What the ap replicas hold when the process ends.
+  /// Saves the ap replicas' records when the process ends, for `checkReplay`.
   func noteAtEnd(_ world: inout World) {
     guard world.options.profile.quorum != nil, lostDisk == nil else { return }
     do throws(StorageError) {
@@ -124,8 +125,8 @@ extension SimulatedNode {
     }
   }
 
-  /// A state that has applied the same entries as when the process ended holds the same, although
-  /// some of them were lost with it and applied again.
+  /// Checks that log replay is deterministic. A replica that recovers to the same sequence number
+  /// as before the crash must hold the same records, even if some entries had to be applied again.
   private func checkReplay(
     _ statuses: [QuorumStatus], _ world: inout World
   ) throws(StorageError) {
@@ -155,7 +156,7 @@ extension SimulatedNode {
     world.collectFindings()
   }
 
-  /// All that the replica holds of the clients' keyspace.
+  /// Returns all records of the clients' keyspace in the node's replica of `partition`.
   private func records(of partition: PartitionID) throws(StorageError) -> [KeyedRecord] {
     let all = RecordRange(.default, from: Bytes(), to: nil, limit: Limits.pageRecords)
     guard
@@ -166,7 +167,7 @@ extension SimulatedNode {
     return records
   }
 
-  /// The end of a run in which all replicas have settled.
+  /// Checks the node's ap records at the end of a run, after all replicas have converged.
   func checkQuorums(_ world: inout World) {
     let partitions = world.options.profile.partitions
     for at in 0..<partitions {

@@ -5,11 +5,10 @@ import KVNodeCore
 import KVQuorum
 import KVState
 
-/// What a node's state is compared with, beside what it answers.
+/// Checks that inspect a node's state directly instead of through client responses.
 extension SimulatedNode {
-  /// Entries were applied: each must have left its key as the log says. A state that lost the
-  /// effect of one put is found here, and not only where the put is read before another takes its
-  /// place.
+  /// Checks that each applied entry left its key with the value expected from the log. This finds a
+  /// lost put even if the key is overwritten before any client reads it.
   func checkEffects(of request: ApplyRequest, _ world: inout World) throws(StorageError) {
     guard let last = request.entries.last?.index else { return }
     for entry in request.entries {
@@ -24,7 +23,8 @@ extension SimulatedNode {
     }
   }
 
-  /// The donor of a snapshot as of the snapshot, and its receiver once it has it, hold the same.
+  /// Examines a snapshot's state on the sender when it is opened, and on the receiver when it is
+  /// activated. Both must be identical.
   func checkState(after order: NodeOutputs.Snapshot, _ world: inout World) throws(StorageError) {
     switch order {
     case .open(_, let group): try checkState(of: group, isRead: false, &world)
@@ -33,7 +33,8 @@ extension SimulatedNode {
     }
   }
 
-  /// - Parameter isRead: also as a start would find it.
+  /// Checks the state of one group. If `isRead` is true, also compares it with the state that a
+  /// restart would load from the store.
   func checkState(
     of group: GroupID, isRead: Bool, _ world: inout World
   ) throws(StorageError) {
@@ -46,7 +47,7 @@ extension SimulatedNode {
     world.collectFindings()
   }
 
-  /// The end of a run: every group's state, byte by byte.
+  /// Compares the state of every group byte by byte. Called at the end of a run.
   func checkStates(_ world: inout World) {
     do throws(StorageError) {
       for (group, _) in state.machines.publishedIndexes() {
@@ -59,7 +60,7 @@ extension SimulatedNode {
 }
 
 extension SimulatedNode {
-  /// A saga that has not ended, or what one has left at a key, in words.
+  /// Describes an unfinished saga, or data that a saga left at a key; `nil` if there is neither.
   var sagaInProgress: String? {
     for (group, _) in state.machines.publishedIndexes() {
       if let found = state.machines.sagaInProgress(of: group) { return "in \(group) \(found)" }
@@ -67,17 +68,18 @@ extension SimulatedNode {
     return nil
   }
 
-  /// What sagas have left, by the state of this node.
+  /// Checks the final results of all sagas, using this node's state.
   func checkSagas(_ world: inout World) { Self.checkSagas(of: [self], &world) }
 
-  /// The same where no node has all groups: each group's as its first node has it.
+  /// Checks the final results of all sagas when no single node has every group. Each group is read
+  /// from the first of `nodes` that replicates it.
   static func checkSagas(of nodes: [SimulatedNode], _ world: inout World) {
     var checks = SagaChecks()
     var seen: [GroupID] = []
     do {
       for node in nodes {
         for (group, _) in node.state.machines.publishedIndexes() where !seen.contains(group) {
-          // One that has just moved away is there for another moment.
+          // Skip a replica that has moved away but has not been deleted yet.
           let set = node.process.map?.replicaSet(of: group)
           guard set?.replica(on: node.id) != nil else { continue }
           seen.append(group)
@@ -99,7 +101,7 @@ extension SimulatedNode {
     world.observer.sagaRecords = checks.records
   }
 
-  /// What the frames to other nodes promise is on the disk when they leave.
+  /// Checks that every vote and acknowledgement in the outgoing peer frames is already durable.
   func checkPromises(of carried: NodeOutputs, _ world: inout World) {
     let readsAll = world.options.profile.quorum != nil || world.options.profile.changesMembers
     guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
@@ -124,7 +126,7 @@ extension SimulatedNode {
     world.collectFindings()
   }
 
-  /// Shows the checks what the node writes and announces in a turn.
+  /// Passes the log writes and events of one event loop iteration to the checks.
   func observe(_ carried: NodeOutputs, _ world: inout World) {
     world.observer.raft.turn(
       of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
@@ -139,7 +141,7 @@ extension SimulatedNode {
     }
   }
 
-  /// Every link has just been ticked: none has a deadline that has passed. In some of the ticks.
+  /// Checks, on one tick in eight, that no link has an expired deadline right after it was ticked.
   func checkDeadlines(_ world: inout World) {
     guard isRunning, world.options.checksLinks, world.time / 10_000_000 % 8 == 0,
       let broken = process.brokenLinkInvariant(now: now(world.time).instant, isAfterTick: true)

@@ -4,23 +4,23 @@ import KVNodeCore
 import KVState
 import KVWire
 
-/// The loop of a node, as the server's interpreter runs it: inputs gather, a turn gives them to the
-/// core, and the outputs are carried out.
+/// A node's event loop, run in the same way as by the server's driver. Each iteration ("turn")
+/// passes all queued inputs to the core and then executes the core's outputs.
 extension SimulatedNode {
   private static let maximumRounds = 1000
-  /// The cores' own checks look at everything they hold, which is too much for every turn.
+  /// The cores' invariant checks scan all of their state, which is too slow for every iteration.
   private static let turnsPerInvariantCheck: UInt64 = 16
 
   // MARK: Inputs
 
-  /// For the next turn.
+  /// Queues an input for the next event loop iteration.
   func enqueue(_ input: consuming LoopInput, _ world: inout World) {
     guard isRunning else { return }
     process.turns.append(input)
     scheduleTurn(&world)
   }
 
-  /// Something arrived: most often the loop is idle and begins a turn at once, else it gathers.
+  /// Delivers an input. Usually an iteration runs at once; sometimes inputs are left to accumulate.
   func receive(_ input: consuming LoopInput, _ world: inout World) {
     guard isRunning else { return }
     process.turns.append(input)
@@ -32,7 +32,7 @@ extension SimulatedNode {
   }
 
   func tick(_ world: inout World) {
-    // A process that is paused gets one tick afterwards, not all that it missed.
+    // A paused process gets a single tick after it resumes, not all the ticks that it missed.
     if !process.isPaused {
       process.turns.append(.tick)
       runTurn(&world)
@@ -83,7 +83,7 @@ extension SimulatedNode {
     world.schedule(.flushDone(life), at: machine.disk.flushEnds(world.time))
   }
 
-  /// A process that was paused goes on. Whether anything had waited for it.
+  /// Resumes a paused process. Returns whether any inputs were queued for it.
   func resume(_ world: inout World) -> Bool {
     process.resume()
     let hasWork = !process.turns.isEmpty
@@ -92,7 +92,7 @@ extension SimulatedNode {
     return hasWork
   }
 
-  /// Ends the process once it has drained; asks again until `giveUpAt`.
+  /// Stops the process once it has drained. Polls every 10 ms and stops it anyway at `giveUpAt`.
   func stopWhenDrained(giveUpAt: UInt64, _ world: inout World) {
     if process.core?.isDrained ?? true || world.time >= giveUpAt {
       if world.time < giveUpAt { world.observer.counts.cleanShutdowns += 1 }
@@ -101,7 +101,7 @@ extension SimulatedNode {
     world.schedule(.drainCheck(life, giveUpAt: giveUpAt), at: world.time + 10_000_000)
   }
 
-  // MARK: Turns
+  // MARK: Event loop iterations
 
   func scheduleTurn(_ world: inout World) {
     guard isRunning, !process.isPaused, !process.turns.isScheduled, !process.turns.isEmpty else {
@@ -130,7 +130,7 @@ extension SimulatedNode {
     finishTurn(now: now, &world)
     let turn = process.countTurn()
     if turn % Self.turnsPerInvariantCheck == 0 {
-      // Not under a planted fault: that is for the checks from outside to find.
+      // Skip the core's own invariants under a planted fault, which the external checks must find.
       if world.options.plant == nil { process.checkInvariants() }
       if world.options.checksLinks, let broken = process.brokenLinkInvariant(now: now.instant) {
         world.violate(.linkInvariant, "\(id): \(broken)")
@@ -161,9 +161,9 @@ extension SimulatedNode {
       isUnderPressure: machine.disk.isStoreBehind)
   }
 
-  /// Carries outputs out until the core has nothing more to say.
+  /// Executes outputs, and feeds back the resulting inputs, until the core produces no more.
   private func finishTurn(now: Now, _ world: inout World) {
-    // In a variable of its own: every access to what an object stores is checked.
+    // Use a local variable, because Swift checks exclusivity on every access to a class property.
     var carried = NodeOutputs()
     swap(&carried, &spareOutputs)
     defer {
@@ -183,7 +183,7 @@ extension SimulatedNode {
 
   // MARK: Outputs
 
-  /// Persists first, then all else. True where the core was given something.
+  /// Executes outputs, starting with the log writes. Returns true if the core received an input.
   private func carryOut(_ carried: NodeOutputs, now: Now, _ world: inout World) -> Bool {
     guard copies.restored == nil else { return carryOutOnCopy(carried, &world) }
     if !carried.persists.isEmpty || !carried.events.isEmpty {
@@ -215,7 +215,7 @@ extension SimulatedNode {
     }
   }
 
-  /// Lets the log thread begin where it is idle.
+  /// Starts the log thread's queued work if the thread is idle.
   private func startLogWork(_ world: inout World) {
     guard !process.isPaused else { return }
     do throws(StorageError) {
@@ -255,7 +255,7 @@ extension SimulatedNode {
     world.drainNetwork()
   }
 
-  /// Nobody here sends what can't be read.
+  /// Fails on a GOAWAY for a protocol violation, because no simulated peer sends invalid data.
   private func check(_ goaway: Bytes, _ world: inout World) {
     guard let goaway = try? Goaway(decoding: goaway), goaway.reason == .protocolViolation else {
       return
@@ -263,9 +263,10 @@ extension SimulatedNode {
     world.violate(.peerProtocol, "\(id) closes a connection: \(goaway.message)")
   }
 
-  // MARK: The state
+  // MARK: State machines
 
-  /// A generation is made or activated before what belongs to it is applied and read.
+  /// Executes removals, creations and snapshot commands. Must run before applies and reads, which
+  /// may need a newly created or activated generation.
   private func carryOutStateOrders(
     _ carried: NodeOutputs, _ world: inout World
   ) throws(StorageError) {
@@ -293,8 +294,8 @@ extension SimulatedNode {
     }
   }
 
-  /// Now and then the records that entries need are not in memory: they are read, and that is told
-  /// later.
+  /// Applies entries. One call in eight simulates a cache miss, which parks the entries until their
+  /// records have been read from disk.
   private func apply(
     _ requests: [ApplyRequest], now: Now, _ world: inout World
   ) throws(StorageError) -> Bool {
@@ -340,7 +341,7 @@ extension SimulatedNode {
   }
 
   private func resume(_ request: ApplyRequest, now: Now, _ world: inout World) {
-    // A snapshot may have taken the place of the state.
+    // A snapshot may have replaced the state while the request was parked.
     guard state.machines.isOpen(request.group, request.generation) else { return }
     do throws(StorageError) {
       _ = try apply([request], now: now, &world)
@@ -354,7 +355,7 @@ extension SimulatedNode {
   ) throws(StorageError) -> Bool {
     var hasRead = false
     for read in reads {
-      // Some reads find nothing in memory, and others are long: the read thread answers.
+      // Most gets complete inline. Other reads and simulated cache misses go to the read thread.
       if case .get = read.command, !random.chance(1, in: 16) {
         answer(read, now: now, &world)
         hasRead = true
@@ -367,7 +368,7 @@ extension SimulatedNode {
 
   private func answer(_ read: NodeOutputs.Read, now: Now, _ world: inout World) {
     do {
-      // Nothing is found where the group was removed meanwhile.
+      // The result is `nil` if the group was removed in the meantime.
       let found = try state.machines.beginRead(read.group, read.command)?.finish()
       process.step(.readDone(read.number, found), now: now, &outputs)
     } catch {
@@ -379,7 +380,7 @@ extension SimulatedNode {
 
   private func carryOutOthers(_ carried: NodeOutputs, _ world: inout World) {
     if carried.flushState { flush(.retention, &world) }
-    // The identity says that the cluster is formed once the map is durable.
+    // The identity may record the cluster ID only after the cluster map is durable.
     if let id = carried.clusterID {
       formedClusterID = id
       flush(.identity(id), &world)

@@ -5,10 +5,14 @@ import KVNodeCore
 import KVQuorum
 import KVState
 
-/// One node: its core, the machine and the threads around it. The process ends and starts again;
-/// log and state outlive it as far as they were durable.
+/// One simulated node: its `NodeCore`, its machine, and its log and state threads.
+///
+/// This is the simulator's counterpart of the server's driver. It passes inputs to the core,
+/// executes the core's outputs, and reports both to the checks. The process can crash and restart.
+/// The durable parts of the log and the state survive.
 final class SimulatedNode {
-  /// One life of a node's process: what was meant for an earlier one is dropped.
+  /// Identifies one process of a node, from start to exit. Events for an earlier process are
+  /// dropped.
   struct Life: Hashable, Sendable {
     var index: Int
     var number: UInt32
@@ -17,23 +21,25 @@ final class SimulatedNode {
   let index: Int
   let id: NodeID
   var configuration: NodeConfiguration
-  /// The cluster's id, as the process has learned it; the identity gets it after a flush.
+  /// The cluster ID that this process has learned. It is stored in the node's identity after the
+  /// next flush.
   var formedClusterID: UInt64?
   var random: SeededRandom
   var machine: SimulatedMachine
   var log: LogThread
   var state: StateThread
   var process = SimulatedProcess()
-  /// While the node has an empty disk instead.
-  /// A person has it removed from the cluster: it may find that out before that person does.
+  /// Whether an operator is removing this node. The node may learn that its removal is complete,
+  /// and stop, before the operator does.
   var isLeaving = false
   var hasLeft = false
+  /// The node's own disk, set aside while the node runs with an empty one.
   var lostDisk: LostDisk?
   var copies = DirectoryCopies()
   var outputs = NodeOutputs()
-  /// Emptied ones, to be used again.
+  /// A cleared output buffer, kept for reuse.
   var spareOutputs = NodeOutputs()
-  /// What the ap replicas held when the last process ended.
+  /// The status and records of the ap replicas when the previous process ended.
   var heldAtEnd: [(status: QuorumStatus, records: [KeyedRecord])] = []
 
   init(
@@ -53,15 +59,16 @@ final class SimulatedNode {
 
   var life: Life { Life(index: index, number: process.life) }
   var isRunning: Bool { process.isRunning }
-  /// It has applied the first version of the map, in this life or, durably, before.
+  /// Whether the node has applied the first cluster map, either in this process or durably in an
+  /// earlier one.
   var knowsCluster: Bool { formedClusterID != nil || configuration.clusterID != 0 }
 
   func now(_ time: UInt64) -> Now { machine.clock.now(at: time) }
 
-  // MARK: Ends
+  // MARK: Stopping
 
-  /// The process ends at once. The state's store loses what it had not flushed, the log what
-  /// `LogThread.end` says.
+  /// Kills the process. The state store loses a random suffix of its unflushed batches.
+  /// `LogThread.end` decides which log writes are lost.
   func stop(losesPower: Bool, _ world: inout World) {
     guard isRunning else { return }
     if copies.restored == nil { noteAtEnd(&world) }
@@ -85,20 +92,20 @@ final class SimulatedNode {
     world.transports.processEnded(index, losesPower: losesPower, time: world.time)
     world.drainNetwork()
     if !process.isHeldDown {
-      // What supervises it starts it again.
+      // Restart the process after a delay, as a supervisor would.
       world.schedule(.start(node: index), at: world.time + 100_000_000 + random.below(1 << 29))
     }
   }
 
-  /// A failure of a store that was not injected is a fault of ours; the node stops.
+  /// Reports a violation and stops the node. A storage error that was not injected indicates a bug.
   func stop(because error: any Error, _ world: inout World) {
     world.violate(.nodeStopped, "\(id) stopped: \(error)")
     stop(losesPower: false, &world)
   }
 
-  // MARK: Starts
+  // MARK: Starting
 
-  /// Starts the process, unless something holds it down.
+  /// Starts the process, unless it is already running or is being held down.
   func start(_ world: inout World) {
     guard !isRunning, !process.isHeldDown else { return }
     process.beginLife()
@@ -136,7 +143,7 @@ final class SimulatedNode {
     }
     world.transports.processStarted(index)
     plant(world.options)
-    // What the log brought back may want steps in the background.
+    // Replaying the log may have left background work for the ap replicas.
     apply([], now: now(world.time), &world)
     world.collectFindings()
     world.observer.counts.starts += 1
@@ -146,14 +153,14 @@ final class SimulatedNode {
       .tick(life), at: world.time + random.below(NodeCore.tickInterval.nanoseconds))
   }
 
-  /// An operator wants the members changed.
+  /// Proposes an operator's command to the meta group.
   func propose(_ command: MetaCommand, _ world: inout World) {
     process.propose(command, now: now(world.time), &outputs)
     scheduleTurn(&world)
   }
 
-  /// Once a cluster is formed, what its nodes are started with no longer counts: every other start
-  /// of a node is with other peers, partitions and replication than the cluster was formed with.
+  /// Returns the configuration to start with. A bootstrapped node must ignore its bootstrap
+  /// settings, so every second start uses different peers, partition count and replication factor.
   private func configurationAtStart(
     _ recovery: NodeRecovery, _ options: SimulationOptions
   ) -> NodeConfiguration {

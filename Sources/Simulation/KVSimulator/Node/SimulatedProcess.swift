@@ -2,16 +2,16 @@ import KVBase
 import KVCommand
 import KVNodeCore
 
-/// The process of a node: what it has in memory ends with it.
+/// The in-memory state of a node's process, which is lost when the process ends.
 struct SimulatedProcess {
-  /// `nil` while it does not run.
+  /// The node's core, or `nil` while the process is not running.
   private(set) var core: NodeCore?
-  /// Whether there is a core: asked for with every event.
+  /// Equal to `core != nil`. Stored separately because it is read for every event.
   private(set) var isRunning = false
-  /// Goes up with every start.
+  /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
-  /// Faults that keep it down; it starts when the last one ends.
+  /// Number of faults that keep the process down. It can start again when the last one ends.
   private var holds = 0
   var turns = TurnQueue()
   private var turnCount: UInt64 = 0
@@ -38,13 +38,13 @@ struct SimulatedProcess {
   mutating func pause() { isPaused = true }
   mutating func resume() { isPaused = false }
 
-  // MARK: The core
+  // MARK: Calls to the core
 
   mutating func step(_ input: NodeInput, now: Now, _ outputs: inout NodeOutputs) {
     core?.step(input, now: now, into: &outputs)
   }
 
-  /// False where there is nothing to carry out.
+  /// Ends the core's event loop iteration. Returns false if there are no outputs to execute.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) -> Bool {
     core?.finishTurn(now: now, into: &outputs)
     return !outputs.isEmpty
@@ -61,7 +61,7 @@ struct SimulatedProcess {
     core?.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)
   }
 
-  /// Counts a turn: how many there were.
+  /// Increments and returns the number of event loop iterations.
   mutating func countTurn() -> UInt64 {
     turnCount &+= 1
     return turnCount

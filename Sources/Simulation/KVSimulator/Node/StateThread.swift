@@ -3,52 +3,52 @@ import KVLog
 import KVNodeCore
 import KVState
 
-/// The state machines of a node, and the work on them that is not done within a turn: flushes and
+/// A node's state machines, and the work on them that runs outside the event loop: flushes and
 /// snapshots.
 struct StateThread {
-  /// Why the state is made durable, and so what follows.
+  /// The reason for a state flush, which determines the action after it.
   enum Flush: Sendable {
-    /// So that the log can forget.
+    /// Allows the log to be compacted.
     case retention
-    /// The identity is to say this cluster's id.
+    /// Precedes storing this cluster ID in the node's identity.
     case identity(UInt64)
-    /// The installation of a snapshot is whole.
+    /// Makes a fully received snapshot durable.
     case installation(TransferID, GroupStatus)
   }
 
-  /// What comes of an order.
+  /// How a snapshot command completes.
   enum Answer {
-    /// When the disk has read or written a little.
+    /// Deliver this step to the core after a short disk delay.
     case step(TransferID, SnapshotStep)
-    /// When this flush has ended.
+    /// Run this flush; the command completes when the flush does.
     case flush(Flush)
   }
 
   var machines: StateMachines<MemoryState>
-  /// The ap plane, over the same store.
+  /// The state of the ap replicas, which shares the store of `machines`.
   var quorums: QuorumStates<MemoryState>
   private var readers: [(transfer: TransferID, reader: SnapshotReader<MemoryStateView>)] = []
-  /// One runs at a time: the first. What is written while it runs is not part of it.
+  /// Queued flushes. Only the first is running, and it does not cover writes made after it started.
   private var flushes: [Flush] = []
-  /// What had been applied when it began.
+  /// The applied index of each group when the running flush started.
   private var flushed: [(group: GroupID, index: LogIndex)] = []
   private var released: [(PartitionID, LogPosition)] = []
   private let recentKeyLimit: Int
 
-  /// `recentKeyLimit`: keys that ap replicas remember as changed; beyond it a round compares all.
+  /// `recentKeyLimit` is the number of recently changed keys that ap replicas track. Beyond it, an
+  /// anti-entropy round compares all records.
   init(sessionLimit: Int, recentKeyLimit: Int) {
     self.recentKeyLimit = recentKeyLimit
     machines = StateMachines(store: MemoryState(), sessionLimit: sessionLimit)
     quorums = QuorumStates(store: machines.store, recentKeyLimit: recentKeyLimit)
   }
 
-  /// That of a node whose disk is empty.
+  /// A state thread with the same limits and an empty store.
   var emptied: StateThread {
     StateThread(sessionLimit: machines.sessionLimit, recentKeyLimit: recentKeyLimit)
   }
 
-  /// The process is gone, and with it what the store had not flushed, but for the first `kept` of
-  /// its batches.
+  /// Simulates a crash. The store loses all unflushed batches except the first `kept`.
   mutating func end(keeping kept: Int) {
     machines = StateMachines(
       store: machines.store.crash(keeping: kept), sessionLimit: machines.sessionLimit)
@@ -61,7 +61,7 @@ struct StateThread {
 
   // MARK: Flushes
 
-  /// Whether it begins now; else when those before it have ended.
+  /// Queues a flush. Returns true if it starts now, or false if it must wait for earlier flushes.
   mutating func flush(_ flush: Flush) -> Bool {
     flushes.append(flush)
     guard flushes.count == 1 else { return false }
@@ -75,8 +75,8 @@ struct StateThread {
     machines.store.beginFlush()
   }
 
-  /// The flush that ran is done: what it was for, what had been applied when it began, and whether
-  /// the next one begins.
+  /// Completes the running flush and starts the next one, if any. Returns the flush's reason, the
+  /// indexes and log positions that it covers, and whether another flush has started.
   mutating func endFlush() throws(StorageError) -> (
     flush: Flush, applied: [(group: GroupID, index: LogIndex)],
     released: [(PartitionID, LogPosition)], isFollowed: Bool
@@ -92,13 +92,13 @@ struct StateThread {
 
   // MARK: Snapshots
 
-  /// Carries out work on a snapshot.
+  /// Executes a snapshot command. Returns `nil` if the core expects no response.
   mutating func carryOut(
     _ order: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
   ) throws(StorageError) -> Answer? {
     switch order {
     case .open(let transfer, let group):
-      // Where the group was removed meanwhile, its transfers went with it.
+      // If the group was removed in the meantime, its transfers were cancelled with it.
       guard let reader = try machines.beginSnapshot(group) else { return nil }
       readers.append((transfer, reader))
       return .step(transfer, .opened(reader.status))
@@ -114,7 +114,8 @@ struct StateThread {
       readers.removeAll { $0.transfer == transfer }
       return nil
     case .beginInstall(let transfer, let group, let generation):
-      // Images are small here, and are to take both ways into the store.
+      // Simulated snapshots are small. Lower the threshold so that they exercise both write batches
+      // and file ingestion.
       machines.batchedSnapshotBytes = maximumChunkBytes
       try machines.beginInstall(group, generation: generation)
       return .step(transfer, .stepDone(problem: nil))

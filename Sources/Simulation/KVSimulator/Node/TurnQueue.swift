@@ -1,7 +1,7 @@
-/// What waits for a node's loop: inputs gather until a turn takes all of them.
+/// The input queue of a node's event loop. Each iteration takes all queued inputs at once.
 struct TurnQueue {
   private var waiting: [LoopInput] = []
-  /// Of the turn that runs; kept for its storage.
+  /// A spare buffer, kept so that its capacity is reused.
   private var running: [LoopInput] = []
   private(set) var isScheduled = false
 
@@ -10,10 +10,11 @@ struct TurnQueue {
   mutating func append(_ input: consuming LoopInput) { waiting.append(input) }
 
   mutating func scheduled() { isScheduled = true }
-  /// The turn that was scheduled is due.
+  /// Records that the scheduled iteration is about to run.
   mutating func due() { isScheduled = false }
 
-  /// The inputs of a turn; given back when it has ended.
+  /// Removes and returns all queued inputs. Pass the array to `end` afterwards so that it is
+  /// reused.
   mutating func begin() -> [LoopInput] {
     var inputs: [LoopInput] = []
     swap(&inputs, &running)

@@ -2,14 +2,14 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// What a check has found.
+/// A violation found by a check of the saga rules.
 struct SagaViolation: Error, CustomStringConvertible {
   var description: String
   init(_ description: String) { self.description = description }
 }
 
-/// Who wrote what, apart from the code under test: the value that a key must have is that of all
-/// writes that were not undone.
+/// An independent model of a key's value. The value must be the result of all writes that have not
+/// been compensated.
 struct ExpectedValue: CustomStringConvertible {
   struct Tag: Hashable, CustomStringConvertible {
     var run: SagaRun
@@ -18,9 +18,9 @@ struct ExpectedValue: CustomStringConvertible {
     var description: String { "step \(step) of run \(run)" }
   }
 
-  /// One write that replaced the value, and what was added to it.
+  /// A write that replaced the value, together with the additions made on top of it.
   private struct Segment {
-    /// `nil`: it stays, whatever becomes of its saga.
+    /// The saga step that wrote the value, or `nil` if the value can never be compensated.
     var tag: Tag?
     var value: Bytes?
     var additions: [(tag: Tag?, delta: Int64)] = []
@@ -31,7 +31,7 @@ struct ExpectedValue: CustomStringConvertible {
   init(_ value: Bytes?) { segments = [Segment(tag: nil, value: value)] }
 
   mutating func replace(_ value: Bytes?, by tag: Tag?) {
-    // What lies below a write that nobody undoes never shows again.
+    // A permanent write hides all earlier writes forever.
     if tag == nil { segments = [] }
     segments.append(Segment(tag: tag, value: value))
   }
@@ -42,7 +42,7 @@ struct ExpectedValue: CustomStringConvertible {
 
   mutating func undo(_ tag: Tag) {
     if let at = segments.firstIndex(where: { $0.tag == tag }) {
-      // Somebody has built on it: the value stays.
+      // If later additions depend on the value, it becomes permanent instead of being removed.
       if at == segments.count - 1, !segments[at].additions.isEmpty {
         segments[at].tag = nil
       } else if segments.count > 1 {
@@ -53,7 +53,7 @@ struct ExpectedValue: CustomStringConvertible {
     for at in segments.indices { segments[at].additions.removeAll { $0.tag == tag } }
   }
 
-  /// An addition is taken back by another one, whatever has come between.
+  /// Compensates an addition by adding its inverse, regardless of the writes in between.
   mutating func takeBack(_ tag: Tag, _ delta: Int64) {
     if let at = segments.firstIndex(where: { $0.additions.contains { $0.tag == tag } }),
       at == segments.count - 1
@@ -64,7 +64,7 @@ struct ExpectedValue: CustomStringConvertible {
     }
   }
 
-  /// An absent counter is 0.
+  /// Whether `value` matches the model. An absent counter equals 0.
   func isEqual(to value: Bytes?) -> Bool {
     let last = segments[segments.count - 1]
     guard !last.additions.isEmpty else {
@@ -83,7 +83,7 @@ struct ExpectedValue: CustomStringConvertible {
     return "\(last.value.map { "\($0)" } ?? "nothing"), with \(additions) added"
   }
 
-  /// The steps that a reader has seen who has read the value.
+  /// The saga steps whose effects are visible in the current value.
   var tags: [Tag] {
     let last = segments[segments.count - 1]
     return (last.tag.map { [$0] } ?? []) + last.additions.compactMap(\.tag)

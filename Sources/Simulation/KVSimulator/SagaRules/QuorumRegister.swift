@@ -2,8 +2,10 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// A key of an ap keyspace as all of its replicas together keep it: the write with the latest
-/// version stays, and below the stable time nothing new is taken, and deletions are forgotten.
+/// A model of one ap key that treats all of its replicas as a single store.
+///
+/// The write with the latest version wins. At or below the stable time, new writes are rejected and
+/// tombstones are purged.
 struct QuorumRegister {
   private static let replica = ReplicaID(node: NodeID(1))
 
@@ -11,24 +13,25 @@ struct QuorumRegister {
   private var isDeleted = false
   private var clock: UInt64 = 10
   private var stable: UInt64 = 0
-  /// By step: the versions with which it took effect.
+  /// For each saga step, the versions with which it took effect.
   private var effects: [ExpectedValue.Tag: Set<Version>] = [:]
-  /// By step: how often nobody could tell whether it had taken effect, and a person decided.
+  /// For each saga step, how often its outcome could not be determined and was left to an operator.
   private var unclear: [ExpectedValue.Tag: Int] = [:]
 
-  /// One that nobody else has.
+  /// Returns a new, unique version.
   mutating func reserve() -> Version {
     clock += 1
     return Version(time: HybridTime(clock), replica: Self.replica)
   }
 
-  /// Another client writes, or deletes.
+  /// Simulates a put or delete by a client outside any saga.
   mutating func write(isDeleted: Bool) {
     latest = reserve()
     self.isDeleted = isDeleted
   }
 
-  /// What replicas took by now is all that they take up to now.
+  /// Advances the stable time to the present and purges a tombstone. No write with an earlier
+  /// version is accepted afterwards.
   mutating func settle() {
     stable = clock
     if isDeleted { latest = nil }

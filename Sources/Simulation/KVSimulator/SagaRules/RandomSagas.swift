@@ -2,12 +2,13 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// Sagas over few keys, so that they meet.
+/// Generates random sagas over a few keys, so that they conflict.
 struct RandomSagas {
   private let hotKeys: [Int]
-  /// Percentages.
+  /// Percentage of compensatable steps that take a lock.
   private let locks: UInt64
-  /// Additions whose compensation has bounds, and may be refused.
+  /// Percentage of additions with an explicit compensation. That compensation has bounds and may be
+  /// refused.
   private let explicit: UInt64
   private let lowest: Int64
   private var nextValue = 0
@@ -19,14 +20,15 @@ struct RandomSagas {
     lowest = explicit == 90 ? 45 : 0
   }
 
-  /// Of key `number`, in group `number / 2`: the even ones are counters.
+  /// Returns key `number`, which belongs to group `number / 2`. Even keys are counters.
   static func key(_ number: Int) -> Bytes { Bytes("key \(number)") }
 
   func pick(_ random: inout SeededRandom) -> Int {
     hotKeys[Int(random.below(UInt64(hotKeys.count)))]
   }
 
-  /// `present`: the value that sagas find at a key.
+  /// Generates the steps of one saga. `present` returns the value that sagas currently see at a
+  /// key.
   mutating func steps(
     _ random: inout SeededRandom, present: (Bytes) -> Bytes?
   ) -> [SagaOperation] {
@@ -44,7 +46,7 @@ struct RandomSagas {
       let role: SagaOperation.Role =
         step < pivot ? .compensatable : step == pivot ? .pivot : .retriable
       var operation = operation(key, role, &random, present: present)
-      // What comes after the pivot has to take effect in the end.
+      // A step after the pivot must eventually succeed, so use a put instead of a bounded addition.
       if role == .retriable, key.isMultiple(of: 2) {
         operation.mutation = .put(value: Bytes("\(10 + random.below(80))"))
       }
@@ -99,11 +101,11 @@ struct RandomSagas {
     return make(.put(value: value), lock: takesLock)
   }
 
-  /// Now and then a value has in it what an earlier step answers.
+  /// Occasionally makes a put's value depend on the result of an earlier addition.
   private func fill(
     _ operation: inout SagaOperation, from earlier: [SagaOperation], _ random: inout SeededRandom
   ) {
-    // Not into a counter.
+    // Skip counters (the even keys), whose values must stay numeric.
     guard case .put = operation.mutation, (operation.key.array.last ?? 0) % 2 == 1,
       let counter = earlier.lastIndex(where: { $0.mutation.kind == .add }),
       random.chance(1, in: 3)

@@ -2,7 +2,8 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// A group with its records, as its state machine would keep them.
+/// A model of a participant group. It stores records as the real state machine would, runs
+/// `SagaParticipant` on them, and checks the results.
 struct SagaGroup {
   struct Key {
     var record: Record?
@@ -10,9 +11,9 @@ struct SagaGroup {
     var rows: [SagaRun: [Int: SagaRow]] = [:]
     var isDropped = false
     var expected: ExpectedValue
-    /// What readers found when the lock was taken.
+    /// The record that readers saw when the lock was taken; `nil` if the key is not locked.
     var shownUnderLock: Record??
-    /// Steps that a reader has seen while their saga went on.
+    /// Steps whose effects a reader has seen while their saga was in progress.
     var seen: Set<ExpectedValue.Tag> = []
 
     init(_ value: Bytes) {
@@ -20,7 +21,7 @@ struct SagaGroup {
       expected = ExpectedValue(value)
     }
 
-    /// What sagas find.
+    /// The record that sagas see, including a change that is pending under a lock.
     var value: Record? { saga?.pending ?? record }
 
     mutating func noteLock() {
@@ -40,7 +41,8 @@ struct SagaGroup {
   private(set) var undone: Set<ExpectedValue.Tag> = []
   private var ended: Set<SagaRun> = []
 
-  /// `live`: the runs that have not ended.
+  /// Applies a coordinator's watermark and checks that it covers none of the unfinished attempts in
+  /// `live`.
   mutating func note(_ watermark: SagaWatermark, of home: GroupID, live: [SagaRun]) throws {
     guard watermarks.note(watermark, of: home) else { return }
     if let passed = live.first(where: { watermarks.hasEnded($0) }) {
@@ -67,7 +69,7 @@ struct SagaGroup {
     _ participant: SagaParticipant, _ run: SagaRun, _ number: Int, _ name: Bytes
   ) throws {
     keys[name]?.record = participant.shown
-    // Kept as bytes, and read back.
+    // Round-trip through the encoding, as the real store does.
     var writer = ByteWriter()
     participant.key.encode(into: &writer)
     var reader = ByteReader(writer.take())
@@ -79,7 +81,7 @@ struct SagaGroup {
     keys[name]?.rows[run, default: [:]][number] = try SagaRow(from: &reader)
   }
 
-  // MARK: What comes from homes
+  // MARK: Messages from coordinators
 
   mutating func step(_ step: SagaStep) throws -> SagaStepAnswer {
     guard !watermarks.hasEnded(step.run) else { return .ended }
@@ -161,7 +163,7 @@ struct SagaGroup {
     return applied.contains(tag) && !undone.contains(tag)
   }
 
-  // MARK: What comes from others
+  // MARK: Operations of other clients
 
   mutating func write(_ mutation: KeyMutation, to name: Bytes) throws {
     guard let key = keys[name], !key.isDropped, key.saga?.lock == nil else { return }
@@ -188,7 +190,7 @@ struct SagaGroup {
   mutating func read(_ name: Bytes) throws {
     guard let key = keys[name], !key.isDropped else { return }
     if let shown = key.shownUnderLock {
-      // What was there before the lock.
+      // While the key is locked, readers must see the record from before the lock.
       guard shown == key.record else {
         throw SagaViolation("a reader finds what is under a lock at \(name)")
       }

@@ -1,11 +1,12 @@
 import KVBase
 import KVSaga
 
-/// The profile `saga-rules` of `jepsen-lite sim`.
+/// The `saga-rules` profile of `jepsen-lite sim`.
 extension SagaRulesRun {
   package static let profile = "saga-rules"
 
-  /// Short and long runs from one seed. `seconds`: how many. `plant`: a mistake in the rules.
+  /// Performs a mix of short and long runs from one seed. `seconds` is the number of runs, and
+  /// `plant` names a `SagaFault` to enable.
   package static func report(seed: UInt64, seconds: UInt64, plant: String?) -> SimulationReport {
     #if PlantedFaults
       return SagaFault.$planted.withValue(plant.flatMap { SagaFault(rawValue: $0) }) {
@@ -41,7 +42,7 @@ extension SagaRulesRun {
 }
 
 extension SimulationReport {
-  /// Of a run without nodes and clients.
+  /// Creates an empty report for a run without nodes or clients.
   fileprivate init(ofRules profile: String, seed: UInt64) {
     self.init(
       seed: seed, profile: profile, simulatedNanoseconds: 0, violations: [], undecided: [],

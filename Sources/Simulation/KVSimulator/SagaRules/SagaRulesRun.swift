@@ -2,10 +2,11 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// Sagas over a network that loses, doubles, delays and reorders what is sent, with homes whose
-/// leaders change, and with other clients that write the same keys. Everything follows from a seed.
+/// A randomized model test of the saga rules, deterministic for a given seed.
 ///
-/// It runs the rules of `KVSaga` alone, without logs and nodes: thousands of seeds in seconds.
+/// The network loses, duplicates, delays and reorders messages. Coordinator partitions change
+/// leaders, and other clients write the same keys. Only the rules in `KVSaga` run, without logs or
+/// nodes, so thousands of seeds take seconds.
 package struct SagaRulesRun {
   private enum Entry {
     case answer(SagaAnswer)
@@ -22,7 +23,7 @@ package struct SagaRulesRun {
   private struct Home {
     var sagas: SagaHome
     var index = LogIndex(0)
-    /// Proposed, and not committed.
+    /// Entries that are proposed but not committed yet.
     var pending: [Entry] = []
 
     mutating func next() -> LogIndex {
@@ -46,7 +47,7 @@ package struct SagaRulesRun {
   private var started: Set<SagaID> = []
   private var register = QuorumRegister()
   private var wasStuck = false
-  /// Percentages of this seed.
+  /// Percentages for message loss, duplication and step timeouts, chosen by the seed.
   private let losses: UInt64
   private let doubles: UInt64
   private let timeouts: UInt64
@@ -104,7 +105,7 @@ package struct SagaRulesRun {
     let live = homes[home].sagas.live.map(\.run.index)
     let watermark = SagaWatermark(live: live, applied: homes[home].index, limit: 3)
     for record in homes[home].sagas.live {
-      // Who begins anew waits a while, each time for longer.
+      // A restarted saga backs off, for longer after each attempt.
       if case .running(let running) = record.state, running.step == 0, record.runs > 1, !isFair,
         !random.chance(1, in: UInt64(min(record.runs, 16)))
       {
@@ -179,7 +180,7 @@ package struct SagaRulesRun {
     }
   }
 
-  // MARK: Homes
+  // MARK: Coordinators
 
   private mutating func commit(_ home: Int) throws {
     guard !homes[home].pending.isEmpty else { return }
@@ -205,7 +206,7 @@ package struct SagaRulesRun {
     if let after { try checkStored(after) }
     guard let before, let after, after.run != before.run || after.outcome != nil else { return }
     if homes.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) { wasStuck = true }
-    // Behind one that waits for a person others may wait in vain.
+    // Starvation is allowed if a saga needed an operator, because it may have blocked the others.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
       throw SagaViolation("\(id) never had its turn in \(after.runs) runs")
     }
@@ -213,7 +214,8 @@ package struct SagaRulesRun {
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
   }
 
-  /// After a start a home goes on with what it has written down.
+  /// Checks that a record survives an encoding round trip, because a restarted coordinator
+  /// continues from the stored bytes.
   private func checkStored(_ record: SagaRecord) throws {
     var writer = ByteWriter()
     record.encode(into: &writer)
@@ -225,7 +227,8 @@ package struct SagaRulesRun {
     }
   }
 
-  /// A run has ended: whole, or undone, and nothing of it is left at its keys.
+  /// Checks a finished attempt: it must be fully completed or fully compensated, and must leave no
+  /// write intents.
   private func check(_ record: SagaRecord, _ outcome: SagaRecord.Outcome?) throws {
     for (number, operation) in record.operations.enumerated() {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }
@@ -276,7 +279,7 @@ package struct SagaRulesRun {
       let key = sagas.pick(&random)
       try groups[key / 2].read(RandomSagas.key(key))
     case 930..<945:
-      // A leader has gone, and with it what was not committed.
+      // The leader changes, and the uncommitted entries are lost.
       let kept = Int(random.below(UInt64(homes[home].pending.count + 1)))
       for _ in 0..<kept { try commit(home) }
       homes[home].pending = []
@@ -300,23 +303,23 @@ package struct SagaRulesRun {
     }
   }
 
-  /// A person looks at what is stuck.
+  /// Simulates an operator who retries, skips or resolves a stuck saga.
   private mutating func decide(_ home: Int) {
     guard let record = homes[home].sagas.live.first(where: \.isStuck) else { return }
     let order = [SagaRecord.Order.retry, .retry, .skip, .resolve][Int(random.below(4))]
     homes[home].pending.append(.order(record.id, order))
   }
 
-  /// Throws what a check has found.
+  /// Runs `steps` random steps, then lets all sagas finish. Throws the first violation found.
   package mutating func run(steps: Int) throws {
     for _ in 0..<steps {
       now += 1
       try disturb()
     }
-    // Nothing is lost any more: all must end.
+    // From here on no message is lost, so every saga must finish.
     isFair = true
     try settle()
-    // What was under way for long comes now. Of what has ended it finds nothing.
+    // Deliver the long-delayed messages. They must have no effect on finished sagas.
     let old = late
     late = []
     for message in old { try deliver(message) }

@@ -4,7 +4,7 @@ import KVRaft
 import KVSaga
 import KVWire
 
-/// Frames as text, for the log of events.
+/// Formats network items for the event trace.
 extension SimulatedItem {
   var text: String {
     switch self {
@@ -53,7 +53,7 @@ extension SimulatedItem {
     }
   }
 
-  /// Without the names of modules and types, which say nothing here.
+  /// Strips module and type names from a reflected description, to keep the trace readable.
   private static func short(_ text: String) -> String {
     text.split(separator: "(", omittingEmptySubsequences: false).map { part in
       guard let dot = part.lastIndex(of: "."), part[..<dot].contains("KV") else { return part }

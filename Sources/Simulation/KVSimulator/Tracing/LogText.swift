@@ -1,7 +1,7 @@
 import KVBase
 import KVLog
 
-/// Records of the log as text, for the log of events.
+/// Formats log records for the event trace.
 enum LogText {
   static func text(_ records: [LogRecord]) -> String {
     records.map { record in
