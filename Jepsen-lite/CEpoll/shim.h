@@ -1,5 +1,5 @@
-// What the module Glibc leaves out of the C library: readiness of many descriptors, connections
-// that no child process inherits, and names of threads.
+// Declarations that Swift's Glibc module omits: epoll, eventfd and timerfd, accept4 (for
+// connections that child processes do not inherit), and thread naming.
 #pragma once
 #include <pthread.h>
 #include <sys/epoll.h>

@@ -1,5 +1,5 @@
-// Clocks that are off, jump, and run at another rate. libc reads them without a system call, but
-// through these functions.
+// Clock faults: offsets, jumps and rate changes. libc reads the clocks without a system call, but
+// programs still call the functions interposed in this file.
 #include "faults.h"
 
 #ifdef __linux__
@@ -10,7 +10,8 @@
 
 struct clock_settings clock_settings(void) {
   struct clock_settings now = {0};
-  // The harness may end in the middle of a change: then what it left has to do.
+  // Retries are bounded because the harness may die during an update. The last values read are then
+  // used.
   for (int attempt = 0; attempt < 1000; attempt++) {
     uint64_t before = setting(FAULT_CLOCK_SEQUENCE);
     now.is_active = setting(FAULT_CLOCK_ACTIVE) != 0;
@@ -44,12 +45,12 @@ int64_t wall_change(const struct clock_settings *settings) {
 
 int64_t monotonic_change(const struct clock_settings *settings) {
   int64_t since = (int64_t)(real_monotonic() - settings->anchor);
-  // In two parts, so that years at a high rate do not overflow.
+  // Multiply in two parts so that years of elapsed time at a high rate do not overflow.
   return settings->shift + since / 1000000 * settings->rate
          + since % 1000000 * settings->rate / 1000000;
 }
 
-/// A monotonic clock never goes back, also where a reader still used the faster rate.
+/// Keeps a monotonic clock from going backward, even if another reader still used a faster rate.
 static uint64_t never_before_the_last(clockid_t clock, uint64_t shown) {
   static uint64_t last[16];
   uint64_t before = __atomic_load_n(&last[clock], __ATOMIC_RELAXED);
@@ -67,7 +68,7 @@ static void note_change(enum fault_word shown_word, uint64_t shown, uint64_t rea
   count(FAULT_CLOCK_READS_CHANGED);
 }
 
-/// What the clock shows: the real time, or what the harness has set.
+/// Returns the time that the program sees: the real time, adjusted by any active clock fault.
 static uint64_t shown(clockid_t clock, uint64_t real) {
   bool is_wall = is_wall_clock(clock);
   count(is_wall ? FAULT_WALL_READS : FAULT_MONOTONIC_READS);

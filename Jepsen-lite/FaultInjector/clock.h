@@ -1,4 +1,4 @@
-// What reading clocks and waiting share.
+// Helpers shared by the interposed clock reads (clock.c) and waits (waits.c).
 #ifndef CLOCK_H
 #define CLOCK_H
 
@@ -12,12 +12,12 @@ struct clock_settings {
   uint64_t strobe_period, anchor;
 };
 
-/// The settings as they were set together.
+/// Returns a consistent snapshot of the clock settings.
 struct clock_settings clock_settings(void);
 
 bool is_wall_clock(clockid_t clock);
 bool is_monotonic_clock(clockid_t clock);
-/// How far off the clocks are now, in nanoseconds.
+/// Current offsets of the wall clock and of the monotonic clocks from real time, in nanoseconds.
 int64_t wall_change(const struct clock_settings *settings);
 int64_t monotonic_change(const struct clock_settings *settings);
 

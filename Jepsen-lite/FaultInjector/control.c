@@ -1,4 +1,4 @@
-// Finding the control file, and taking it for this process.
+// Library startup: locates the control file and claims it for this process.
 #include "faults.h"
 
 #ifdef __linux__
@@ -43,15 +43,15 @@ uint64_t real_clock(clockid_t clock) {
 
 uint64_t real_monotonic(void) { return real_clock(CLOCK_MONOTONIC); }
 
-/// A forked child is another process with the same memory: it must not touch what it shares.
+/// Disables the library in a forked child, which must not modify the parent's shared mappings.
 static void stop_in_child(void) { __atomic_store_n(&faults_words, NULL, __ATOMIC_RELEASE); }
 
-/// Maps the control file and locks it, so that of all processes that inherit the environment one
-/// has the journal. The lock belongs to the process and ends with it.
+/// Maps and locks the control file. The lock ensures that only one of the processes that inherit
+/// the environment owns the journal. The kernel releases the lock when the process exits.
 static uint64_t *take_control(const char *path) {
   int descriptor = REAL(open)(path, O_RDWR | O_CLOEXEC);
   if (descriptor < 0) return NULL;
-  // Out of the way of programs that count on low numbers.
+  // Move to a high descriptor number, because some programs rely on getting low numbers.
   int high = REAL(fcntl)(descriptor, F_DUPFD_CLOEXEC, 512);
   if (high >= 0) {
     REAL(close)(descriptor);
@@ -69,7 +69,7 @@ static uint64_t *take_control(const char *path) {
   if (words != NULL && fault_load(words, FAULT_MAGIC) == FAULT_CONTROL_MAGIC
       && fault_load(words, FAULT_VERSION) == FAULT_CONTROL_VERSION)
     return words;
-  // The mapping stays, a page for the life of the process.
+  // If the file was mapped, the small mapping is leaked for the lifetime of the process.
   REAL(close)(descriptor);
   return NULL;
 }
@@ -84,14 +84,15 @@ __attribute__((constructor)) static void start(void) {
   mapped = take_control(path);
   if (mapped != NULL) {
     files_start(root);
-    // The counters of what can't be followed are needed from here on.
+    // From this point on, the counters of untracked changes must be accessible.
     __atomic_store_n(&faults_words, mapped, __ATOMIC_RELEASE);
     if (!journal_start(undo, fault_load(mapped, FAULT_JOURNAL_LIMIT))) {
       fprintf(stderr, "jepsen-faults: can't use %s: no faults in this process\n", undo);
       __atomic_store_n(&faults_words, NULL, __ATOMIC_RELEASE);
     } else {
       pthread_atfork(NULL, NULL, stop_in_child);
-      // A stall is over for a process that was killed in it.
+      // A previous process may have been killed during a stall, so reset the count of blocked
+      // calls.
       fault_store(mapped, FAULT_STALLED_NOW, 0);
       fault_store(mapped, FAULT_OWNER, (uint64_t)getpid());
       fault_add(mapped, FAULT_LOADS, 1);

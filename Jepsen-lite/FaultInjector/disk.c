@@ -1,9 +1,10 @@
-// A slow disk, a stalled one, and a full one.
+// Disk faults: slow, stalled and full disks.
 #include "faults.h"
 
 #ifdef __linux__
 
-/// Waits in small steps, since what it waits for may be changed or ended at any time.
+/// Blocks until the stall ends. Polls every millisecond because the harness may change or clear the
+/// deadline at any time.
 static void wait_out_stall(enum fault_word word) {
   if (setting(word) <= real_monotonic()) return;
   count(FAULT_STALLS);

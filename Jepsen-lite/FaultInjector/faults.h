@@ -1,4 +1,4 @@
-// What the files of the library share.
+// Internal declarations shared by the source files of the fault library.
 #ifndef FAULTS_H
 #define FAULTS_H
 
@@ -22,11 +22,11 @@
 
 #include "fault_control.h"
 
-// A program may have functions of these names too: only what is interposed is to be seen.
+// Export only the interposed functions, because the program may define the same helper names.
 #pragma GCC visibility push(hidden)
 
-// The next definition of a function in the order of loading: libc's, as a rule. Looked up when it
-// is first needed, since other libraries call before this one's constructor has run.
+// Returns the next definition of a function in load order, normally libc's. The lookup is lazy
+// because other libraries may call an interposed function before this library's constructor runs.
 void *faults_find(const char *name);
 void *faults_find_version(const char *name, const char *version);
 
@@ -43,10 +43,10 @@ void *faults_find_version(const char *name, const char *version);
 
 // control.c
 
-/// The words of the control file; NULL where the library does nothing.
+/// The mapped control file, or NULL if the library is inactive in this process.
 extern uint64_t *faults_words;
-/// Set while a thread is inside the library: what it calls there, and what a signal handler that
-/// interrupts it calls, goes straight to libc.
+/// Nonzero while the thread is executing inside the library. Nested calls, including calls from a
+/// signal handler that interrupts the thread, go directly to libc.
 extern __thread int faults_depth __attribute__((tls_model("initial-exec"), visibility("hidden")));
 
 static inline bool faults_active(void) {
@@ -56,47 +56,48 @@ static inline bool faults_active(void) {
 static inline uint64_t setting(enum fault_word word) { return fault_load(faults_words, word); }
 static inline void count(enum fault_word word) { fault_add(faults_words, word, 1); }
 
-/// A call on a file under the root: is it of the thread that is watched?
+/// Counts an operation on a tracked file if the calling thread is FAULT_WATCHED_THREAD.
 static inline void note_work(void) {
   uint64_t watched = setting(FAULT_WATCHED_THREAD);
   if (watched != 0 && watched == (uint64_t)gettid()) count(FAULT_WATCHED_CALLS);
 }
 
 bool pattern_matches(enum fault_pattern pattern, const char *path);
-/// A number that differs from call to call; nothing depends on its quality.
+/// Returns a pseudorandom number. Nothing depends on its statistical quality.
 uint64_t roughly_random(void);
-/// The real CLOCK_MONOTONIC.
+/// Reads CLOCK_MONOTONIC without any injected fault.
 uint64_t real_monotonic(void);
-/// The real clock of any kind.
+/// Reads the given clock without any injected fault.
 uint64_t real_clock(clockid_t clock);
 
 // files.c
 
-/// A regular file or a directory under the root, by its inode.
+/// A tracked file: a regular file or directory under the root, identified by its inode.
 struct file {
   struct file *next;
   uint64_t device, inode;
   bool is_directory;
-  /// Held over a write together with its record, and while a sync begins: so that a sync makes
-  /// durable only what was written before it began.
+  /// Held while a write is journaled and performed, and briefly when a sync starts. This ensures
+  /// that a sync makes durable only the writes that completed before it started.
   pthread_mutex_t lock;
-  /// Changed under the lock.
+  /// Protected by `lock`.
   char *path;
-  // Its live records, by offset in the journal's file, under the journal's lock. 0: none.
+  // List of this file's live journal records, as journal offsets (0 if the list is empty), and its
+  // length. Protected by the journal lock.
   uint64_t first, last, records;
-  /// Records before this one may be covered by a sync that has begun.
+  /// Records with a lower sequence number may be included in a sync that has already started.
   uint64_t sync_begun;
 };
 
 void files_start(const char *root);
 bool is_below_root(const char *path);
-/// The file that a descriptor is open on; NULL where it is not followed.
+/// Returns the tracked file that a descriptor refers to, or NULL if the file is not tracked.
 struct file *file_of(int descriptor);
-/// The file of an inode; made where `make` says so.
+/// Looks up a tracked file by inode. Creates a missing entry if `make` is true.
 struct file *file_by_inode(uint64_t device, uint64_t inode, bool make);
-/// Calls for each file that was ever seen.
+/// Calls `body` for every file that has ever been tracked.
 void for_each_file(void (*body)(struct file *, void *), void *context);
-/// Takes note of a descriptor that was just opened; the file, where it is followed.
+/// Registers a newly opened descriptor. Returns its file, or NULL if the file is not tracked.
 struct file *note_opened(int descriptor, int flags);
 void note_closed(int descriptor);
 void note_copied(int from, int to);
@@ -105,7 +106,8 @@ bool syncs_each_write(int descriptor);
 void set_path(struct file *file, const char *path);
 bool file_matches(struct file *file, enum fault_pattern pattern);
 
-/// The canonical path of a name, and its directory; false where that is not under the root.
+/// The canonical path of a directory entry and the inode of its parent directory. find_place
+/// returns false if the parent is not under the root.
 struct place {
   char path[PATH_MAX];
   uint64_t device, directory;
@@ -115,36 +117,39 @@ bool find_place(int directory, const char *path, struct place *place);
 // journal.c
 
 bool journal_start(const char *folder, uint64_t capacity);
-/// Records that `length` bytes at `offset` are about to be replaced, or the file resized to
-/// `length`. Called with the file's lock. Its sequence.
+/// Records that `length` bytes at `offset` are about to be overwritten, or that the file is about
+/// to be resized to `length`. The caller holds the file's lock. Returns the record's sequence
+/// number.
 uint64_t journal_write(struct file *file, int descriptor, uint64_t offset, uint64_t length,
                        uint64_t size);
 uint64_t journal_resize(struct file *file, int descriptor, uint64_t length, uint64_t size);
-/// Records a change of names that is about to be made; its sequence.
+/// Records a directory operation before it is performed. Returns the record's sequence number.
 uint64_t journal_name(enum fault_record_kind kind, const struct place *place,
                       const struct place *other, const char *kept);
-/// Takes a change of names back that was not made.
+/// Cancels the record of a directory operation that failed.
 void journal_cancel_name(uint64_t sequence);
-/// What is recorded from now on has at least this sequence.
+/// Returns a lower bound for the sequence numbers of all future records.
 uint64_t journal_sequence(void);
-/// A sync has ended that covers the records from `low` up to, but not with, `high`.
+/// Records the result of a sync that covers the sequence numbers in [low, high).
 void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeeded);
 void journal_directory_synced(struct file *directory, uint64_t high);
-/// The inode is new, or gone: what is recorded of it is about another life.
+/// Discards the records of an inode that was just created or deleted. They describe an earlier file
+/// with the same inode number.
 void journal_forget(uint64_t device, uint64_t inode);
-/// Keeps a file that is about to lose a name: its name in the journal's folder, or "".
+/// Saves a file that is about to be unlinked or replaced by hard-linking it into the journal's
+/// directory. Stores the link's name in `kept`, or "" if nothing was saved.
 void journal_keep(int directory, const char *path, char kept[32]);
 void journal_drop_kept(const char *kept);
 
 // names.c
 
-/// Held over a change of names together with its record.
+/// Held while a directory operation is journaled and performed.
 extern pthread_mutex_t names_lock;
 
 // disk.c
 
 void slow_down(struct file *file, bool is_sync);
-/// How many of `length` bytes at `offset` may be written; 0 where the disk is full.
+/// Returns how many of the `length` bytes at `offset` may be written, or 0 if the disk is full.
 uint64_t room_for(struct file *file, uint64_t offset, uint64_t length, uint64_t size);
 bool may_make_files(const char *path);
 

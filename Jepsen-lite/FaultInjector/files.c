@@ -1,4 +1,4 @@
-// The files under the root, and which descriptors are open on them.
+// Table of the tracked files under the root and of the descriptors that refer to them.
 #include "faults.h"
 
 #ifdef __linux__
@@ -19,7 +19,7 @@ static size_t root_length;
 void files_start(const char *root) {
   char parent[PATH_MAX];
   if (realpath(root, root_path) == NULL) {
-    // The program makes it: its parent is there.
+    // The root does not exist yet; the program will create it. Resolve its parent instead.
     snprintf(parent, sizeof parent, "%s", root);
     size_t length = strlen(parent);
     while (length > 1 && parent[length - 1] == '/') parent[--length] = 0;
@@ -64,7 +64,7 @@ struct file *file_by_inode(uint64_t device, uint64_t inode, bool make) {
   return file;
 }
 
-// Files are never taken out of the table, and new ones come in front: a walk needs no lock.
+// Traversing a bucket needs no lock: entries are never removed and are inserted at the head.
 void for_each_file(void (*body)(struct file *, void *), void *context) {
   for (int index = 0; index < BUCKETS; index++) {
     pthread_mutex_lock(&table_lock);
@@ -98,7 +98,8 @@ struct file *file_of(int descriptor) {
   if (!is_number(descriptor)) return NULL;
   struct file *file = __atomic_load_n(&descriptors[descriptor], __ATOMIC_ACQUIRE);
   if (file == NULL) return NULL;
-  // libc closes descriptors by itself too (closedir, fclose): then the number is another's now.
+  // Check the inode, because libc also closes descriptors internally (closedir, fclose) and the
+  // descriptor number may have been reused since.
   struct stat status;
   if (fstat(descriptor, &status) == 0 && status.st_ino == file->inode
       && status.st_dev == file->device)
@@ -123,7 +124,7 @@ bool file_matches(struct file *file, enum fault_pattern pattern) {
   return matches;
 }
 
-/// The path that the system knows for a descriptor.
+/// Resolves a descriptor to its path through /proc.
 static bool path_of(int descriptor, char path[PATH_MAX]) {
   char link[40];
   snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);

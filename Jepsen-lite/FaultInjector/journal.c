@@ -1,6 +1,7 @@
-// The journal of what is not durable. It lies in a mapped file, so that it survives the process,
-// and is written ahead of each change. One half holds the records; when it fills, those that still
-// matter move to the other half, which one store makes the active one.
+// Undo journal of the changes that are not yet durable. Each record is written before its change is
+// made. The journal is a mapped file, so it survives the process. One half holds the records. When
+// that half fills up, the live records are copied to the other half, and a single store makes the
+// other half active.
 #include "faults.h"
 
 #ifdef __linux__
@@ -8,9 +9,9 @@
 #include <stdio.h>
 #include <sys/mman.h>
 
-/// Appends of a file that has this many records join the last one.
+/// Once a file has this many records, consecutive appends are merged into its last record.
 enum { RECORDS_BEFORE_JOINING = 64 };
-/// Below this many bytes nothing is gained by compaction.
+/// Compaction is not worthwhile below this many bytes.
 enum { COMPACT_FROM = 1 << 20 };
 
 static pthread_mutex_t journal_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -19,7 +20,7 @@ static uint64_t *head;
 static uint64_t capacity;
 static int folder = -1;
 static uint64_t compact_at;
-// Changes of names, in one list for all directories.
+// Records of directory operations form a single list for all directories.
 static uint64_t first_name, last_name;
 
 static uint64_t half_start(uint64_t half) { return FAULT_JOURNAL_HEADER + half * capacity; }
@@ -33,7 +34,7 @@ static bool is_about_names(const struct fault_record *record) {
   return record->kind >= FAULT_RECORD_CREATE;
 }
 
-/// Puts a record at the end of its file's list, or of that of the names.
+/// Appends a record to its file's list, or to the list of directory operations if `file` is NULL.
 static void enlist(struct fault_record *record, uint64_t offset, struct file *file) {
   record->next = 0;
   uint64_t *first = file != NULL ? &file->first : &first_name;
@@ -58,7 +59,7 @@ static void enlist_again(struct fault_record *record) {
   enlist(record, offset, file);
 }
 
-/// Copies what still matters to the other half.
+/// Copies the live records to the other half and makes that half active.
 static void compact(void) {
   uint64_t old = active(), new = 1 - old;
   uint64_t from = half_start(old), end = from + fault_load(head, tail_word(old));
@@ -79,7 +80,7 @@ static void compact(void) {
   count(FAULT_COMPACTIONS);
 }
 
-/// Room for a record of that many bytes; NULL where the journal is full.
+/// Reserves space for a record of `size` bytes. Returns NULL if the journal is full.
 static struct fault_record *reserve(uint64_t size) {
   uint64_t tail = fault_load(head, tail_word(active()));
   if (tail + size > capacity || tail > compact_at) {
@@ -97,7 +98,7 @@ static struct fault_record *reserve(uint64_t size) {
   return record;
 }
 
-/// Makes a record that is complete a part of the journal, before the change is made.
+/// Adds a completed record to the journal. Must be called before the change itself is made.
 static uint64_t publish(struct fault_record *record, struct file *file) {
   record->sequence = fault_add(head, FAULT_JOURNAL_NEXT_SEQUENCE, 1);
   enlist(record, (uint64_t)((char *)record - journal), file);
@@ -110,8 +111,7 @@ static uint64_t publish(struct fault_record *record, struct file *file) {
 
 static uint64_t padded(uint64_t bytes) { return (bytes + 7) & ~7ull; }
 
-/// Reads what stands in a file, through a descriptor of its own where the given one is only for
-/// writing.
+/// Reads a file's current contents. Opens a second descriptor if the given one is write-only.
 static uint64_t read_before(int descriptor, char *into, uint64_t length, uint64_t offset) {
   uint64_t filled = 0;
   int own = -1;
@@ -132,7 +132,8 @@ static uint64_t read_before(int descriptor, char *into, uint64_t length, uint64_
   return filled;
 }
 
-/// A pure append that goes on where the last record ends, and that no sync has come between.
+/// Tries to merge a write into the file's last record. The write must be a pure append that starts
+/// at the end of that record, and no sync may have started in between.
 static bool join(struct file *file, uint64_t offset, uint64_t length, uint64_t size,
                  uint64_t *sequence) {
   if (file->records < RECORDS_BEFORE_JOINING || offset != size || file->last == 0) return false;
@@ -205,7 +206,7 @@ uint64_t journal_name(enum fault_record_kind kind, const struct place *place,
   return sequence;
 }
 
-/// The third text of a name's payload.
+/// Returns the saved file's name, which is the third string in a directory operation's payload.
 static const char *kept_of(struct fault_record *record) {
   const char *text = payload_of(record);
   text += strlen(text) + 1;
@@ -217,7 +218,7 @@ void journal_drop_kept(const char *kept) {
   struct stat status;
   bool is_gone = fstatat(folder, kept, &status, AT_SYMLINK_NOFOLLOW) == 0 && status.st_nlink == 1;
   REAL(unlinkat)(folder, kept, 0);
-  // Its number may be given to another file now.
+  // If that was the last link, the inode number may now be reused for another file.
   if (is_gone) journal_forget(status.st_dev, status.st_ino);
 }
 
@@ -236,7 +237,7 @@ void journal_keep(int directory, const char *path, char kept[32]) {
 
 uint64_t journal_sequence(void) { return fault_load(head, FAULT_JOURNAL_NEXT_SEQUENCE); }
 
-/// Takes the dead records out of a list.
+/// Removes the dead records from a list.
 static void unlist_dead(uint64_t *first, uint64_t *last, uint64_t *live) {
   uint64_t offset = *first, before = 0;
   *first = *last = 0;
@@ -255,8 +256,8 @@ static void unlist_dead(uint64_t *first, uint64_t *last, uint64_t *live) {
 
 void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeeded) {
   pthread_mutex_lock(&journal_lock);
-  // What lies over something that is not durable is kept, so that undoing the one does not undo
-  // the other.
+  // Keep a durable record that follows a non-durable one, so that undoing the older change does not
+  // also undo the durable change.
   bool lies_over = false;
   for (uint64_t offset = file->first; offset != 0; offset = at(offset)->next) {
     struct fault_record *record = at(offset);
@@ -270,7 +271,8 @@ void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeed
   pthread_mutex_unlock(&journal_lock);
 }
 
-/// The next change of names that a sync of the directory makes durable; its kept file.
+/// Retires the next directory operation that a sync of `directory` made durable, and stores the
+/// name of its saved file in `kept`. Returns false if none is left.
 static bool take_durable_name(struct file *directory, uint64_t high, char kept[32]) {
   bool found = false;
   pthread_mutex_lock(&journal_lock);
@@ -312,7 +314,8 @@ void journal_forget(uint64_t device, uint64_t inode) {
   pthread_mutex_unlock(&journal_lock);
 }
 
-/// Goes on with what the process before left: its bytes are still only with the system.
+/// Resumes the journal of the previous process, whose unsynced data is still only in the page
+/// cache.
 static void attach(void) {
   uint64_t offset = half_start(active());
   uint64_t end = offset + fault_load(head, tail_word(active()));

@@ -1,5 +1,6 @@
-// Calls that change names. What was not made durable by a sync of the directory is undone by a
-// power loss, so a file that loses a name is kept by another one in the journal's folder.
+// Interposes directory operations (unlink, rename, link, mkdir). A simulated power loss undoes
+// operations that no directory sync has made durable. A file that is unlinked or replaced is
+// therefore saved as a hard link in the journal's directory.
 #include "faults.h"
 
 #ifdef __linux__
@@ -8,7 +9,7 @@
 
 pthread_mutex_t names_lock = PTHREAD_MUTEX_INITIALIZER;
 
-/// Ends a change of names that was recorded ahead of its call.
+/// Completes a journaled directory operation, cancelling its record if the call failed.
 static int finish(int answer, uint64_t sequence, const char *kept) {
   int after = errno;
   if (answer == 0) {
@@ -23,7 +24,8 @@ static int finish(int answer, uint64_t sequence, const char *kept) {
   return answer;
 }
 
-/// Enters the library for a name under the root, with the lock held; false: pass the call on.
+/// If the path is under the root, enters the library and takes names_lock. Returns false if the
+/// call should go directly to libc.
 static bool enter(int directory, const char *path, struct place *place) {
   if (!faults_active()) return false;
   faults_depth++;
@@ -59,7 +61,7 @@ int remove(const char *path) {
   return unlinkat(AT_FDCWD, path, is_directory ? AT_REMOVEDIR : 0);
 }
 
-/// The file goes by its new name in patterns.
+/// Updates a renamed file's path so that patterns match against the new name.
 static void follow_name(int directory, const char *path, const struct place *place) {
   struct stat status;
   if (fstatat(directory, path, &status, AT_SYMLINK_NOFOLLOW) != 0) return;
@@ -67,7 +69,8 @@ static void follow_name(int directory, const char *path, const struct place *pla
   if (file != NULL) set_path(file, place->path);
 }
 
-/// What is moved into the root, or out of it, or exchanged, is not followed.
+/// Counts an operation that the journal does not track, such as a move into or out of the root or
+/// an exchange of two paths.
 static void note_untracked(int directory, const char *path) {
   struct place place;
   if (!faults_active()) return;

@@ -1,4 +1,4 @@
-// Calls that open, copy and close descriptors.
+// Interposes the calls that open, duplicate and close descriptors.
 #include "faults.h"
 
 #ifdef __linux__
@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-/// A new name, recorded ahead.
+/// Creates a file, journaling the creation first.
 static int make_file(int directory, const char *path, int flags, mode_t mode,
                      const struct place *place) {
   if (!may_make_files(place->path)) {
@@ -27,7 +27,7 @@ static int make_file(int directory, const char *path, int flags, mode_t mode,
   return descriptor;
 }
 
-/// Opens without emptying the file, and empties it when what stands there is recorded.
+/// Implements O_TRUNC in steps: opens the file, journals its contents, and then truncates it.
 static int empty_file(int directory, const char *path, int flags, mode_t mode) {
   int descriptor = REAL(openat)(directory, path, flags & ~O_TRUNC, mode);
   if (descriptor < 0) return descriptor;
@@ -80,7 +80,7 @@ static int open_anyhow(int directory, const char *path, int flags, mode_t mode) 
   return descriptor;
 }
 
-/// The third argument, which is there only where a file may be made.
+/// Extracts the variadic mode argument, which is present only if the call may create a file.
 #define MODE_OF(flags)                                          \
   ({                                                            \
     mode_t given = 0;                                           \
@@ -108,7 +108,7 @@ int creat(const char *path, mode_t mode) {
 }
 int creat64(const char *, mode_t) __attribute__((alias("creat")));
 
-// What programs compiled with _FORTIFY_SOURCE call.
+// Variants of open that programs compiled with _FORTIFY_SOURCE call.
 
 int __open_2(const char *path, int flags) { return open_anyhow(AT_FDCWD, path, flags, 0); }
 int __open64_2(const char *, int) __attribute__((alias("__open_2")));
@@ -117,7 +117,7 @@ int __openat_2(int directory, const char *path, int flags) {
 }
 int __openat64_2(int, const char *, int) __attribute__((alias("__openat_2")));
 
-// Streams write inside libc, where nothing stands between.
+// Writes to stdio streams happen inside libc and cannot be interposed, so they count as untracked.
 
 static FILE *note_stream(FILE *stream, const char *mode) {
   if (stream == NULL || !faults_active() || strpbrk(mode, "wa+") == NULL) return stream;
@@ -138,10 +138,10 @@ FILE *fopen(const char *path, const char *mode) {
 }
 FILE *fopen64(const char *, const char *) __attribute__((alias("fopen")));
 
-// Copies of descriptors.
+// Closing and duplicating descriptors.
 
 int close(int descriptor) {
-  // Before the number may be another thread's.
+  // Unregister first, because another thread may reuse the number as soon as it is closed.
   note_closed(descriptor);
   return REAL(close)(descriptor);
 }

@@ -1,9 +1,9 @@
-// Reads that take longer, and reads whose answer has a bit flipped now and then.
+// Read faults: delayed reads, and reads that occasionally return a flipped bit.
 #include "faults.h"
 
 #ifdef __linux__
 
-/// Before a read: waits for as long as it is told. By then the thread holds none of our locks.
+/// Sleeps for the configured delay before a read. No library lock is held during the sleep.
 static void delay_sometimes(int descriptor) {
   if (!faults_active() || setting(FAULT_READ_DELAY_NS) == 0) return;
   faults_depth++;

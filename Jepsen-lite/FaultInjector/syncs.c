@@ -1,4 +1,4 @@
-// Syncs: what makes changes durable, fails to, or only says so.
+// Interposes syncs. A sync makes changes durable, fails with EIO, or falsely reports success.
 #include "faults.h"
 
 #ifdef __linux__
@@ -9,8 +9,8 @@ static int pass_on(int descriptor, enum kind kind) {
   return kind == SYNC_ALL ? REAL(fsync)(descriptor) : REAL(fdatasync)(descriptor);
 }
 
-/// What is recorded before this is covered by a sync that begins now: no write and no change of
-/// names is between its record and its call.
+/// Starts a sync and returns the sequence number below which it covers all records. The lock
+/// ensures that no write or directory operation has been journaled but not yet performed.
 static uint64_t begin(struct file *file) {
   pthread_mutex_t *lock = file->is_directory ? &names_lock : &file->lock;
   pthread_mutex_lock(lock);
@@ -66,7 +66,7 @@ static int sync_anyhow(int descriptor, enum kind kind) {
 int fsync(int descriptor) { return sync_anyhow(descriptor, SYNC_ALL); }
 int fdatasync(int descriptor) { return sync_anyhow(descriptor, SYNC_DATA); }
 
-// A sync of everything covers what was recorded before it began.
+// sync and syncfs apply to every record that was journaled before they started.
 
 static void begin_all(struct file *file, void *context) {
   (void)context;

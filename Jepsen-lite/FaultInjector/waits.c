@@ -1,6 +1,6 @@
-// Waiting. A program that waits until a time of a clock that is off means the time that it was
-// shown: it is translated into the real one, or the program would sleep for an hour, or spin.
-// Lengths of time stay real, unless the harness has them follow the rate of the clock.
+// Interposes timed waits. A program computes absolute deadlines from the skewed clock, so they are
+// converted to real time. Otherwise the program could sleep for an hour or spin. Relative timeouts
+// are unchanged unless FAULT_SCALE_WAITS is set.
 #include "faults.h"
 
 #ifdef __linux__
@@ -14,12 +14,12 @@
 
 static uint64_t scaled(const struct clock_settings *settings, uint64_t length) {
   if (!settings->scales_waits || settings->rate == 0) return length;
-  // Rounded up: a timer that fires too early is only armed again.
+  // Round up, because a timer that fires too early would only be armed again.
   double factor = 1000000.0 / (1000000.0 + (double)settings->rate);
   return (uint64_t)((double)length * factor) + 1;
 }
 
-/// Whether clocks are off; then their settings.
+/// Returns whether a clock fault is active and, if so, fills in `settings`.
 static bool are_changed(struct clock_settings *settings) {
   if (!faults_active() || setting(FAULT_CLOCK_ACTIVE) == 0) return false;
   *settings = clock_settings();
@@ -27,7 +27,7 @@ static bool are_changed(struct clock_settings *settings) {
   return true;
 }
 
-/// The real time of a deadline that was reckoned by the clock as it is shown.
+/// Converts a deadline on the skewed clock to real time.
 static const struct timespec *real_deadline(clockid_t clock, const struct timespec *deadline,
                                             struct timespec *real) {
   struct clock_settings settings;
@@ -43,8 +43,8 @@ static const struct timespec *real_deadline(clockid_t clock, const struct timesp
   return real;
 }
 
-/// The clock of a condition is not to be seen; but the monotonic clocks count from the start of
-/// the machine, and the other from 1970.
+/// Guesses a deadline's clock, because the clock of a condition variable cannot be queried. The
+/// monotonic clocks count from boot, whereas the wall clock counts from 1970.
 static clockid_t clock_of(const struct timespec *deadline) {
   return deadline->tv_sec > 1000000000 ? CLOCK_REALTIME : CLOCK_MONOTONIC;
 }
@@ -56,7 +56,7 @@ int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *
   static timed_wait found;
   timed_wait wait = __atomic_load_n(&found, __ATOMIC_RELAXED);
   if (wait == NULL) {
-    // There is an older one of that name, for conditions of another layout.
+    // glibc also has an older version of this symbol, for a different pthread_cond_t layout.
     wait = (timed_wait)faults_find_version("pthread_cond_timedwait", "GLIBC_2.3.2");
     __atomic_store_n(&found, wait, __ATOMIC_RELAXED);
   }
@@ -96,12 +96,12 @@ int timerfd_settime(int descriptor, int flags, const struct itimerspec *new,
   struct itimerspec changed = *new;
   struct timespec real;
   changed.it_value = *real_deadline(clock_of(&new->it_value), &new->it_value, &real);
-  // Zero would disarm it.
+  // A zero value would disarm the timer.
   if (changed.it_value.tv_sec == 0 && changed.it_value.tv_nsec == 0) changed.it_value.tv_nsec = 1;
   return REAL(timerfd_settime)(descriptor, flags, &changed, old);
 }
 
-// Lengths of time.
+// Relative timeouts.
 
 static int scaled_milliseconds(int timeout) {
   struct clock_settings settings;

@@ -1,4 +1,4 @@
-// Calls that change what stands in a file.
+// Interposes the calls that change a file's contents or size.
 #include "faults.h"
 
 #ifdef __linux__
@@ -6,13 +6,13 @@
 #include <sys/mman.h>
 #include <sys/sendfile.h>
 
-/// A write of any kind: what has no offset of its own has offset -1.
+/// Arguments of any write call. `offset` is -1 if the call uses the current file position.
 struct write_call {
   int descriptor;
   const struct iovec *parts;
   int part_count;
   off_t offset;
-  /// Of pwritev2.
+  /// Flags of pwritev2; 0 for other calls.
   int flags;
 };
 
@@ -36,7 +36,7 @@ static uint64_t length_of(const struct write_call *call) {
   return length;
 }
 
-/// With the file's lock held.
+/// Journals and performs a write. The caller holds the file's lock.
 static ssize_t write_recorded(struct file *file, const struct write_call *call) {
   struct stat status;
   uint64_t length = length_of(call);
@@ -56,7 +56,7 @@ static ssize_t write_recorded(struct file *file, const struct write_call *call) 
   struct write_call shorter = *call;
   struct iovec part = call->parts[0];
   if (room < length) {
-    // A short answer is allowed: the first part alone will do.
+    // Short writes are allowed, so it is enough to write from the first buffer only.
     if (part.iov_len > room) part.iov_len = room;
     shorter.parts = &part;
     shorter.part_count = 1;
@@ -124,9 +124,10 @@ ssize_t pwritev2(int descriptor, const struct iovec *parts, int part_count, off_
 }
 ssize_t pwritev64v2(int, const struct iovec *, int, off_t, int) __attribute__((alias("pwritev2")));
 
-// Lengths.
+// Truncation and allocation.
 
-/// Enters the library for a file that is followed; NULL where the call is to be passed on.
+/// If the descriptor refers to a tracked file, enters the library and locks the file. Returns NULL
+/// if the call should go directly to libc.
 static struct file *enter(int descriptor) {
   if (!faults_active()) return NULL;
   faults_depth++;
@@ -175,7 +176,7 @@ int truncate(const char *path, off_t length) {
 }
 int truncate64(const char *, off_t) __attribute__((alias("truncate")));
 
-/// Records what an allocation is about to change; false where the disk is full.
+/// Journals the changes that an allocation is about to make. Returns false if the disk is full.
 static bool record_allocation(struct file *file, int descriptor, int mode, uint64_t offset,
                               uint64_t length) {
   uint64_t size = size_of(descriptor);
@@ -218,7 +219,7 @@ int posix_fallocate(int descriptor, off_t offset, off_t length) {
 }
 int posix_fallocate64(int, off_t, off_t) __attribute__((alias("posix_fallocate")));
 
-// What the journal can't follow is counted, so that a power loss says that it is not exact.
+// Count the writes that the journal cannot track, so that a power loss is reported as inexact.
 
 static void note_untracked(int descriptor, enum fault_word word) {
   if (!faults_active()) return;

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import KVBase
 
-/// Flips bits in the files of a node that does not run, as a disk does that decays.
+/// Simulates bit rot by flipping bits in the files of a stopped node.
 package struct BitRot: Sendable {
   package struct Flip: Hashable, Sendable, CustomStringConvertible {
     package var file: String
@@ -10,15 +10,16 @@ package struct BitRot: Sendable {
     package var description: String { "\(file) at \(offset), bit \(bit)" }
   }
 
-  /// What was flipped: the proof.
+  /// The bits that were flipped, as evidence that the fault took effect.
   package let flips: [Flip]
   private let copies: [(file: String, copy: String)]
 
-  /// Flips `bits` bits, each in a file chosen by its length, where that file is not zero: a part
-  /// that was never written has nothing to lose. Copies of the files are kept for `restore()`.
+  /// Flips `bits` bits in randomly chosen files, weighted by size. All-zero blocks are skipped
+  /// because space that was never written holds no data. The original files are backed up for
+  /// `restore()`.
   ///
-  /// - Parameter pattern: a part of the paths: `/log/`, `.sst`.
-  /// - Parameter backup: a folder for the copies, not below `folder`; made anew.
+  /// - Parameter pattern: A substring of the paths to corrupt, such as `/log/` or `.sst`.
+  /// - Parameter backup: Directory for the backups, outside `folder`. It is created or emptied.
   package static func flip(
     below folder: String, of pattern: String, bits: Int, seed: UInt64, backup: String
   ) throws(FaultError) -> BitRot {
@@ -59,7 +60,7 @@ package struct BitRot: Sendable {
     return BitRot(flips: flips, copies: copies)
   }
 
-  /// Puts the files back as they were. Only while the node does not run.
+  /// Restores the original files. The node must not be running.
   package func restore() throws(FaultError) {
     for (file, copy) in copies { try Self.duplicate(copy, to: file) }
   }
@@ -77,7 +78,7 @@ package struct BitRot: Sendable {
   }
 }
 
-/// The bytes of a file in blocks that are not all zero.
+/// The byte offsets of a file that lie in blocks with at least one nonzero byte.
 private struct WrittenPositions {
   private static let block = 512
   let path: String

@@ -1,7 +1,8 @@
 internal import FaultControl
 internal import Glibc
 
-/// A file in memory that other processes of this user open by its path while this one lives.
+/// An in-memory file. Other processes of the same user can open it through `path` as long as this
+/// process is running.
 final class MemoryFile: Sendable {
   let descriptor: Int32
 
@@ -15,7 +16,7 @@ final class MemoryFile: Sendable {
   var path: String { "/proc/\(getpid())/fd/\(descriptor)" }
 }
 
-/// The file that the harness shares with the library in a node's process, mapped.
+/// The memory-mapped file that the harness shares with the fault library in a node's process.
 @safe final class ControlFile: Sendable {
   private let file: MemoryFile
   nonisolated(unsafe) private let words: UnsafeMutablePointer<UInt64>
@@ -31,7 +32,7 @@ final class MemoryFile: Sendable {
     unsafe words = mapped.bindMemory(to: UInt64.self, capacity: size / 8)
     self[FAULT_VERSION] = UInt64(FAULT_CONTROL_VERSION)
     self[FAULT_JOURNAL_LIMIT] = UInt64(journalLimit)
-    // Last: a library that sees it sees the rest.
+    // Write the magic number last, so that a library that sees it also sees the other fields.
     self[FAULT_MAGIC] = UInt64(FAULT_CONTROL_MAGIC)
   }
 
@@ -48,14 +49,15 @@ final class MemoryFile: Sendable {
 
   func set(_ word: fault_word, signed value: Int64) { self[word] = UInt64(bitPattern: value) }
 
-  /// The part of a path that a fault is for. Set it before the fault itself.
+  /// Sets the path substring that a fault applies to. Call this before enabling the fault.
   func set(_ pattern: fault_pattern, _ text: String) {
     precondition(
       text.utf8.count < FAULT_PATTERN_SIZE,
       "a pattern of \(text.utf8.count) bytes: at most \(FAULT_PATTERN_SIZE - 1)")
     let start = Int(FAULT_PATTERNS_OFFSET) + Int(pattern.rawValue) * Int(FAULT_PATTERN_SIZE)
     let bytes = unsafe UnsafeMutableRawPointer(words) + start
-    // The zero first, so that no reader runs past the end of a text half written.
+    // Write the terminating NUL first, so that no reader runs past the end of a half-written
+    // string.
     for (index, byte) in text.utf8.enumerated().reversed() {
       if index == text.utf8.count - 1 {
         unsafe bytes.storeBytes(of: 0, toByteOffset: index + 1, as: UInt8.self)

@@ -1,39 +1,39 @@
 internal import FaultControl
 
-/// What the library in a node's process counted: the proof that a fault had an effect.
+/// Counters of the fault library in a node's process. They prove that a fault took effect.
 package struct FaultCounters: Hashable, Sendable {
-  /// Processes of the node that had the library.
+  /// Number of this node's processes that have loaded the library.
   package var loads: UInt64
   package var writes: UInt64
   package var bytesWritten: UInt64
-  /// Of files, answered with success and done.
+  /// File syncs that were performed and succeeded.
   package var syncs: UInt64
   package var directorySyncs: UInt64
-  /// Names made, changed and removed.
+  /// Directory entries that were created, renamed or removed.
   package var nameChanges: UInt64
-  /// Syncs answered with EIO.
+  /// Syncs that failed with an injected EIO.
   package var syncsFailed: UInt64
-  /// Syncs answered with success that were not done.
+  /// Syncs that reported success without being performed.
   package var syncsLied: UInt64
-  /// Writes cut short or refused, and files not made, since the disk was full.
+  /// Writes that were shortened or rejected, and file creations that failed, due to a full disk.
   package var spaceRefusals: UInt64
-  /// Calls that were slowed, and by how much in all.
+  /// Number of delayed writes and syncs, and the total added delay.
   package var delays: UInt64
   package var delayNanoseconds: UInt64
-  /// Calls that wait in a stall at this moment, and all that ever did.
+  /// Number of calls currently blocked by a stall, and the total number ever blocked.
   package var stalledNow: UInt64
   package var stalls: UInt64
   package var reads: UInt64
   package var readsFlipped: UInt64
-  /// Reads that were made to take longer.
   package var readsDelayed: UInt64
   package var wallReads: UInt64
   package var monotonicReads: UInt64
-  /// Reads of a clock that were not answered with the real time.
+  /// Clock reads that returned something other than the real time.
   package var clockReadsChanged: UInt64
-  /// Waits that were shortened or stretched.
+  /// Waits whose timeout or deadline was adjusted for a clock fault.
   package var waitsChanged: UInt64
-  /// What the journal could not follow; a power loss is exact only where all are zero.
+  /// This counter and the next three count changes that the journal could not track. A simulated
+  /// power loss is exact only if all four are zero.
   package var journalOverflows: UInt64
   package var sharedMappings: UInt64
   package var untrackedWrites: UInt64
@@ -41,8 +41,8 @@ package struct FaultCounters: Hashable, Sendable {
   /// Bytes of the journal that are in use.
   package var journalBytes: UInt64
   package var compactions: UInt64
-  /// For tests: calls by which the thread of `FaultHandle.watch` opened, read, wrote, synced or
-  /// named files.
+  /// For tests: number of file operations (open, read, write, sync, directory operations) by the
+  /// thread passed to `FaultHandle.watch`.
   package var watchedCalls: UInt64
 
   init(_ control: ControlFile) {
@@ -75,7 +75,8 @@ package struct FaultCounters: Hashable, Sendable {
     watchedCalls = control[FAULT_WATCHED_CALLS]
   }
 
-  /// What the journal could not follow, in words; empty where a power loss is exact.
+  /// Descriptions of the changes that the journal could not track. Empty if a simulated power loss
+  /// is exact.
   package var caveats: [String] {
     var found: [String] = []
     if journalOverflows > 0 { found.append("the journal was full \(journalOverflows) times") }
@@ -86,8 +87,8 @@ package struct FaultCounters: Hashable, Sendable {
   }
 }
 
-/// What a process was last shown by clocks that were changed, beside the real time at that moment.
-/// Zeros where none was read since the clocks were first changed.
+/// The last skewed value that a process read from each clock, with the real time at that moment.
+/// Values are zero if the clock has not been read since the first clock fault.
 package struct ClockReading: Hashable, Sendable {
   package var wallShown: UInt64
   package var wallReal: UInt64
@@ -105,7 +106,8 @@ package struct ClockReading: Hashable, Sendable {
     bootReal = control[FAULT_LAST_BOOT_REAL]
   }
 
-  /// How far off the wall clock was: `clock read back: +5.0 s`.
+  /// Offset of the last wall clock reading from real time, reported as in `clock read back: +5.0
+  /// s`.
   package var wallOffsetNanoseconds: Int64 { Int64(bitPattern: wallShown &- wallReal) }
   package var monotonicOffsetNanoseconds: Int64 {
     Int64(bitPattern: monotonicShown &- monotonicReal)

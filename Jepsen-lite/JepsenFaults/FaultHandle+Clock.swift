@@ -2,7 +2,7 @@ internal import FaultControl
 internal import Glibc
 internal import KVBase
 
-/// The clocks of this machine, as the harness itself reads them.
+/// The machine's real clocks, unaffected by injected faults.
 package enum RealClock {
   package static func monotonic() -> UInt64 { read(CLOCK_MONOTONIC) }
   package static func wall() -> UInt64 { read(CLOCK_REALTIME) }
@@ -15,15 +15,15 @@ package enum RealClock {
   }
 }
 
-/// Faults of the clocks. All are about what the process reads; how long it really waits is
-/// unchanged unless `setRate` is told otherwise.
+/// Clock faults. They change only the times that the process reads. Timeouts keep their real
+/// duration unless `setRate` is called with `scalesWaits`.
 extension FaultHandle {
-  /// The wall clock is that far off from now on: not added to what was set before.
+  /// Sets the wall clock's offset from real time, replacing any previous offset.
   package func setWallOffset(milliseconds: Int) {
     change { control.set(FAULT_WALL_OFFSET_NS, signed: Int64(milliseconds) * 1_000_000) }
   }
 
-  /// The wall clock jumps there and back: that far off in every other stretch of `period`.
+  /// Makes the wall clock jump back and forth: the offset applies during every second `period`.
   package func strobeWall(milliseconds: Int, periodMilliseconds period: Int) {
     change {
       control.set(FAULT_STROBE_OFFSET_NS, signed: Int64(milliseconds) * 1_000_000)
@@ -31,11 +31,12 @@ extension FaultHandle {
     }
   }
 
-  /// The monotonic clocks (`CLOCK_MONOTONIC`, `_RAW`, `_COARSE`, `CLOCK_BOOTTIME`) run that much
-  /// faster, or slower where negative; above -1,000,000. Continuous: they never go back.
+  /// Makes the monotonic clocks (`CLOCK_MONOTONIC`, `_RAW`, `_COARSE`, `CLOCK_BOOTTIME`) run faster
+  /// by `rate`, or slower if `rate` is negative. The rate must be greater than -1,000,000. The
+  /// clocks stay continuous and never go backward.
   ///
-  /// - Parameter scalesWaits: time-outs of epoll_wait, poll and sleeps shrink or grow with it, as
-  ///   they would on a machine with such an oscillator. Else they stay real.
+  /// - Parameter scalesWaits: If true, the timeouts of `epoll_wait`, `poll` and sleeps are scaled
+  ///   too, as on a machine with a faulty oscillator. Otherwise they keep their real duration.
   package func setRate(partsPerMillion rate: Int, scalesWaits: Bool = false) {
     precondition(rate > -1_000_000, "a rate of \(rate) ppm: a clock does not stand or run back")
     change {
@@ -45,7 +46,7 @@ extension FaultHandle {
     }
   }
 
-  /// The monotonic clocks jump forward, as after a suspended machine wakes. For tests: no nemesis
+  /// Advances the monotonic clocks, as when a suspended machine resumes. For tests: no nemesis
   /// suspends a machine.
   package func jumpMonotonic(milliseconds: Int) {
     precondition(milliseconds >= 0, "a jump of \(milliseconds) ms: a monotonic clock can't go back")
@@ -55,21 +56,22 @@ extension FaultHandle {
     }
   }
 
-  /// The wall clock is right again; the monotonic ones run at their right rate from where they are.
+  /// Corrects the wall clock. The monotonic clocks return to their normal rate but keep their
+  /// offset.
   package func healClocks() {
     setWallOffset(milliseconds: 0)
     strobeWall(milliseconds: 0, periodMilliseconds: 0)
     setRate(partsPerMillion: 0)
   }
 
-  /// All clocks are real again. Only between two processes of the node: it may set them back.
-  /// For tests: in a run the clocks are healed, and never go back.
+  /// Resets all clocks to real time. Call this only while the node is down, because it may move the
+  /// clocks backward. For tests: a run only heals the clocks and never resets them.
   package func resetClocks() {
     healClocks()
     change { control.set(FAULT_RATE_SHIFT_NS, signed: 0) }
   }
 
-  /// How far off the monotonic clocks should be now, by what was set.
+  /// Expected current offset of the monotonic clocks from real time, according to the settings.
   package var monotonicOffsetNanoseconds: Int64 {
     let since = Int64(RealClock.monotonic()) - control.signed(FAULT_RATE_ANCHOR_NS)
     let rate = control.signed(FAULT_RATE_PPM)
@@ -77,17 +79,18 @@ extension FaultHandle {
       + (since / 1_000_000 * rate + since % 1_000_000 * rate / 1_000_000)
   }
 
-  /// What the process was last shown by clocks that were changed.
+  /// The last skewed clock values that the process read.
   package var clockReading: ClockReading { ClockReading(control) }
 
-  /// Makes what the rate has added so far a part of the shift, and counts from now.
+  /// Folds the drift accumulated so far into the fixed shift, and measures further drift from now.
   private func anchor() {
     let shift = monotonicOffsetNanoseconds
     control.set(FAULT_RATE_SHIFT_NS, signed: shift)
     control[FAULT_RATE_ANCHOR_NS] = RealClock.monotonic()
   }
 
-  /// Readers try again while the sequence is odd or has moved.
+  /// Updates the clock settings under a seqlock. Readers retry if the sequence is odd or has
+  /// changed.
   private func change(_ body: () -> Void) {
     changes.withLock { _ in
       control[FAULT_CLOCK_SEQUENCE] += 1

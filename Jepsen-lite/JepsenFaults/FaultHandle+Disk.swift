@@ -1,26 +1,26 @@
 internal import FaultControl
 internal import Glibc
 
-/// Faults of the disk. `pattern` is a part of the paths that a fault is for: `/log/`, `.sst`; where
-/// it is empty, all files under the root.
+/// Disk faults. `pattern` limits a fault to the paths that contain it, such as `/log/` or `.sst`.
+/// An empty pattern matches every file under the root.
 extension FaultHandle {
-  /// The next `count` syncs answer EIO, and what they should have made durable never is.
+  /// Makes the next `count` syncs fail with EIO. The data that they cover never becomes durable.
   package func failSyncs(_ count: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_SYNC, pattern)
     control[FAULT_SYNC_FAILURES] = UInt64(count)
   }
 
-  /// Syncs answer success without having synced: what a disk does that lies, or a program that
-  /// forgets to sync. For tests: it shows that a power loss loses what was not synced.
+  /// Makes syncs report success without syncing, like a faulty disk or a program that omits the
+  /// sync. For tests: shows that a power loss discards unsynced data.
   package func lieAboutSyncs(_ lies: Bool, of pattern: String = "") {
     control.set(FAULT_PATTERN_LIE, pattern)
     control[FAULT_SYNC_LIES] = lies ? 1 : 0
   }
 
-  /// The disk has room for so many more bytes, then answers ENOSPC.
+  /// Allows `bytes` more bytes to be written, after which writes fail with ENOSPC.
   ///
-  /// - Parameter countsOverwrites: also writes that do not make a file longer use the space up, as
-  ///   on a file system that never writes in place. Else a file written beforehand can be filled.
+  /// - Parameter countsOverwrites: If true, overwrites also consume space, as on a copy-on-write
+  ///   file system. Otherwise a preallocated file can still be filled.
   package func limitSpace(
     toBytes bytes: Int, of pattern: String = "", countsOverwrites: Bool = false
   ) {
@@ -31,7 +31,8 @@ extension FaultHandle {
 
   package func freeSpace() { control[FAULT_SPACE_MODE] = 0 }
 
-  /// Each write and each sync takes that much longer, and up to `jitter` besides. Zeros end it.
+  /// Delays each write and each sync by the given time plus up to `jitter`. Zero delays end the
+  /// fault.
   package func slowDisk(
     writeMicroseconds write: Int, syncMicroseconds sync: Int, jitterMicroseconds jitter: Int = 0,
     of pattern: String = ""
@@ -42,8 +43,8 @@ extension FaultHandle {
     control[FAULT_SYNC_DELAY_NS] = UInt64(sync) * 1000
   }
 
-  /// Every sync (and write, where `includesWrites`) from now on waits until that time is over or
-  /// `endStall()`. Uses the pattern of `slowDisk`.
+  /// Blocks every sync (and every write, if `includesWrites`) until the given time has elapsed or
+  /// `endStall()` is called. Shares its pattern setting with `slowDisk`.
   package func stall(
     forMilliseconds length: Int, includesWrites: Bool = false, of pattern: String = ""
   ) {
@@ -58,13 +59,13 @@ extension FaultHandle {
     control[FAULT_WRITE_STALL_UNTIL] = 0
   }
 
-  /// So many reads out of a million have one bit of their answer flipped; 0 ends it.
+  /// Flips one bit in the data returned by `perMillion` out of a million reads. 0 ends the fault.
   package func flipReads(perMillion: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_READ, pattern)
     control[FAULT_READ_FLIPS_PPM] = UInt64(perMillion)
   }
 
-  /// Each read of a file takes that much longer; 0 ends it. Uses the pattern of `flipReads`.
+  /// Delays each file read. 0 ends the fault. Shares its pattern setting with `flipReads`.
   package func delayReads(byMicroseconds delay: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_READ, pattern)
     control[FAULT_READ_DELAY_NS] = UInt64(delay) * 1000

@@ -2,33 +2,34 @@ internal import FaultControl
 internal import Glibc
 internal import KVBase
 
-/// The faults of one node: what the library in its process is told, and what that library counted.
+/// Controls the disk and clock faults of one node and reads the fault library's counters.
 ///
-/// One handle serves all processes that a node has one after another. Settings hold until they are
-/// changed, over a restart too; the journal of what is not durable does as well, since a killed
-/// process leaves its unsynced bytes with the system.
+/// One handle serves all successive processes of a node. Settings persist across restarts until
+/// they are changed. The undo journal also persists, because a killed process leaves its unsynced
+/// data in the page cache.
 ///
-/// The library is loaded by the environment, so it works on programs that call the system through
-/// libc. It has no effect on a static program (etcd, built by Go): see `FaultLibrary.works(on:)`.
+/// The library is loaded through `LD_PRELOAD`, so it only affects programs that make system calls
+/// through libc. It has no effect on a statically linked program such as etcd, which is built with
+/// Go. See `FaultLibrary.incompatibility(with:)`.
 package final class FaultHandle: Sendable {
-  /// The directory whose files are followed, with what is below it.
+  /// The directory tree whose files the library tracks.
   package let root: String
-  /// The library's file.
+  /// Path of the fault library.
   package let library: String
   let control: ControlFile
   let undo: String
   private let journal: MemoryFile
-  /// Held while several words change that belong together.
+  /// Held while several related control words are updated together.
   let changes = Locked(())
 
-  /// Makes the folder for what must be undone, and the root where there is none. The handle must
-  /// live as long as the node's processes: it holds the memory that they share with it.
+  /// Creates the undo directory and, if it is missing, the root. The handle must outlive the node's
+  /// processes because it owns the memory that they share with the harness.
   ///
-  /// - Parameter folder: where removed files are kept; on the same file system as the root, not
-  ///   below it. Made where there is none.
-  /// - Parameter root: the node's data directory.
-  /// - Parameter library: see `FaultLibrary.find()`.
-  /// - Parameter journalBytes: what may be kept in order to undo what is not durable.
+  /// - Parameter folder: Directory in which removed files are saved. It must be on the same file
+  ///   system as the root, but outside the root. It is created if missing.
+  /// - Parameter root: The node's data directory.
+  /// - Parameter library: See `FaultLibrary.find()`.
+  /// - Parameter journalBytes: Capacity of the journal that is used to undo non-durable changes.
   package init(
     folder: String, root: String, library: String, journalBytes: Int = 64 << 20
   ) throws(FaultError) {
@@ -47,7 +48,7 @@ package final class FaultHandle: Sendable {
     }
   }
 
-  /// What a process needs in its environment to be under this handle.
+  /// Environment variables that put a process under the control of this handle.
   package var environment: [String: String] {
     [
       "LD_PRELOAD": library, "JEPSEN_FAULTS_CONTROL": control.path, "JEPSEN_FAULTS_ROOT": root,
@@ -55,8 +56,8 @@ package final class FaultHandle: Sendable {
     ]
   }
 
-  /// The process that has the library now; `nil` where it is dead, or none ever had. It holds a
-  /// lock on the control file, which the system takes back when it ends.
+  /// PID of the running process that has loaded the library, or `nil` if there is none. That
+  /// process holds a lock on the control file, which the kernel releases when the process exits.
   package var process: Int32? {
     let descriptor = unsafe open(control.path, O_RDWR | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }
@@ -69,19 +70,19 @@ package final class FaultHandle: Sendable {
     return lock.l_pid
   }
 
-  /// Whether the library is at work: a run whose nodes do not say so has no disk or clock faults.
+  /// Whether a running process has loaded the library. Without it, disk and clock faults have no
+  /// effect.
   package var isLoaded: Bool { process != nil }
 
-  /// What the library counted since this handle was made. Two readings subtracted are the proof of
-  /// a fault between them.
+  /// The library's counters since this handle was created. The difference between two readings
+  /// shows whether a fault took effect in between.
   package var counters: FaultCounters { FaultCounters(control) }
 
-  /// For tests: counts apart what one thread of the process does with files, by the system's number
-  /// of the thread.
+  /// For tests: separately counts the file operations of one thread, given its kernel thread ID.
   package func watch(thread: Int32) { control[FAULT_WATCHED_THREAD] = UInt64(thread) }
 
-  /// Ends every fault. The monotonic clocks go on from where they are, at their right rate, since
-  /// they never go back while a process lives.
+  /// Ends all faults. The monotonic clocks return to their normal rate but keep their accumulated
+  /// offset, because they must never go backward while a process is running.
   package func heal() {
     healDisk()
     healClocks()

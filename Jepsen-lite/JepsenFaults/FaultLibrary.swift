@@ -1,12 +1,12 @@
 internal import Glibc
 
-/// Where the library is, and what it works on.
+/// Locates the fault library and checks whether it can be preloaded into a program.
 package enum FaultLibrary {
   package static let fileName = "libjepsen-faults.so"
 
-  /// The library beside the program that runs (the folder of the build), or where
-  /// `JEPSEN_FAULTS_LIBRARY` says; `nil` where it was not built (`swift build --product
-  /// jepsen-faults`).
+  /// Returns the library's path: `JEPSEN_FAULTS_LIBRARY` if that is set, otherwise the file in the
+  /// running program's build directory. Returns `nil` if the library has not been built (`swift
+  /// build --product jepsen-faults`).
   package static func find() -> String? {
     if let given = unsafe getenv("JEPSEN_FAULTS_LIBRARY") {
       let path = unsafe String(cString: given)
@@ -14,7 +14,7 @@ package enum FaultLibrary {
     }
     guard let program = Folder.target(of: "/proc/self/exe") else { return nil }
     let folder = program.split(separator: "/").dropLast()
-    // Tests run from a bundle that lies deeper than the products.
+    // Also search parent directories, because tests run from a bundle below the build products.
     for depth in 0..<min(3, folder.count) {
       let path = "/" + folder.dropLast(depth).joined(separator: "/") + "/" + fileName
       if unsafe access(path, R_OK) == 0 { return path }
@@ -22,8 +22,8 @@ package enum FaultLibrary {
     return nil
   }
 
-  /// Whether a program loads libraries at all: `nil` where it does, else why the faults of the disk
-  /// and the clocks can't reach it.
+  /// Returns the reason why disk and clock faults cannot be injected into `program`, or `nil` if
+  /// the program is dynamically linked and can load the library.
   package static func trouble(with program: String) -> String? {
     guard let head = Folder.head(of: program, count: 1 << 16) else {
       return "\(program) can't be read"
@@ -40,7 +40,7 @@ package enum FaultLibrary {
     guard size >= 4, table >= 0, count < 1000, table + size * count <= head.count else {
       return "\(program) has no program headers where they are expected"
     }
-    // PT_INTERP: the loader, which is what reads LD_PRELOAD.
+    // Look for PT_INTERP (3), which names the dynamic loader. The loader implements LD_PRELOAD.
     let isDynamic = (0..<count).contains { number(table + $0 * size, 4) == 3 }
     return isDynamic
       ? nil

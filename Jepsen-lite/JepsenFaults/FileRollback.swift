@@ -1,8 +1,9 @@
 internal import Glibc
 internal import KVBase
 
-/// Takes back changes of one file: all of them in reverse, then those that stay, in order, so that
-/// what is durable above something that is not comes out right.
+/// Rolls back the non-durable changes of one file. It undoes all changes in reverse order and then
+/// reapplies the surviving ones in order. This preserves a durable write that overlaps an older,
+/// non-durable write.
 struct FileRollback {
   struct Dropped {
     var pending = 0
@@ -11,7 +12,7 @@ struct FileRollback {
     var torn: String?
   }
 
-  /// What becomes of a change.
+  /// The effect of the power loss on one change.
   private enum Fate: Equatable {
     case stays
     case lost
@@ -60,7 +61,7 @@ struct FileRollback {
 
   private func fates(_ random: inout SeededRandom) -> [Fate] {
     let pending = records.indices.filter { records[$0].state == .pending }
-    // As many as are not torn or lost, where the writes are lost from some point on.
+    // In `tornTail` mode, the number of pending changes that survive intact.
     let stay = mode == .tornTail ? Int(random.below(UInt64(pending.count + 1))) : 0
     var fates = records.map { $0.state == .durable ? Fate.stays : .lost }
     for (position, index) in pending.enumerated() {
@@ -76,13 +77,14 @@ struct FileRollback {
     return fates
   }
 
-  /// Takes every change back, the last first; what each had written.
+  /// Undoes every change, newest first. Returns the bytes that each change had written.
   private func undo(_ file: borrowing OpenFile) throws(FaultError) -> [[UInt8]] {
     var after = [[UInt8]](repeating: [], count: records.count)
     for index in records.indices.reversed() {
       switch records[index].change {
       case .write(let offset, let length, let before, let size):
-        // A process that died before it wrote has left less.
+        // The file may be shorter if the process died after journaling the write but before
+        // performing it.
         after[index] = try file.read(at: offset, count: min(length, max(0, file.size - offset)))
         try file.write(Array(before), at: offset)
         if file.size != size { try file.resize(to: size) }
@@ -95,7 +97,7 @@ struct FileRollback {
     return after
   }
 
-  /// Writes what stays of a piece; how many of its bytes that is.
+  /// Reapplies the surviving part of a write. Returns the number of bytes that survive.
   private func write(
     _ piece: Piece, _ fate: Fate, to file: borrowing OpenFile, _ random: inout SeededRandom,
     _ dropped: inout Dropped
@@ -117,14 +119,14 @@ struct FileRollback {
         kept += part.count
       }
     }
-    // The new length may be durable where the bytes are not: then zeros stand there.
+    // The new file size may be durable even if the data is not. The lost bytes then read as zeros.
     if isLonger, kept < piece.bytes.count, random.chance(1, in: 2), file.size < piece.end {
       try file.resize(to: piece.end)
     }
     return kept
   }
 
-  /// How many bytes of a torn write stay: up to a sector's end, or anywhere.
+  /// Chooses how many bytes of a torn write survive: up to a sector boundary, or any number.
   private func tear(_ piece: Piece, _ random: inout SeededRandom) -> Int {
     let kept = Int(random.below(UInt64(piece.bytes.count + 1)))
     guard random.chance(1, in: 2) else { return kept }

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// The few file operations that the faults need, with errors that say what was tried.
+/// File system helpers for fault injection. Their errors name the operation that failed.
 enum Folder {
   static func make(_ path: String) throws(FaultError) {
     var partial = path.hasPrefix("/") ? "" : "."
@@ -17,7 +17,7 @@ enum Folder {
     return unsafe String(cString: resolved)
   }
 
-  /// What is in a directory, sorted.
+  /// Returns the sorted names of a directory's entries.
   static func list(_ path: String) throws(FaultError) -> [String] {
     guard let stream = unsafe opendir(path) else { throw .system("read \(path)") }
     defer { unsafe closedir(stream) }
@@ -31,13 +31,13 @@ enum Folder {
     return names.sorted()
   }
 
-  /// Makes a directory, or removes everything in it.
+  /// Creates a directory, or removes its contents if it exists.
   static func empty(_ path: String) throws(FaultError) {
     try make(path)
     for name in try list(path) { try remove(path + "/" + name) }
   }
 
-  /// Removes a file, or a directory with all that is in it; one that is not there is no error.
+  /// Removes a file or a directory tree. A missing path is not an error.
   static func remove(_ path: String) throws(FaultError) {
     var status = stat()
     guard unsafe lstat(path, &status) == 0 else { return }
@@ -49,7 +49,7 @@ enum Folder {
     }
   }
 
-  /// All regular files below, sorted by path.
+  /// Returns all regular files under `path`, sorted by path.
   static func files(below path: String) throws(FaultError) -> [String] {
     var found: [String] = []
     for name in try list(path) {

@@ -1,7 +1,7 @@
 internal import FaultControl
 internal import Glibc
 
-/// The journal that a dead process left: its changes that are not durable, in their order.
+/// The undo journal left by a dead process: its non-durable changes, in order.
 struct Journal {
   enum State: UInt16 {
     case pending = 1
@@ -10,16 +10,16 @@ struct Journal {
     case dead
   }
 
-  /// A file, whatever its name is now.
+  /// Identifies a file independently of its current name.
   struct FileID: Hashable {
     var device: UInt64
     var inode: UInt64
   }
 
   enum Change {
-    /// Bytes were written at `offset` over `before`, into a file of that size.
+    /// A write at `offset` that overwrote the bytes `before`. `size` is the previous file size.
     case write(offset: Int, length: Int, before: ArraySlice<UInt8>, size: Int)
-    /// The file of that size got another one; `before` is what followed the new end.
+    /// A resize from the previous size `size`. `before` holds the bytes that were truncated.
     case resize(to: Int, before: ArraySlice<UInt8>, size: Int)
     case name(NameChange)
   }
@@ -28,9 +28,10 @@ struct Journal {
     enum Kind { case create, unlink, rename, link, makeDirectory, removeDirectory }
     var kind: Kind
     var path: String
-    /// Of `rename`.
+    /// The destination of a `rename`.
     var newPath: String
-    /// What was replaced or removed, by its name in the journal's folder; may be empty.
+    /// Name under which the replaced or removed file was saved in the journal's directory. May be
+    /// empty.
     var kept: String
   }
 
@@ -44,7 +45,7 @@ struct Journal {
   private let folder: String
   private static let headSize = 80
 
-  /// Reads the journal in `folder`; empty where no process ever made one.
+  /// Reads the journal in `folder`. The result is empty if no process has created a journal.
   init(folder: String) throws(FaultError) {
     self.folder = folder
     let path = folder + "/journal"
@@ -75,7 +76,7 @@ struct Journal {
     }
   }
 
-  /// `nil` for what is dead.
+  /// Parses one record. Returns `nil` for a dead record, which needs no undo.
   private static func record(_ bytes: ArraySlice<UInt8>) -> Record? {
     func field(_ at: Int, _ count: Int = 8) -> Int {
       Int(number(bytes, bytes.startIndex + at, count))
@@ -126,7 +127,7 @@ struct Journal {
     return (0..<count).reduce(0) { $0 | UInt64(bytes[at + $1]) << UInt64(8 * $1) }
   }
 
-  /// Files by what identifies them, of those below the root and those kept beside the journal.
+  /// Maps file IDs to paths, for the files under `root` and those saved in the journal's directory.
   func paths(below root: String) throws(FaultError) -> [FileID: String] {
     var found: [FileID: String] = [:]
     let kept = try Folder.files(below: folder).filter { $0.hasPrefix(folder + "/kept-") }
@@ -138,7 +139,7 @@ struct Journal {
     return found
   }
 
-  /// Forgets all: what stands in the files is durable now.
+  /// Empties the journal, so that the current file contents count as durable.
   static func clear(folder: String) throws(FaultError) {
     for name in try Folder.list(folder) where name.hasPrefix("kept-") {
       try Folder.remove(folder + "/" + name)

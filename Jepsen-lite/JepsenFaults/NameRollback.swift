@@ -1,12 +1,12 @@
 internal import Glibc
 
-/// Takes one change of names back. All later ones have been taken back already.
+/// Undoes one directory operation. All later operations must already have been undone.
 struct NameRollback {
   let change: Journal.NameChange
-  /// The journal's folder, where removed files are kept.
+  /// The journal's directory, which holds the saved copies of removed files.
   let kept: String
 
-  /// False where there was nothing to do: the process died before it made the change.
+  /// Returns false if there was nothing to undo because the process died before the operation.
   func run(_ report: inout PowerLossReport) throws(FaultError) -> Bool {
     switch change.kind {
     case .create, .link, .makeDirectory:

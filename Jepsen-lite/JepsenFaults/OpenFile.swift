@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// A file that is open, closed when its owner goes.
+/// An open file that is closed when the value is destroyed.
 struct OpenFile: ~Copyable {
   let path: String
   private let descriptor: Int32
@@ -18,7 +18,7 @@ struct OpenFile: ~Copyable {
     return unsafe fstat(descriptor, &status) == 0 ? Int(status.st_size) : 0
   }
 
-  /// Up to `count` bytes; fewer where the file ends.
+  /// Reads `count` bytes, or fewer if the end of the file is reached.
   func read(at offset: Int, count: Int) throws(FaultError) -> [UInt8] {
     var failed = false
     let bytes = unsafe [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in

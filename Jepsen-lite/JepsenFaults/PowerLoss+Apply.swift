@@ -1,8 +1,8 @@
 internal import KVBase
 
 extension PowerLoss {
-  /// Rolls the files under the handle's root back. The node's process must be dead. Afterwards what
-  /// stands in the files counts as durable.
+  /// Rolls back the files under the handle's root. The node's process must be dead. Afterward, the
+  /// file contents count as durable.
   package static func apply(
     _ handle: FaultHandle, mode: Mode, seed: UInt64
   ) throws(FaultError) -> PowerLossReport {
@@ -26,7 +26,7 @@ extension PowerLoss {
       }
     }
     for file in order {
-      // A file that is gone for good has nothing to lose.
+      // Skip files that have been permanently deleted.
       guard let path = paths[file], let records = changes[file] else { continue }
       let rollback = FileRollback(path: path, records: records, mode: mode)
       let dropped = try rollback.run(&random)
@@ -37,7 +37,7 @@ extension PowerLoss {
     return report
   }
 
-  /// Names become durable in their order: what is undone is a tail of it.
+  /// Undoes a suffix of the directory operations, because they become durable in order.
   private static func undo(
     _ names: [Journal.NameChange], _ handle: FaultHandle, _ random: inout SeededRandom,
     _ report: inout PowerLossReport
@@ -64,7 +64,7 @@ extension PowerLossReport {
 }
 
 extension String {
-  /// The path below the root; of what was removed, that it was.
+  /// Returns this path relative to `root`, or "(removed)" for a file saved in the undo directory.
   fileprivate func below(_ root: String, or undo: String) -> String {
     if hasPrefix(root + "/") { return String(dropFirst(root.count + 1)) }
     return hasPrefix(undo + "/") ? "(removed)" : self

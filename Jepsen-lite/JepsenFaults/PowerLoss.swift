@@ -1,39 +1,40 @@
-/// What a power cut leaves of a node's files.
+/// Simulates the effect of a power loss on a node's files.
 ///
-/// A killed process leaves all that it wrote with the system. A power cut does not: what was not
-/// synced may be lost, wholly or in part. `apply` rolls the files of a dead process back to a state
-/// that such a cut could have left.
+/// If a process is only killed, everything it wrote survives in the page cache. In a power loss,
+/// unsynced data may be lost entirely or in part. `apply` rolls the files of a dead process back to
+/// a state that a real power loss could have left.
 package enum PowerLoss {
-  /// What becomes of writes that were not synced. Names (files made, renamed, removed) that were
-  /// not made durable by a sync of their directory are undone from some point on, in their order.
+  /// The effect of a power loss on unsynced writes. In every mode, directory operations (create,
+  /// rename, remove) that no directory sync has made durable are lost from some point in their
+  /// sequence onward.
   package enum Mode: String, Hashable, Sendable, CaseIterable {
-    /// All are lost.
+    /// All unsynced writes are lost.
     case loseAll
-    /// Of each file, in their order, some stay; the one after them is torn, at a sector or
-    /// anywhere; the rest is lost. A torn end of a file may be shorter, or as long as it would be,
-    /// with zeros.
+    /// In each file, a prefix of the writes survives, the next write is torn at a sector boundary
+    /// or at any byte, and the rest are lost. A file with a torn end is either shorter or padded
+    /// with zeros to its full length.
     case tornTail
-    /// Each sector of 512 bytes stays or is lost by itself: a disk that reorders.
+    /// Each 512-byte sector independently survives or is lost, as on a disk that reorders writes.
     case reordered
   }
 }
 
-/// What was dropped: the proof of a power loss.
+/// Describes the data that a simulated power loss discarded, as evidence that it took effect.
 package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
   package var mode: PowerLoss.Mode
   package var seed: UInt64
-  /// Changes of files and of names that were not durable.
+  /// Numbers of file changes and of directory operations that were not durable.
   package var pendingWrites = 0
   package var pendingNames = 0
-  /// What was taken back of them, wholly or in part.
+  /// The non-durable changes that were discarded, entirely or in part.
   package var writesDropped = 0
   package var bytesDropped = 0
   package var namesDropped = 0
-  /// The files changed or removed, by their paths below the root.
+  /// Paths of the changed or removed files, relative to the root.
   package var files: [String] = []
-  /// The writes that were torn: file, offset, bytes kept of how many.
+  /// Descriptions of the torn writes: file, offset, and surviving bytes out of the total.
   package var torn: [String] = []
-  /// What was not exact; empty where the result is one that a real cut could have left.
+  /// Reasons why the simulation was inexact. Empty if a real power loss could have had this result.
   package var caveats: [String] = []
 
   init(mode: PowerLoss.Mode, seed: UInt64) {
@@ -41,7 +42,7 @@ package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
     self.seed = seed
   }
 
-  /// Whether anything was lost.
+  /// Whether any data was lost.
   package var didBite: Bool { writesDropped > 0 || namesDropped > 0 }
 
   package var description: String {

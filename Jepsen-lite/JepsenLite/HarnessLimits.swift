@@ -1,24 +1,24 @@
 internal import KVBase
 
-/// Time-outs and intervals of the harness that are no options. A time-out of a request makes its
-/// outcome unknown; one of a wait makes the run invalid, or a violation where the wait says so.
+/// Fixed timeouts and polling intervals of the harness. If a request times out, its outcome is
+/// unknown. If a wait times out, the run is invalid, or has a violation if that wait specifies so.
 enum HarnessLimits {
-  /// A process that was told to end, or is expected to, and has not: it is killed, and where it
-  /// should have ended by itself that is a finding.
+  /// Time that a process has to exit before it is killed. If the process was expected to exit on
+  /// its own, the timeout is reported as a finding.
   static let processEnd: Duration = .seconds(10)
-  /// How often a process is asked whether it has ended.
+  /// Interval between checks of whether a process has exited.
   static let processPoll: Duration = .milliseconds(1)
-  /// A node that does not say how it is within this counts as silent.
+  /// A node that does not return its status within this time counts as unresponsive.
   static let report: TimeAmount = .seconds(1)
-  /// The same while a nemesis waits for the answer to choose its target.
+  /// Shorter status timeout, used while a nemesis needs the status to choose its target.
   static let quickReport: TimeAmount = .milliseconds(700)
-  /// All replicas must hold the same this long after the faults have ended.
+  /// All replicas must converge within this time after the faults have ended.
   static let convergence: Duration = .seconds(20)
-  /// How often nodes are asked again while the harness waits for a state of theirs.
+  /// Polling interval while the harness waits for nodes to reach some state.
   static let poll: Duration = .milliseconds(50)
   static let convergencePoll: Duration = .milliseconds(100)
-  /// A join, removal or replacement must be complete within this, its faults included.
+  /// Time limit for a join, removal or replacement, including the faults injected during it.
   static let memberChange: Duration = .seconds(180)
-  /// A cluster that has restarted must serve, be led and be balanced within this.
+  /// Time limit for a restarted cluster to serve requests, elect leaders and become balanced.
   static let recovery: Duration = .seconds(60)
 }

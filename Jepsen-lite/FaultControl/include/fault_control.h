@@ -1,13 +1,13 @@
-// What the harness and the library inside a node's process share.
+// Data structures shared by the harness and the fault library, which is preloaded into each node.
 //
-// The control file is an array of 64-bit words, mapped by both sides: settings, which the harness
-// writes, and counters, which the library writes and which prove that a fault had an effect. Signed
-// values are stored as two's complement.
+// The control file is an array of 64-bit words that both sides map. The harness writes the
+// settings. The library writes the counters, which prove that a fault took effect. Signed values
+// are stored as two's complement.
 //
-// The journal is a file of records, mapped by the library: what has to be undone in order to get
-// back to what was durable. It is read by the harness when the process is dead.
+// The journal is an undo log that the library maps. Its records describe how to roll the node's
+// files back to their durable state. The harness reads the journal after the process has died.
 //
-// Both are memory that the harness holds, so that the disk that is disturbed has no work from it.
+// Both are in-memory files owned by the harness, so they add no load to the disk under test.
 #ifndef FAULT_CONTROL_H
 #define FAULT_CONTROL_H
 
@@ -16,13 +16,14 @@
 #define FAULT_CONTROL_MAGIC 0x4b56464c54435452ull
 #define FAULT_CONTROL_VERSION 3
 
-/// Bytes of the control file: the words, then the patterns.
+/// Size of the control file in bytes. The words come first, then the path patterns.
 #define FAULT_CONTROL_SIZE 8192
 #define FAULT_PATTERNS_OFFSET 4096
-/// Bytes of a pattern, with its closing zero.
+/// Size of one path pattern in bytes, including the terminating NUL.
 #define FAULT_PATTERN_SIZE 256
 
-/// A pattern is a part of the paths that a fault is for; empty: of all files under the root.
+/// A pattern limits a fault to the paths that contain it as a substring. An empty pattern matches
+/// every file under the root (the node's data directory).
 enum fault_pattern {
   FAULT_PATTERN_SYNC,
   FAULT_PATTERN_LIE,
@@ -35,47 +36,48 @@ enum fault_pattern {
 enum fault_word {
   FAULT_MAGIC,
   FAULT_VERSION,
-  /// The process that has the library and the journal. Zero: none has.
+  /// PID of the process that loaded the library and owns the journal, or 0 if none has.
   FAULT_OWNER,
-  /// How often a process has taken the library since the control file was made.
+  /// Number of processes that have loaded the library since the control file was created.
   FAULT_LOADS,
-  /// Bytes that each half of the journal may hold.
+  /// Capacity of each half of the journal, in bytes.
   FAULT_JOURNAL_LIMIT,
 
-  // Settings of the disk.
-  /// So many of the next syncs answer EIO.
+  // Disk settings.
+  /// Number of upcoming syncs that fail with EIO.
   FAULT_SYNC_FAILURES,
-  /// Syncs answer success and do nothing.
+  /// If nonzero, syncs report success without syncing.
   FAULT_SYNC_LIES,
-  /// 0: no limit. 1: growing files counts against the space left. 2: every byte written does.
+  /// 0: unlimited space. 1: only file growth consumes FAULT_SPACE_LEFT. 2: every written byte does.
   FAULT_SPACE_MODE,
   FAULT_SPACE_LEFT,
   FAULT_WRITE_DELAY_NS,
   FAULT_SYNC_DELAY_NS,
   FAULT_DELAY_JITTER_NS,
-  /// Syncs (writes) that begin before this time of the real CLOCK_MONOTONIC wait for it.
+  /// Syncs and writes, respectively, block until the real CLOCK_MONOTONIC reaches this time.
   FAULT_SYNC_STALL_UNTIL,
   FAULT_WRITE_STALL_UNTIL,
-  /// Reads out of a million whose answer has one bit flipped.
+  /// Number of reads per million that return data with one flipped bit.
   FAULT_READ_FLIPS_PPM,
-  /// Each read takes that much longer.
+  /// Delay added to each read.
   FAULT_READ_DELAY_NS,
-  /// The thread whose calls on files are counted apart; 0: none.
+  /// ID of the thread whose file operations are counted in FAULT_WATCHED_CALLS, or 0 for none.
   FAULT_WATCHED_THREAD,
 
-  // Settings of the clocks. They change together: the sequence is odd while they do.
+  // Clock settings, protected by a seqlock: the sequence number is odd during an update.
   FAULT_CLOCK_SEQUENCE,
   FAULT_CLOCK_ACTIVE,
-  /// Added to CLOCK_REALTIME.
+  /// Offset added to CLOCK_REALTIME.
   FAULT_WALL_OFFSET_NS,
-  /// Added to it besides, in every other stretch of that length.
+  /// Additional offset applied to CLOCK_REALTIME during every second strobe period.
   FAULT_STROBE_OFFSET_NS,
   FAULT_STROBE_PERIOD_NS,
-  /// The monotonic clocks show: real + shift + (real CLOCK_MONOTONIC - anchor) x rate / 1,000,000.
+  /// The monotonic clocks return: real + shift + (real CLOCK_MONOTONIC - anchor) x rate /
+  /// 1,000,000.
   FAULT_RATE_ANCHOR_NS,
   FAULT_RATE_SHIFT_NS,
   FAULT_RATE_PPM,
-  /// Whether waiting (epoll_wait, poll, nanosleep, timed locks) is shortened or stretched with it.
+  /// Whether timeouts (epoll_wait, poll, nanosleep, timed locks) are scaled by the clock rate.
   FAULT_SCALE_WAITS,
 
   FAULT_COUNTERS = 64,
@@ -89,7 +91,7 @@ enum fault_word {
   FAULT_SPACE_REFUSALS,
   FAULT_DELAYS,
   FAULT_DELAY_TOTAL_NS,
-  /// Calls that wait in a stall now, and calls that ever did.
+  /// Number of calls currently blocked by a stall, and the total number ever blocked.
   FAULT_STALLED_NOW,
   FAULT_STALLS,
   FAULT_READS,
@@ -97,9 +99,9 @@ enum fault_word {
   FAULT_READS_DELAYED,
   FAULT_WALL_READS,
   FAULT_MONOTONIC_READS,
-  /// Reads that were answered with something else than the real time.
+  /// Number of clock reads that returned something other than the real time.
   FAULT_CLOCK_READS_CHANGED,
-  /// The last answers that were changed: shown, and real at that moment.
+  /// The last altered reading of each clock: the value returned and the real time at that moment.
   FAULT_LAST_WALL_SHOWN,
   FAULT_LAST_WALL_REAL,
   FAULT_LAST_MONOTONIC_SHOWN,
@@ -107,12 +109,12 @@ enum fault_word {
   FAULT_LAST_BOOT_SHOWN,
   FAULT_LAST_BOOT_REAL,
   FAULT_WAITS_CHANGED,
-  // What the journal could not follow: a power loss is then not exact.
+  // Changes that the journal could not track. If any is nonzero, a simulated power loss is inexact.
   FAULT_JOURNAL_OVERFLOWS,
   FAULT_SHARED_MAPPINGS,
   FAULT_UNTRACKED_WRITES,
   FAULT_UNTRACKED_NAMES,
-  /// Bytes of the active half of the journal, and how often it was compacted.
+  /// Bytes used in the active half of the journal, and the number of journal compactions.
   FAULT_JOURNAL_BYTES,
   FAULT_COMPACTIONS,
   FAULT_WATCHED_CALLS,
@@ -120,7 +122,7 @@ enum fault_word {
 };
 
 #define FAULT_JOURNAL_MAGIC 0x4b56464c544a524eull
-/// The header of the journal's file; the two halves follow it.
+/// Size of the journal file's header in bytes. The two halves follow the header.
 #define FAULT_JOURNAL_HEADER 4096
 
 enum fault_journal_word {
@@ -136,11 +138,12 @@ enum fault_journal_word {
 };
 
 enum fault_record_kind {
-  /// Bytes of a file were replaced; the payload is what stood there.
+  /// A write to a file. The payload holds the overwritten bytes.
   FAULT_RECORD_WRITE = 1,
-  /// A file became shorter or longer; the payload is what followed the new end.
+  /// A change of a file's size. The payload holds the bytes that were truncated, if any.
   FAULT_RECORD_RESIZE,
-  // Names: the payload is paths, each closed by a zero: path, new path, kept copy.
+  // Directory operations. The payload holds three NUL-terminated strings: the path, the new path,
+  // and the name under which a removed or replaced file was saved.
   FAULT_RECORD_CREATE,
   FAULT_RECORD_UNLINK,
   FAULT_RECORD_RENAME,
@@ -152,38 +155,40 @@ enum fault_record_kind {
 enum fault_record_state {
   /// Not synced yet.
   FAULT_RECORD_PENDING = 1,
-  /// Its sync failed: never durable.
+  /// The sync that covered this change failed, so the change never becomes durable.
   FAULT_RECORD_FAILED,
-  /// Synced, but kept because something older of the same file is not durable.
+  /// Synced, but still needed because an older change to the same file is not durable.
   FAULT_RECORD_DURABLE,
-  /// Durable, or it never happened: nothing to undo.
+  /// The change is durable or never happened, so there is nothing to undo.
   FAULT_RECORD_DEAD
 };
 
-/// Times 8 bytes; the payload follows, filled up to a multiple of 8.
+/// Header of a journal record. Its size is a multiple of 8 bytes. The payload follows and is padded
+/// to a multiple of 8 bytes.
 struct fault_record {
   uint32_t size;
   uint16_t kind;
   uint16_t state;
   uint64_t sequence;
   uint64_t device;
-  /// The file; for names, the directory.
+  /// Inode of the file or, for a directory operation, of the parent directory.
   uint64_t inode;
-  /// For names: the directory of the new name.
+  /// For a directory operation: inode of the directory that contains the new path.
   uint64_t other_inode;
   uint64_t offset;
-  /// Bytes written, or the new size.
+  /// Number of bytes written, or the new file size.
   uint64_t length;
   uint64_t old_size;
   uint64_t payload;
-  /// The next record of the same file or directory, for the library alone.
+  /// Offset of the next record in the same list. Only the library uses this field.
   uint64_t next;
 };
 
-/// A file in memory, gone with the last that has it open or mapped; -1 where there is none such.
+/// Creates an in-memory file that exists as long as any process has it open or mapped. Returns its
+/// descriptor, or -1 on failure or if the platform has no such files.
 int fault_make_memory(const char *name);
 
-// The words are read and written through these, since both sides do at any time.
+// Atomic accessors for the shared words, which both sides may read and write at any time.
 
 static inline uint64_t fault_load(const uint64_t *words, int word) {
   return __atomic_load_n(words + word, __ATOMIC_ACQUIRE);
@@ -197,7 +202,7 @@ static inline uint64_t fault_add(uint64_t *words, int word, uint64_t value) {
   return __atomic_fetch_add(words + word, value, __ATOMIC_RELAXED);
 }
 
-/// Takes up to that many from a word, never more than it holds: what was taken.
+/// Subtracts up to `wanted` from a word without going below zero. Returns the amount subtracted.
 static inline uint64_t fault_take(uint64_t *words, int word, uint64_t wanted) {
   uint64_t held = __atomic_load_n(words + word, __ATOMIC_RELAXED);
   for (;;) {

@@ -1,6 +1,6 @@
-// The library has nothing to call: it stands between a program and libc when it is preloaded, and
-// is controlled through the file of fault_control.h. Without its environment it passes every call
-// on as it came.
+// The fault library has no API. When preloaded, it interposes libc calls and is controlled through
+// the control file defined in fault_control.h. Without its environment variables, it forwards every
+// call unchanged.
 #ifndef FAULT_INJECTOR_H
 #define FAULT_INJECTOR_H
 #endif

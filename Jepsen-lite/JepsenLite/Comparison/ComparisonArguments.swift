@@ -1,9 +1,9 @@
 internal import KVBase
 internal import KVCommandLine
 
-/// What `jepsen-lite compare` was asked for.
+/// Command-line arguments of `jepsen-lite compare`.
 struct ComparisonArguments {
-  /// The keyspaces that can be compared, by the name under which they stand in the report.
+  /// The keyspaces that can be compared, with their column names in the report.
   static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
     ("cp", .first, "a cp keyspace: linearizable"),
     ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace, each call at quorum"),
@@ -17,15 +17,15 @@ struct ComparisonArguments {
     ("all", KVKeyspace("all", level: .all), "an ap keyspace, each call at all"),
   ]
 
-  /// Before the first fault, and after the last one.
+  /// Length of the fault-free periods before the first fault and after the last one.
   static let calmSeconds = 10
 
-  /// The load of each keyspace, as a run has it.
+  /// The load on each keyspace, expressed as the arguments of a single run.
   var load = RunArguments()
   var partition: [[Int]]?
-  /// The nemeses that were named.
+  /// The nemeses given with `--nemesis`.
   var asked: [String] = []
-  /// How long what goes wrong takes.
+  /// Duration of the network partition or of the nemesis phase.
   var faultSeconds = 60
   var columns = Array(known.prefix(4))
 
@@ -105,8 +105,8 @@ struct ComparisonArguments {
 
   private static let mostNodes = 7
 
-  /// What nemeses do at which time follows from the seed, and nothing is waited for: so that each
-  /// keyspace sees the same, and the next comparison, too.
+  /// Converts the nemeses to a fixed schedule that depends only on the seed and never waits for the
+  /// cluster. Every keyspace, and any repetition of the comparison, then sees the same faults.
   private mutating func useNemeses() throws(RunArguments.Problem) {
     asked = load.nemeses
     load.nemeses = [NemesisCatalog.schedule]
@@ -131,7 +131,7 @@ struct ComparisonArguments {
     "--nodes", "--timeout", "--seed", "--out", "--bin",
   ]
 
-  /// `n3`, or `n1,n2/n3`
+  /// Parses the value of `--partition`, such as `n3` or `n1,n2/n3`.
   private static func groups(_ text: String) throws(RunArguments.Problem) -> [[Int]] {
     do throws(FaultSchedule.Problem) {
       return text.contains("/")
@@ -152,7 +152,7 @@ struct ComparisonArguments {
     return known.filter { $0.name == "cp" || names.contains($0.name) }
   }
 
-  /// The partition as a schedule with calm before and after it.
+  /// Converts the network partition to a schedule with a fault-free period before and after it.
   private mutating func usePartition() throws(RunArguments.Problem) {
     guard load.nodes > 1 else {
       throw .init(text: "one node alone can't be cut off: give --nodes 3")
@@ -178,7 +178,7 @@ struct ComparisonArguments {
     load.seconds = Double(2 * Self.calmSeconds + faultSeconds)
   }
 
-  /// The command that does the same again.
+  /// The command line that repeats this comparison.
   var command: String {
     var words = ["jepsen-lite compare"]
     if let partition {
@@ -195,13 +195,13 @@ struct ComparisonArguments {
     return words.joined(separator: " ")
   }
 
-  /// What a keyspace's part is as a run: so that it can be judged as one.
+  /// Describes one keyspace's part of the comparison as a run, so that it can be checked like one.
   func asRun(_ keyspace: KVKeyspace) -> RunArguments {
     var run = load
     run.mode = keyspace.level == nil ? .cp : .ap
     run.level = keyspace.level ?? .quorum
     run.keepsSiblings = keyspace.keepsSiblings
-    // Its folder has the faults that were done.
+    // The keyspace's directory contains a schedule of the faults that were injected.
     run.schedule = load.faults.isEmpty ? nil : StoredRun.schedule
     return run
   }

@@ -3,7 +3,7 @@ internal import JepsenHistory
 internal import JepsenReport
 internal import KVCommandLine
 
-/// `jepsen-lite compare`: the same failure, seen by a cp keyspace and by ap ones.
+/// `jepsen-lite compare`: compares how a cp keyspace and ap keyspaces behave under the same faults.
 package enum ComparisonCommand {
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments.contains("--help") || arguments.contains("-h") {

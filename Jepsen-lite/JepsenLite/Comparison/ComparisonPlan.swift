@@ -3,16 +3,17 @@ internal import JepsenReport
 internal import KVBase
 internal import KVCommandLine
 
-/// One comparison, from the first process to what each keyspace gave and took.
+/// Runs one comparison: starts the cluster, applies the load and the faults, heals the cluster, and
+/// checks the history of each keyspace.
 struct ComparisonPlan {
-  /// After the last fault copies must be equal within this.
+  /// Replicas must converge within this time after the last fault.
   private static let convergence: Duration = .seconds(30)
 
   let arguments: ComparisonArguments
   let system: KVSystem
   let folder: RunFolder
 
-  /// One keyspace, its clients, and what they saw.
+  /// One column of the report: a keyspace, its clients and their recorded history.
   private struct Column: Sendable {
     var name: String
     var about: String
@@ -21,13 +22,13 @@ struct ComparisonPlan {
     var workload: any Workload
     var recorder: Recorder
     var connections: [any SystemClient]
-    /// Writes before the load, and reads after it.
+    /// The harness's own client, which writes the initial data and does the final reads.
     var own: any SystemClient
 
     var load: Load { Load(arguments) }
   }
 
-  /// Throws a sentence where it could not be made.
+  /// Runs the comparison. Throws an error with a printable message if it cannot be completed.
   func carryOut() async throws -> ComparisonRecord {
     let load = arguments.load
     let stage = try Stage.prepare(
@@ -92,7 +93,7 @@ struct ComparisonPlan {
       throw StageFailure("the folder \(run.out) can't be made")
     }
     let clients = try (0..<run.clients).map { number in
-      // The first is beside n1, the next beside n2, and so on round.
+      // Place the clients at the nodes round-robin, starting with n1.
       try system.connect(
         client: number, to: keyspace, beside: ComparisonRecord.place(of: number, run.nodes),
         stage.layout)
@@ -105,7 +106,7 @@ struct ComparisonPlan {
       own: try system.connect(client: run.clients, to: keyspace, stage.layout))
   }
 
-  // MARK: The load
+  // MARK: Load and faults
 
   private func disturb(
     _ stage: Stage, _ columns: [Column], _ clock: RunClock, _ stop: StopFlag
@@ -157,7 +158,7 @@ struct ComparisonPlan {
     return (records, converged, loadEnd.withLock { $0 })
   }
 
-  // MARK: The end
+  // MARK: Final reads and checks
 
   private func conclude(
     _ column: Column, _ converged: ConvergenceProbe.Result, _ healed: Verdict, _ stage: Stage,
@@ -191,7 +192,7 @@ struct ComparisonPlan {
     return (keyspace, asked)
   }
 
-  /// Whether the keyspace was put to a test at all.
+  /// Checks that the run was a meaningful test of the keyspace.
   private func validity(
     _ column: Column, _ history: [HistoryOperation], _ run: RunRecord, _ stop: StopFlag
   ) -> Verdict {
@@ -209,7 +210,7 @@ struct ComparisonPlan {
     ).verdict
   }
 
-  /// The keyspace's part as a run, for `judge`.
+  /// Stores the keyspace's results as a run directory that `jepsen-lite judge` can read.
   private func store(_ column: Column, _ asked: [Verdict], _ run: RunRecord) {
     var stored = run
     stored.workload = column.arguments.workload

@@ -2,22 +2,22 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVClient
 
-/// How long copies take to become equal once a failure is over, while the load goes on.
+/// Measures how long replicas take to converge after a fault ends, while the load continues.
 ///
-/// While it lasts, a record is written beside each node again and again, each under a key of its
-/// own. Those that were acknowledged are looked for afterwards on every node by itself, until each
-/// node has all of them.
+/// During the fault, a client at each node repeatedly writes marker records, each under a new key.
+/// Afterward the probe polls each node individually until it has all acknowledged markers.
 struct ConvergenceProbe {
-  /// Between two records of one place.
+  /// Interval between two marker writes by the same client.
   private static let interval: Duration = .milliseconds(100)
   private static let poll: Duration = .milliseconds(20)
-  /// A call takes no longer than this: a place that is cut off has none.
+  /// Timeout of a marker write. It is short because a client that is cut off may get no response.
   private static let timeout: Duration = .milliseconds(500)
   private static let atOnce = 1000
 
   struct Result: Sendable {
     var records: Int
-    /// `nil`: some were missing at the end, or there were none.
+    /// Time to converge. `nil` if no markers were written or some were still missing at the
+    /// deadline.
     var nanoseconds: UInt64?
   }
 
@@ -25,13 +25,13 @@ struct ConvergenceProbe {
   let layout: Layout
   let keyspace: KVKeyspace
 
-  /// What was acknowledged, and when.
+  /// The keys of the acknowledged markers, with their acknowledgement times.
   final class Marks: Sendable {
     private let all = Locked([(key: String, time: UInt64)]())
 
     func add(_ key: String, at time: UInt64) { all.withLock { $0.append((key, time)) } }
 
-    /// Those of the faults' time.
+    /// Returns the keys of the markers that were acknowledged while a fault was active.
     func keys(during faults: [FaultRecord]) -> [String] {
       all.withLock { $0 }.filter { mark in
         faults.contains { ($0.startNanoseconds..<$0.endNanoseconds).contains(mark.time) }
@@ -39,7 +39,7 @@ struct ConvergenceProbe {
     }
   }
 
-  /// Writes beside every node until it is cancelled.
+  /// Writes markers from a client at every node until the task is cancelled.
   func write(_ marks: Marks, _ clock: RunClock) async {
     await withTaskGroup(of: Void.self) { group in
       for place in 1...layout.nodes {
@@ -63,7 +63,8 @@ struct ConvergenceProbe {
     await client.close()
   }
 
-  /// Looks for them on every node until `limit` after `start`, when the failure was over.
+  /// Polls every node for `keys` until `limit` after `start`, the time at which the last fault
+  /// ended.
   func awaitAll(
     _ keys: [String], since start: UInt64, within limit: Duration, _ clock: RunClock
   ) async -> Result {

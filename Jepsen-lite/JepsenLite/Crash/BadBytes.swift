@@ -2,31 +2,31 @@ internal import KVBase
 internal import KVLoop
 internal import KVWire
 
-/// Connections that no client would make, from a seed: what each sends, and what must come of it.
+/// Generates malformed client connections from a seed and checks how the node handles each one.
 struct BadBytes: Sendable {
   enum Kind: String, Sendable, CaseIterable {
-    /// A frame that ends in the middle, and then the sender's end.
+    /// Part of a frame, after which the client closes its sending side.
     case truncated
-    /// A length beyond any limit.
+    /// A frame header whose length exceeds every limit.
     case oversized
     case random
     case helloThenGarbage
     case helloThenBadChecksum
-    /// A frame between nodes, from a client.
+    /// A node-to-node frame sent by a client.
     case helloThenPeerFrame
-    /// A request whose payload means nothing: answered, and the connection stays.
+    /// A request with an invalid payload. The node must respond and keep the connection open.
     case helloThenBadRequest
-    /// Says that it is a node, of another cluster.
+    /// A HELLO that claims to come from a node of another cluster.
     case foreignNode
     /// A second HELLO.
     case helloTwice
   }
 
-  /// What came of the connections of one kind.
+  /// Results of the connections of one kind.
   struct Tally: Sendable {
     var made = 0
     var closed = 0
-    /// Told why, by GOAWAY or by an answer.
+    /// Connections on which the node gave a reason, in a GOAWAY or a response.
     var told = 0
   }
 
@@ -85,7 +85,7 @@ struct BadBytes: Sendable {
       return Self.hello() + frame
     case .helloThenPeerFrame: return Self.hello() + Self.frame(.peer, noise(1...512))
     case .helloThenBadRequest:
-      // A method that there is not.
+      // 0xeeee is not a valid method.
       return Self.hello() + Self.frame(.request, [0xee, 0xee] + noise(1...512))
     case .foreignNode:
       return Self.hello(role: .node, digest: random.next(), node: 1 + UInt32(random.below(5)))
@@ -108,7 +108,7 @@ struct BadBytes: Sendable {
     return writer.take().array
   }
 
-  /// The types of the frames in an answer, as far as it can be read.
+  /// Returns the types of the frames in a response, up to the first one that cannot be decoded.
   private static func frames(_ bytes: [UInt8]) -> [FrameType] {
     var decoder = FrameDecoder()
     decoder.feed(Bytes(bytes))

@@ -4,8 +4,8 @@ internal import KVClient
 internal import KVLoop
 internal import KVPlacement
 
-/// Bad bytes, half-open and silent connections against one node, while clients and peers must be
-/// served.
+/// The `bad-input` scenario: sends malformed, half-open and idle connections to one node, which
+/// must continue to serve its clients and peers.
 enum BadInput {
   private static let victim: UInt32 = 1
   private static let fileLimit = 1024
@@ -28,7 +28,7 @@ enum BadInput {
     try service.start()
     try await Task.sleep(for: .milliseconds(300))
 
-    // One thread each, since raw sockets block.
+    // Run each test on its own thread, because raw sockets block.
     let port = cluster.port(of: victim)
     let seed = arguments.seed
     async let halfOpen = onThread { HalfOpen.measure(port: port) }
@@ -50,7 +50,8 @@ enum BadInput {
     judgeLog(Scratch.read(cluster.log(of: victim), from: logAt), seconds, &report)
   }
 
-  /// As many idle connections as there can be; meanwhile a peer is restarted, and has to get in.
+  /// Exhausts the node's connection limit with idle connections. A peer is restarted during the
+  /// flood and must still be able to reconnect.
   private static func flood(
     _ kind: IdleFlood.Kind, _ port: UInt16, _ cluster: CrashCluster, _ service: Service,
     _ report: inout CrashReport
@@ -86,7 +87,7 @@ enum BadInput {
       let told = lap.failures.first { $0.contains("limit of open files") }
       report.say("a client beyond the limit is told: \(told ?? "nothing")")
       if told == nil { report.violated("nobody was told of the limit: \(lap.failures)") }
-      // The flood is over: there is room again.
+      // The flood has ended, so the node must accept new clients again.
       try await Task.sleep(for: .seconds(2))
       report.add(await service.lap(), "after the flood", servesNew: true, fewest: 3)
     }
@@ -135,9 +136,9 @@ enum BadInput {
     }
   }
 
-  // MARK: Around it
+  // MARK: Helpers
 
-  /// A key for each partition that the node leads.
+  /// Returns one key for each partition whose preferred leader is the node under test.
   private static func keys(_ cluster: CrashCluster) -> [String] {
     cluster.placement.indices.filter { cluster.placement[$0].first?.rawValue == victim }
       .map { partition in
@@ -146,7 +147,7 @@ enum BadInput {
       }
   }
 
-  /// Raises the soft limit of open files to the hard one, and answers it.
+  /// Raises the soft open-file limit to the hard limit (at most 65,536) and returns the new value.
   private static func raiseFileLimit() -> Int {
     var limit = rlimit()
     let files = __rlimit_resource_t(7)
@@ -165,12 +166,12 @@ enum BadInput {
   }
 }
 
-/// Connections that say nothing, or half a HELLO.
+/// Measures when the node closes connections that send nothing or only half of a HELLO.
 struct HalfOpen: Sendable {
   private(set) var closedAfter: [UInt64] = []
   private(set) var stillOpen = 0
 
-  /// Blocks for some 10 s.
+  /// Blocks for about 10 s.
   static func measure(port: UInt16) -> HalfOpen {
     var result = HalfOpen()
     let hello = BadBytes.hello()
@@ -191,21 +192,21 @@ struct HalfOpen: Sendable {
   }
 }
 
-/// Many connections that send nothing.
+/// Holds many idle connections to a node and records when the node closes them.
 struct IdleFlood: Sendable {
   enum Kind: String, Sendable {
-    /// They never say anything.
+    /// The connections never send anything.
     case silent
-    /// They say HELLO, as clients do, and no more.
+    /// The connections send a client HELLO and nothing else.
     case greeting
   }
 
   private(set) var opened = 0
   private(set) var closed = 0
-  /// Milliseconds until the first was closed.
+  /// Milliseconds until the node closed the first connection.
   private(set) var firstClosed: UInt64 = 0
 
-  /// Blocks for that long.
+  /// Opens the connections and blocks for `milliseconds`.
   static func hold(
     _ kind: Kind, port: UInt16, connections: Int, milliseconds: UInt64
   ) -> IdleFlood {

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// What `jepsen-lite crash` can do to real processes.
+/// The scenarios that `jepsen-lite crash` runs against real node processes.
 package enum CrashScenario: String, Sendable, CaseIterable {
   case leaderKill = "leader-kill"
   case term
@@ -11,30 +11,31 @@ package enum CrashScenario: String, Sendable, CaseIterable {
   case sessions
 }
 
-/// What `jepsen-lite crash` was asked for.
+/// Command-line arguments of `jepsen-lite crash`.
 package struct CrashArguments: Sendable {
   package var scenarios: [CrashScenario] = CrashScenario.allCases
-  /// Where `kvnode` is; `nil`: beside this tool.
+  /// Directory that contains `kvnode`. `nil` means the directory of this tool.
   package var bin: String?
-  /// Where logs and data go; `nil`: a temporary folder, removed where all went well.
+  /// Directory for logs and data. `nil` means a temporary directory that is removed if the run
+  /// passes.
   package var directory: String?
   package var rounds = 50
   package var hasRounds = false
   package var clients = 8
-  /// Operations that each client begins in a second.
+  /// Operations that each client starts per second.
   package var rate = 100
   package var valueBytes = 128
   package var basePort = 17401
   package var seed: UInt64 = 1
   /// How long a killed node stays down.
   package var downMilliseconds = 2000
-  /// The longest time without service that passes.
+  /// Longest acceptable outage.
   package var limitMilliseconds = 1000
-  /// Handed on to the nodes; `nil`: theirs.
+  /// Value of the nodes' `--log-keep` flag. `nil` uses their default.
   package var logKeep: String?
   package var reads = "read-index"
   package var isJSON = false
-  /// kill-all: the disks of all nodes go back to what they were a round before.
+  /// Planted fault for `kill-all`: rolls every node's data directory back by one round.
   package var plantsRollback = false
 
   package static let usage = """
@@ -61,7 +62,7 @@ package struct CrashArguments: Sendable {
     exit codes: 0 passed, 1 violated, 2 usage, 4 invalid run
     """
 
-  /// Why the arguments make no sense, in a sentence.
+  /// A usage error, with a message for the user.
   package struct Problem: Error { package var text: String }
 
   package init() {}
@@ -141,7 +142,7 @@ package struct CrashArguments: Sendable {
     return number
   }
 
-  /// How often a scenario does its harm.
+  /// Returns the number of times that a scenario injects its failure.
   func rounds(of scenario: CrashScenario) -> Int {
     switch scenario {
     case .leaderKill: rounds

@@ -6,10 +6,10 @@ internal import KVCommand
 internal import KVLoop
 internal import KVWire
 
-/// Why a scenario could not be carried through.
+/// An error that stopped a scenario before it completed.
 struct CrashFailure: Error, CustomStringConvertible {
   var description: String
-  /// The system is at fault; else the run proves nothing.
+  /// True if the system under test is at fault. Otherwise the run is invalid.
   var isViolation = false
 
   init(_ description: String) { self.description = description }
@@ -19,7 +19,7 @@ struct CrashFailure: Error, CustomStringConvertible {
   }
 }
 
-/// Three nodes as processes of this machine.
+/// A cluster of three local node processes, used by the crash scenarios.
 final class CrashCluster {
   static let nodes: [UInt32] = [1, 2, 3]
 
@@ -28,7 +28,7 @@ final class CrashCluster {
   private let program: String
   private let spawner: Spawner
   private(set) var processes: [UInt32: ChildProcess] = [:]
-  /// Asks nodes about themselves.
+  /// Client for status requests to the nodes.
   let admin: Client
   private(set) var placement: [[NodeID]] = []
 
@@ -63,7 +63,7 @@ final class CrashCluster {
 
   // MARK: Processes
 
-  /// - Parameter fileLimit: of open files, soft and hard.
+  /// - Parameter fileLimit: Soft and hard limit on the node's open files.
   func start(_ node: UInt32, fileLimit: Int? = nil) async throws {
     let peers = Self.nodes.map { "\($0)=\(address(of: $0))" }.joined(separator: ",")
     var command = [
@@ -83,7 +83,7 @@ final class CrashCluster {
     return process
   }
 
-  /// Starts all nodes and waits until they serve with every leader in its place.
+  /// Starts all nodes and waits until every group is led by its preferred node.
   func startAll() async throws {
     for node in Self.nodes { try await start(node) }
     try await waitUntilBalanced()
@@ -94,7 +94,7 @@ final class CrashCluster {
     await admin.close()
   }
 
-  /// A node that should run and does not is a finding.
+  /// Describes each node that should be running but has exited.
   func unexpectedEnds() -> [String] {
     Self.nodes.compactMap { node in
       guard let process = processes[node], let status = process.poll() else { return nil }
@@ -103,7 +103,8 @@ final class CrashCluster {
     }
   }
 
-  /// A planted fault: every disk becomes what it was when this was called last. No node may run.
+  /// Planted fault: restores every data directory to its state at the previous call. All nodes must
+  /// be stopped.
   func setDisksBack() async throws {
     for node in Self.nodes {
       let (now, before) = (dataDirectory(of: node), dataDirectory(of: node) + ".before")
@@ -124,10 +125,10 @@ final class CrashCluster {
     if let ended = unexpectedEnds().first { throw CrashFailure(violation: ended) }
   }
 
-  /// A node that ended, and should have.
+  /// Stops tracking a node whose exit was expected.
   func forget(_ node: UInt32) { processes[node] = nil }
 
-  // MARK: What the nodes say of themselves
+  // MARK: Node status
 
   func report(of node: UInt32, by client: Client? = nil) async -> NodeReport? {
     var options = CallOptions()
@@ -139,7 +140,7 @@ final class CrashCluster {
     return report
   }
 
-  /// Each group's leader by the leaders' own word; 0 where nobody says so.
+  /// Returns, for each group, the node that reports itself as leader, or 0 if no node does.
   func leaders(by client: Client? = nil) async -> [UInt32] {
     var found = [UInt32](repeating: 0, count: placement.count + 1)
     for node in Self.nodes {
@@ -177,8 +178,8 @@ final class CrashCluster {
     }
   }
 
-  /// A client that has not seen the nodes refuse connections, and so does not rest before it asks
-  /// them.
+  /// Waits until `nodes` accept connections and then creates a client. An existing client may have
+  /// seen refused connections and would back off before contacting the nodes.
   private func newClient(
     whenServing nodes: [UInt32], until deadline: ContinuousClock.Instant
   ) async throws -> Client {
@@ -191,7 +192,7 @@ final class CrashCluster {
     return try Client(endpoints: endpoints)
   }
 
-  /// Waits until every group has a leader that says so.
+  /// Waits until some node reports itself as leader for every group.
   func waitUntilLed(within timeout: Duration = HarnessLimits.recovery) async throws {
     let deadline = ContinuousClock.now + timeout
     let client = try await newClient(whenServing: Self.nodes, until: deadline)
@@ -205,10 +206,12 @@ final class CrashCluster {
     await client.close()
   }
 
-  /// Waits until a node has applied all that the leaders had applied when it began to serve. (Under
-  /// load a follower is always behind a little: it learns of a commit by the next message.)
+  /// Waits until a node has applied everything that the leaders had applied when it started
+  /// serving. The target is fixed because a follower under load always lags slightly: it learns of
+  /// each commit only from the next message.
   ///
-  /// - Parameter asking: a client that is connected, where a new one would not get in.
+  /// - Parameter asking: An already connected client, for use when the nodes reject new
+  ///   connections.
   func waitUntilCaughtUp(
     _ node: UInt32, asking: Client? = nil, within timeout: Duration = HarnessLimits.recovery
   ) async throws {
@@ -229,7 +232,8 @@ final class CrashCluster {
     await fresh.close()
   }
 
-  /// By group; empty where not every group has a leader.
+  /// Returns each group leader's applied index, or nothing unless every group is led by a node
+  /// other than `node`.
   private func appliedByLeaders(other node: UInt32, _ client: Client) async -> [UInt32: LogIndex] {
     var applied: [UInt32: LogIndex] = [:]
     for other in Self.nodes where other != node {
@@ -248,7 +252,7 @@ final class CrashCluster {
     return report.groups.allSatisfy { $0.applied >= targets[$0.group.rawValue] ?? .zero }
   }
 
-  /// Snapshots that a node said it installed, in its events from a place in the file on.
+  /// Counts the snapshot installations in a node's event log, starting at byte `offset`.
   func snapshotsInstalled(by node: UInt32, since offset: Int) -> Int {
     Scratch.read(events(of: node), from: offset).split(separator: "\n")
       .count { $0.contains("\"event\":\"snapshot\"") }

@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// `jepsen-lite crash`: real processes, the real client library, and what came of it.
+/// `jepsen-lite crash`: runs crash scenarios against real nodes through the real client library and
+/// reports the results.
 package enum CrashCommand {
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments == ["--help"] || arguments == ["-h"] {
@@ -88,7 +89,7 @@ package enum CrashCommand {
     return report
   }
 
-  /// Data, on standard output, at once: a run may be watched.
+  /// Writes to standard output without buffering, so that a user can follow a run's progress.
   private static func out(_ text: String) {
     var remaining = Array(text.utf8)[...]
     while !remaining.isEmpty {

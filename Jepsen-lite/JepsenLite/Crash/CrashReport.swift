@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// A measured value, for JSON.
+/// A measured value in the JSON output.
 package enum CrashFact: Hashable, Sendable {
   case integer(Int)
   case text(String)
@@ -18,13 +18,13 @@ package enum CrashFact: Hashable, Sendable {
   }
 }
 
-/// What came of one scenario.
+/// The results of one crash scenario.
 package struct CrashReport: Sendable {
   package let scenario: CrashScenario
   package private(set) var lines: [String] = []
   package private(set) var facts: [(name: String, fact: CrashFact)] = []
   package private(set) var violations: [String] = []
-  /// Why the run proves nothing.
+  /// Reasons why the run was not a valid test.
   package private(set) var invalid: [String] = []
 
   init(_ scenario: CrashScenario) { self.scenario = scenario }
@@ -34,7 +34,7 @@ package struct CrashReport: Sendable {
   mutating func violated(_ what: String) { violations.append(what) }
   mutating func proves(nothing why: String) { invalid.append(why) }
 
-  /// Times in milliseconds, as a line and as facts.
+  /// Reports durations in milliseconds, both as a line of text and as a JSON value.
   mutating func times(_ title: String, _ name: String, _ nanoseconds: [UInt64]) {
     guard !nanoseconds.isEmpty else { return }
     let spread = Spread(nanoseconds)
@@ -48,11 +48,11 @@ package struct CrashReport: Sendable {
     return invalid.isEmpty ? .passed : .invalid
   }
 
-  /// To be read, within 80 columns.
+  /// The human-readable report, wrapped to 80 columns.
   package var text: String {
     var out = "== \(scenario.rawValue)\n"
     for line in lines { out += Self.wrapped(line, indent: "   ") }
-    // Many of one kind say no more than a few.
+    // Print only the first 20 violations, because more of the same kind add no information.
     for line in violations.prefix(20) { out += Self.wrapped("VIOLATED: " + line, indent: "   ") }
     if violations.count > 20 { out += "   VIOLATED: and \(violations.count - 20) more\n" }
     for line in invalid { out += Self.wrapped("INVALID: " + line, indent: "   ") }
@@ -101,21 +101,21 @@ package enum CrashVerdict: String, Sendable {
     }
   }
 
-  /// What several scenarios come to.
+  /// Returns the worst verdict among the reports.
   package static func of(_ reports: [CrashReport]) -> CrashVerdict {
     if reports.contains(where: { $0.verdict == .violated }) { return .violated }
     return reports.contains { $0.verdict == .invalid } ? .invalid : .passed
   }
 }
 
-/// How measured times are spread.
+/// Summary statistics of measured durations.
 package struct Spread: Hashable, Sendable, CustomStringConvertible {
   package let minimum: UInt64
   package let median: UInt64
   package let p90: UInt64
   package let maximum: UInt64
 
-  /// Of at least one time, in nanoseconds.
+  /// - Parameter times: At least one duration, in nanoseconds.
   package init(_ times: [UInt64]) {
     precondition(!times.isEmpty, "a spread of \(times.count) times")
     let sorted = times.sorted()
@@ -133,7 +133,7 @@ package struct Spread: Hashable, Sendable, CustomStringConvertible {
       + "max \(Spread.text(maximum)) ms"
   }
 
-  /// Milliseconds, with a decimal where they are few.
+  /// Formats a duration in milliseconds, with one decimal place below 100 ms.
   static func text(_ nanoseconds: UInt64) -> String {
     guard nanoseconds < 100_000_000 else { return "\((nanoseconds + 500_000) / 1_000_000)" }
     let tenths = (nanoseconds + 50_000) / 100_000

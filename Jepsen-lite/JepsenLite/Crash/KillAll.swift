@@ -2,7 +2,8 @@ internal import Glibc
 internal import KVBase
 internal import KVLoop
 
-/// Kills all nodes at once under load and starts them again: nothing acknowledged may be gone.
+/// The `kill-all` scenario: kills all nodes at once under load and restarts them. No acknowledged
+/// write may be lost.
 enum KillAll {
   static func run(
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport

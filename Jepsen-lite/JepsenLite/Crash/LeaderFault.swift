@@ -3,8 +3,8 @@ internal import KVBase
 internal import KVClient
 internal import KVLoop
 
-/// Kills, or asks to stop, one node after the other under load, and measures how long the
-/// partitions that it led were without service.
+/// The `leader-kill` and `term` scenarios: sends SIGKILL or SIGTERM to each node in rotation under
+/// load, and measures how long the partitions that the node led are unavailable.
 enum LeaderFault {
   enum Kind { case kill, term }
 
@@ -21,7 +21,7 @@ enum LeaderFault {
   }
 
   private static let warmUp: UInt64 = 600
-  /// Fewer successes of the probe before the fault show nothing.
+  /// A round is invalid if fewer probe operations than this succeeded before the fault.
   private static let fewestSuccesses = 200
 
   static func run(
@@ -36,7 +36,7 @@ enum LeaderFault {
     var times = Times()
     crew.start()
     for round in 1...rounds {
-      // Faults come at no particular moment of a heartbeat.
+      // Add jitter so that the fault is not synchronized with the heartbeat interval.
       let extra = random.below(100)
       try await self.round(
         round, of: rounds, kind, arguments, cluster, probe, reader, warmUp + extra, &times, &report)
@@ -196,7 +196,7 @@ enum LeaderFault {
 }
 
 extension CrashReport {
-  /// What the writers did.
+  /// Adds the background writers' statistics to the report.
   mutating func add(_ crew: WriterCrew) {
     say(
       "writers: \(crew.acknowledged) writes acknowledged, \(crew.reads) reads, \(crew.refused) "

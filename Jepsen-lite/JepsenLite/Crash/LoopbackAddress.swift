@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// A port of this machine, as `connect` and `bind` take it.
+/// Builds the socket address of a loopback port for `connect` and `bind`.
 enum LoopbackAddress {
   static func with<Result>(
     port: UInt16, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Result

@@ -1,23 +1,24 @@
 internal import KVBase
 
-/// How long a fault left partitions without service, as the probe saw it.
+/// How long partitions were unavailable after a fault, as measured by the probe.
 struct Outage: Sendable {
   /// The longest interval in which no operation of the probe succeeded.
   var overall: UInt64
-  /// The same for each partition by itself; the longest of them.
+  /// The longest interval without a successful operation on any single partition.
   var worstPartition: UInt64
-  /// The longest interval before the fault: what the machine and the probe itself add.
+  /// The longest gap before the fault. This baseline is caused by the machine and the probe itself.
   var before: UInt64
-  /// Successes before the fault, and those of them that the node answered which was then harmed.
+  /// Successful operations before the fault, and how many of them the victim node served.
   var successesBefore = 0
   var servedByVictim = 0
-  /// Answered by other nodes after the fault.
+  /// Operations that other nodes served after the fault.
   var servedByOthers = 0
 
   /// - Parameters:
-  ///   - operations: of the probe, ended.
-  ///   - from: where the window begins in which intervals count.
-  ///   - until: its end; a partition that has not served again by then counts up to there.
+  ///   - operations: The probe's completed operations.
+  ///   - from: Start of the measurement window.
+  ///   - until: End of the window. The outage of a partition that has not recovered ends at this
+  ///     time.
   init(
     _ operations: [Probe.Operation], targets: Int, victim: UInt32, from: Instant, faultAt: Instant,
     until: Instant
@@ -44,7 +45,7 @@ struct Outage: Sendable {
       all.filter { $0 < faultAt.nanoseconds }, from: first, until: faultAt.nanoseconds)
   }
 
-  /// The longest interval without a success between two moments.
+  /// Returns the longest interval between `from` and `until` that contains no success.
   static func longestGap(_ successes: [UInt64], from: UInt64, until: UInt64) -> UInt64 {
     var last = from
     var longest: UInt64 = 0

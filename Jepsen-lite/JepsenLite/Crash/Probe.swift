@@ -6,10 +6,11 @@ internal import KVLoop
 internal import KVPlacement
 internal import KVWire
 
-/// One operation every millisecond, put and linearizable get in turn, none waiting for the last: it
-/// shows when partitions are without service.
+/// Detects when partitions are unavailable by issuing one operation every millisecond. It
+/// alternates between puts and linearizable gets and does not wait for earlier operations to
+/// complete.
 ///
-/// Everything but `init`, `start` and `stop` is for the loop's thread.
+/// Everything except `init`, `start`, `stop` and `close` must run on the event loop thread.
 final class Probe: @unchecked Sendable {
   enum Result: Sendable {
     case pending
@@ -18,7 +19,7 @@ final class Probe: @unchecked Sendable {
     case refused(String)
     case unknown(String)
 
-    /// The node that answered, where it did what was asked.
+    /// The node that served the operation, or `nil` if the operation did not succeed.
     var servedBy: UInt32? {
       switch self {
       case .written(let node), .found(_, let node): node
@@ -28,7 +29,7 @@ final class Probe: @unchecked Sendable {
   }
 
   struct Operation: Sendable {
-    /// The place of its partition among those that are probed.
+    /// Index of the operation's partition in `Plan.partitions`.
     var target: Int
     var key: Int
     var isPut: Bool
@@ -37,13 +38,13 @@ final class Probe: @unchecked Sendable {
     var result = Result.pending
   }
 
-  /// A run of the probe: keys of some partitions, new for each run.
+  /// The partitions and keys for one run of the probe. Each run uses new keys.
   struct Plan: Sendable {
     var round: Int
     var partitions: [Int]
-    /// By target: text that lies in its partition.
+    /// For each target, a hash tag that maps keys to the target's partition.
     var tags: [String]
-    /// What is judged key by key should not be too much.
+    /// Kept moderate so that checking each key's history stays cheap.
     static let keysPerPartition = 16
 
     init(round: Int, partitions: [Int], of count: Int) {
@@ -81,7 +82,7 @@ final class Probe: @unchecked Sendable {
     _ = loop.post { self.begin(plan) }
   }
 
-  /// What was done, once all of it has ended.
+  /// Stops issuing operations, waits for the pending ones, and returns all operations.
   func stop() async -> [Operation] {
     await withCheckedContinuation { continuation in
       let posted = loop.post { self.finish { continuation.resume(returning: $0) } }
@@ -96,7 +97,7 @@ final class Probe: @unchecked Sendable {
     }
   }
 
-  // MARK: On the loop's thread
+  // MARK: Event loop thread
 
   private func begin(_ plan: Plan) {
     precondition(pending == 0, "\(pending) operations of the last run are pending")
@@ -117,7 +118,8 @@ final class Probe: @unchecked Sendable {
     self.timer = timer
   }
 
-  /// Begins what is due; where this thread was held up, what it has missed as well.
+  /// Issues the operations that are due, including any that were missed while the thread was
+  /// delayed.
   private func tick() {
     let due = Int((SystemClock.instant() - began).milliseconds)
     while operations.count < due { issue() }
@@ -128,7 +130,7 @@ final class Probe: @unchecked Sendable {
     let number = operations.count
     let target = number % plan.partitions.count
     let turn = number / plan.partitions.count
-    // A key is written, then read, then the next.
+    // Write a key, read it back, and then move to the next key.
     let key = turn / 2 % Plan.keysPerPartition
     let isPut = turn % 2 == 0
     let now = SystemClock.instant()

@@ -2,8 +2,8 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVClient
 
-/// Judges what the probe saw: every key's history must be linearizable, with what is found there in
-/// the end as its last reads.
+/// Checks the probe's history. Each key's operations, followed by a final read of the key, must be
+/// linearizable.
 enum ProbeHistory {
   static func problems(
     _ operations: [Probe.Operation], _ plan: Probe.Plan, reader: Client

@@ -4,9 +4,10 @@ internal import KVCommand
 internal import KVLoop
 internal import KVWire
 
-/// Clients whose ids and numbers are made up, on a connection without any library between.
+/// Sends commands with fabricated client IDs and sequence numbers over a raw socket, bypassing the
+/// client library.
 struct RawClients: Sendable {
-  /// What a partition answered, in order of the requests; `nil` where nothing came.
+  /// The partition's replies, in request order. An element is `nil` if no reply arrived.
   struct Answers: Sendable {
     var replies: [Reply?]
 
@@ -23,7 +24,7 @@ struct RawClients: Sendable {
         }
       }
     }
-    /// Refused by an entry.
+    /// Commands that were rejected when their log entry was applied.
     var refusedApplied: Int {
       count {
         if case .applied(let result, _) = $0, result.conclusion == .sessionRefused {
@@ -33,7 +34,7 @@ struct RawClients: Sendable {
         }
       }
     }
-    /// Refused before it was proposed.
+    /// Commands that were rejected before they were proposed.
     var refusedUnstarted: Int {
       count {
         if case .failed(let failure) = $0, failure.reason == .createdAhead { true } else { false }
@@ -45,14 +46,15 @@ struct RawClients: Sendable {
   var cluster: Ports
   var key: String
 
-  /// Where the nodes listen, by id, and which of them leads the partition, as far as is known.
+  /// The nodes' ports in ID order, and the index of the presumed partition leader.
   struct Ports: Sendable {
     var ports: [UInt16]
     var leader = 0
   }
 
-  /// The same until each stamp has an answer of the group, or was refused for its creation time:
-  /// with the same stamp to whatever node leads by then. Blocks.
+  /// Sends one increment per stamp. Retries with the same stamp, switching nodes to find the
+  /// leader, until each command has been applied or rejected for its creation time. Blocks the
+  /// thread.
   mutating func addEach(_ stamps: [SessionStamp], within milliseconds: UInt64 = 30_000) -> Answers {
     var answers = Answers(replies: Array(repeating: nil, count: stamps.count))
     var open = Array(stamps.indices)
@@ -76,7 +78,8 @@ struct RawClients: Sendable {
     }
   }
 
-  /// Adds 1 to the key's counter, once for each stamp, all in flight at one time. Blocks.
+  /// Increments the key's counter once per stamp, with all requests in flight at once. Blocks the
+  /// thread.
   private func add(_ stamps: [SessionStamp], within milliseconds: UInt64 = 10_000) -> Answers {
     var answers = Answers(replies: Array(repeating: nil, count: stamps.count))
     guard let socket = RawSocket(port: cluster.ports[cluster.leader]) else { return answers }

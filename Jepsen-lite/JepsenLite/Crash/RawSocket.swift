@@ -1,10 +1,11 @@
 internal import Glibc
 
-/// A TCP connection to this machine without any library between, to send what no client would.
+/// A raw TCP connection to a loopback port, for sending data that the client library would not
+/// send.
 struct RawSocket: ~Copyable {
   let descriptor: Int32
 
-  /// Connects; `nil` where that fails.
+  /// Connects to the port. Returns `nil` on failure.
   init?(port: UInt16) {
     let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard made >= 0 else { return nil }
@@ -16,12 +17,12 @@ struct RawSocket: ~Copyable {
     descriptor = made
   }
 
-  /// Takes over what `release` gave.
+  /// Takes ownership of a descriptor returned by `release`.
   init(adopting descriptor: Int32) { self.descriptor = descriptor }
 
   deinit { Glibc.close(descriptor) }
 
-  /// The connection as a bare number, which the caller closes.
+  /// Transfers ownership of the descriptor to the caller, who must close it.
   consuming func release() -> Int32 {
     let bare = descriptor
     discard self
@@ -30,7 +31,8 @@ struct RawSocket: ~Copyable {
 
   static func connects(to port: UInt16) -> Bool { RawSocket(port: port) != nil }
 
-  /// What was sent of it before the other side gave up.
+  /// Returns the number of bytes sent, which is less than `bytes.count` if the peer closed the
+  /// connection.
   @discardableResult
   func send(_ bytes: [UInt8]) -> Int {
     var sent = 0
@@ -44,13 +46,13 @@ struct RawSocket: ~Copyable {
     return sent
   }
 
-  /// No more is sent; what the other side sends still comes.
+  /// Closes the sending side. Data can still be received.
   func endSending() { shutdown(descriptor, Int32(SHUT_WR)) }
 
   enum Ending: Sendable { case closed, stillOpen }
 
-  /// What comes next; `nil` where nothing does within that time, and nothing where the other side
-  /// has closed.
+  /// Returns the next bytes received, `nil` on timeout, or an empty array if the peer has closed
+  /// the connection.
   func receive(within milliseconds: Int32) -> [UInt8]? {
     var request = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
     guard unsafe poll(&request, 1, milliseconds) > 0 else { return nil }
@@ -59,7 +61,7 @@ struct RawSocket: ~Copyable {
     return Array(piece[..<max(0, count)])
   }
 
-  /// Reads until the other side closes, or the time is over.
+  /// Reads until the peer closes the connection or the timeout expires.
   func readToEnd(within milliseconds: Int) -> (bytes: [UInt8], ending: Ending) {
     var bytes: [UInt8] = []
     var piece = [UInt8](repeating: 0, count: 4096)

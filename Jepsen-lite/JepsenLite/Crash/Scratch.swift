@@ -1,8 +1,8 @@
 internal import Glibc
 
-/// Files and folders of a run.
+/// File and directory helpers for runs.
 enum Scratch {
-  /// A new folder of its own among the system's temporary ones.
+  /// Creates a unique temporary directory.
   static func make() -> String? {
     let base = unsafe getenv("TMPDIR").map { unsafe String(cString: $0) } ?? P_tmpdir
     var template = Array("\(base)/jepsen-lite-crash-XXXXXX".utf8CString)
@@ -18,7 +18,7 @@ enum Scratch {
 
   static func exists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
-  /// Both are there, and are one folder or file.
+  /// Whether both paths exist and refer to the same file or directory.
   static func isSame(_ one: String, _ other: String) -> Bool {
     var first = stat()
     var second = stat()
@@ -26,9 +26,9 @@ enum Scratch {
       && first.st_ino == second.st_ino && first.st_dev == second.st_dev
   }
 
-  /// Removes a folder and all that is in it.
+  /// Removes a file or a directory tree.
   static func remove(_ path: String) {
-    // A link is removed, and not what it points to.
+    // Use lstat so that a symbolic link is removed rather than followed.
     var information = stat()
     guard unsafe lstat(path, &information) == 0 else { return }
     if information.st_mode & S_IFMT == S_IFDIR {
@@ -37,7 +37,7 @@ enum Scratch {
     _ = unsafe Glibc.remove(path)
   }
 
-  /// What is in a folder, by name; nothing where there is none.
+  /// Returns the sorted names of a directory's entries, or an empty array if it cannot be opened.
   static func names(in path: String) -> [String] {
     guard let folder = unsafe opendir(path) else { return [] }
     defer { unsafe closedir(folder) }
@@ -51,7 +51,7 @@ enum Scratch {
     return names.sorted()
   }
 
-  /// A file from `offset` on, up to 4 MiB; empty where there is none.
+  /// Reads about 4 MiB at most, starting at `offset`. Returns "" if the file cannot be opened.
   static func read(_ path: String, from offset: Int = 0) -> String {
     let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return "" }
@@ -67,7 +67,7 @@ enum Scratch {
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  /// Adds to the end of a file, which is made where there is none.
+  /// Appends to a file, creating the file if necessary.
   static func append(_ text: String, to path: String) {
     let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { return }
@@ -75,7 +75,7 @@ enum Scratch {
     _ = write(text, to: descriptor)
   }
 
-  /// A file with this text alone. False where it could not be written whole.
+  /// Replaces a file's contents. Returns false if the text could not be written completely.
   static func write(_ text: String, to path: String) -> Bool {
     let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { return false }
@@ -83,7 +83,7 @@ enum Scratch {
     return write(text, to: descriptor)
   }
 
-  /// False where it could not be written whole.
+  /// Returns false if the text could not be written completely.
   static func write(_ text: String, to descriptor: Int32) -> Bool {
     var text = text
     return text.withUTF8 { bytes in
@@ -104,7 +104,7 @@ enum Scratch {
     return unsafe stat(path, &information) == 0 ? Int(information.st_size) : 0
   }
 
-  /// The folder that this program is in.
+  /// The directory that contains this executable.
   static var ownFolder: String {
     var buffer = [CChar](repeating: 0, count: 4096)
     let count = unsafe readlink("/proc/self/exe", &buffer, buffer.count)

@@ -3,9 +3,10 @@ internal import KVClient
 internal import KVLoop
 internal import Synchronization
 
-/// Clients of one node that must be served whatever else happens: one on a connection that it has,
-/// and new ones again and again.
+/// Background clients that check that one node stays available. One client keeps its connection
+/// open, and a second task repeatedly connects with new clients.
 final class Service {
+  /// Latencies in nanoseconds and failures, collected during one phase of a scenario.
   struct Lap: Sendable {
     var established: [UInt64] = []
     var fresh: [UInt64] = []
@@ -86,7 +87,7 @@ final class Service {
     }
   }
 
-  /// What was served since the last lap.
+  /// Returns the results collected since the previous call, and resets them.
   func lap() async -> Lap {
     state.lap.withLock { lap in
       let done = lap
@@ -103,7 +104,8 @@ final class Service {
 }
 
 extension CrashReport {
-  /// - Parameter servesNew: new clients have to be served, and not only those that are connected.
+  /// - Parameter servesNew: Whether new clients must be served too, in addition to the connected
+  ///   one.
   mutating func add(
     _ lap: Service.Lap, _ phase: String, servesNew: Bool, fewest: Int = 10
   ) {

@@ -5,9 +5,9 @@ internal import KVCommand
 internal import KVLoop
 internal import KVWire
 
-/// Clients that would take all places in a partition's table of sessions, or raise its floor above
-/// everybody else's creation time: correct ones must be served, and one that is at work must keep
-/// its session.
+/// The `sessions` scenario: misbehaving clients try to fill a partition's session table, or to
+/// raise its eviction floor above the creation time of all other clients. Well-behaved clients must
+/// still be served, and an active client must keep its session.
 enum SessionAttack {
   private static let sessions = Limits.sessionsPerGroup + 4
   private static let workers = 8
@@ -63,7 +63,7 @@ enum SessionAttack {
     try await cluster.waitUntilLed()
   }
 
-  /// New clients are served by the partition that was attacked.
+  /// Checks that the attacked partition still serves new clients.
   private static func serve(
     _ cluster: CrashCluster, _ key: String, _ when: String, _ report: inout CrashReport
   ) async {
@@ -87,7 +87,7 @@ enum SessionAttack {
     report.times("new client, \(when)", "served", times)
   }
 
-  /// Tries again where the partition had no leader.
+  /// Writes a value, retrying while the partition is unavailable because it has no leader.
   private static func putPatiently(
     _ client: Client, _ key: String, _ value: String
   ) async throws(KVError) {
@@ -101,10 +101,11 @@ enum SessionAttack {
     }
   }
 
-  // MARK: Many that come and go
+  // MARK: Session churn
 
-  /// Beside one client at work come more than there is room for: first through the library, and so
-  /// telling the partition when they leave, then such as leave without a word.
+  /// Keeps one client active while more short-lived clients arrive than the session table can hold.
+  /// The first batch uses the client library, which closes its sessions. The second batch abandons
+  /// its sessions.
   private static func churn(
     _ cluster: CrashCluster, _ key: String, _ random: inout SeededRandom,
     _ report: inout CrashReport
@@ -120,7 +121,8 @@ enum SessionAttack {
       Task.detached {
         for turn in 0..<each {
           do {
-            // Like kvctl: one command, and gone. Elections of a busy machine are waited for.
+            // Like kvctl, run one command and exit. Retry because a busy machine can trigger
+            // elections.
             let client = try Client(endpoints: endpoints)
             try await putPatiently(client, "\(key)-\(worker)", "\(turn)")
             await client.close()
@@ -160,7 +162,8 @@ enum SessionAttack {
   }
 }
 
-/// A client at work, which never takes another id: a partition that had evicted it would refuse it.
+/// A long-lived client that never changes its ID. If the partition evicted its session, the
+/// client's next command would be rejected.
 private struct ActiveClient {
   private(set) var raw: RawClients
   let client: ClientID

@@ -3,10 +3,11 @@ internal import KVBase
 internal import KVClient
 internal import KVLoop
 
-/// Kills two of three nodes: the last one must soon say that it has no quorum, and why, and still
-/// answer stale reads; with the others back, all is well.
+/// The `two-down` scenario: kills two of three nodes. The survivor must promptly report that it has
+/// no quorum, with a reason, and must still serve stale reads. The cluster must recover when the
+/// other nodes return.
 enum TwoDown {
-  /// Two election time-outs at their longest.
+  /// Twice the maximum election timeout, in nanoseconds.
   private static let bound: UInt64 = 1_200_000_000
 
   private struct Answer: Sendable {
@@ -31,9 +32,9 @@ enum TwoDown {
       let survivor = CrashCluster.nodes[round % CrashCluster.nodes.count]
       let down = CrashCluster.nodes.filter { $0 != survivor }
       let client = try Client(endpoints: cluster.endpoints)
-      // Connected, and with values to read.
+      // Connect the client and write values for the stale reads.
       for key in 0..<32 { try await client.put("two-down-\(key)", "round \(round)") }
-      // Until every node has heard that these are committed.
+      // Wait until every node has learned that the writes are committed.
       try await Task.sleep(for: .milliseconds(300))
       let processes = try down.map { try cluster.process($0) }
       for process in processes { process.send(SIGKILL) }
@@ -64,7 +65,7 @@ enum TwoDown {
     for violation in crew.violations { report.violated(violation) }
   }
 
-  /// A put and a linearizable get on other keys every 50 ms for two seconds.
+  /// Issues a put and a linearizable get every 50 ms for two seconds, cycling through the keys.
   private static func ask(_ client: Client, since killedAt: Instant) async -> [Answer] {
     await withTaskGroup(of: Answer.self) { group in
       for turn in 0..<40 {
@@ -106,7 +107,7 @@ enum TwoDown {
     for isPut in [true, false] {
       let name = isPut ? "put" : "get"
       let mine = answers.filter { $0.isPut == isPut }
-      // What was answered in the very moment of the kill was answered by a majority.
+      // Ignore calls that started right at the kill, because a majority may still have served them.
       let served = mine.filter { $0.error == nil && $0.began > 50_000_000 }
       if !served.isEmpty {
         report.violated("round \(round): \(served.count) \(name)s succeeded without a majority")

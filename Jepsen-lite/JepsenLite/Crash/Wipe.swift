@@ -2,8 +2,9 @@ internal import Glibc
 internal import KVBase
 internal import KVLoop
 
-/// Takes a node's data directory away and starts it under its old id: it must refuse to run, with
-/// advice, and the cluster must go on.
+/// The `wipe` scenario: deletes a node's data directory and restarts the node under its old ID. The
+/// node must refuse to run and must print recovery advice. The rest of the cluster must stay
+/// available.
 enum Wipe {
   static func run(
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport

@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVClient
 internal import Synchronization
 
-/// Clients that write and read in the background, each with one operation at a time, through the
-/// client library.
+/// Background clients that write and read through the client library. Each client has one operation
+/// in flight at a time.
 final class WriterCrew {
   private static let keysPerClient = 64
   private static let counters = 16
@@ -53,7 +53,7 @@ final class WriterCrew {
     Task.detached { await run(client, ledger, pace, random, stop) }
   }
 
-  /// Lets what is in flight end.
+  /// Stops the writers and waits for their in-flight operations to complete.
   func stop() async {
     stopping.set()
     var ended: [WriterLedger] = []
@@ -74,7 +74,7 @@ final class WriterCrew {
   var violations: [String] { ledgers.flatMap(\.violations) }
   var failures: [String] { ledgers.flatMap(\.failures) }
 
-  // MARK: One client
+  // MARK: Per-client loop
 
   @concurrent
   private static func run(
@@ -82,7 +82,7 @@ final class WriterCrew {
   ) async -> WriterLedger {
     var ledger = before
     var random = seeded
-    // Not all at the same time.
+    // Stagger the clients' first operations.
     var next =
       ContinuousClock.now + pace.interval * Int(random.below(100)) / 100
     while !stop.isSet {
@@ -138,10 +138,10 @@ final class WriterCrew {
     }
   }
 
-  // MARK: Reading back
+  // MARK: Verification
 
-  /// Reads every key and counter with a client of its own and holds them against what was
-  /// acknowledged. Only while the writers are stopped.
+  /// Reads every key and counter with a new client and checks them against the acknowledged writes.
+  /// The writers must be stopped.
   func readBack(endpoints: [String]) async throws -> [String] {
     precondition(tasks.isEmpty, "\(tasks.count) writers run while their keys are read back")
     let reader = try Client(endpoints: endpoints)

@@ -1,21 +1,22 @@
 internal import KVClient
 
-/// What one client knows of the keys that only it writes, and of its part in shared counters. From
-/// it follows what may be found in the end.
+/// One client's record of its writes to its private keys and of its increments of the shared
+/// counters. The record determines which values a later read may return.
 ///
-/// A write whose outcome is unknown may be there or not; it can't take effect after a later write
-/// of the same client that was acknowledged, since that one told the partition to refuse it.
+/// A write with an unknown outcome may or may not have taken effect. It cannot take effect after a
+/// later acknowledged write of the same client, because the later write tells the partition to
+/// reject the earlier one.
 struct WriterLedger: Sendable {
   struct Key: Sendable {
-    /// Of the last acknowledged write; 0: none.
+    /// Sequence number of the last acknowledged write, or 0 if there is none.
     var acknowledged: UInt64 = 0
     var version: UInt64 = 0
-    /// Later ones with unknown outcome, in order.
+    /// Sequence numbers of later writes whose outcome is unknown, in order.
     var unknown: [UInt64] = []
   }
 
   struct Counter: Sendable {
-    /// The sums that were answered.
+    /// The counter values returned by this client's acknowledged increments.
     var sums: [Int64] = []
     var unknown = 0
   }
@@ -29,7 +30,7 @@ struct WriterLedger: Sendable {
   private(set) var refused = 0
   private(set) var unknown = 0
   private(set) var violations: [String] = []
-  /// What the first failed calls said.
+  /// Error messages of the first few failed calls.
   private(set) var failures: [String] = []
 
   init(client: Int, keys: Int, counters: Int) {
@@ -53,7 +54,7 @@ struct WriterLedger: Sendable {
     return text + String(repeating: "x", count: max(0, bytes - text.utf8.count))
   }
 
-  /// The sequence that a value carries; `nil` where it is none of this client's.
+  /// Returns the sequence number in a value, or `nil` if this client did not write the value.
   func sequence(of value: Value) -> UInt64? {
     guard let text = value.text else { return nil }
     let parts = text.split(separator: ".", maxSplits: 2)
@@ -78,7 +79,8 @@ struct WriterLedger: Sendable {
     counters[counter].sums.append(sum)
   }
 
-  /// A condition that must hold, since nobody else writes the key, did not.
+  /// Records a failed conditional write. This is a violation because no other client writes the
+  /// key.
   mutating func conditionFailed(_ key: Int, _ sequence: UInt64, found: UInt64?) {
     violations.append(
       "\(name(ofKey: key)): write \(sequence) on version \(keys[key].version) was answered with "
@@ -104,7 +106,8 @@ struct WriterLedger: Sendable {
 
   // MARK: Reads
 
-  /// Judges what a linearizable read of the client's own key found, while nothing is in flight.
+  /// Checks the result of a linearizable read of one of this client's keys. The client must have no
+  /// write in flight.
   mutating func found(_ key: Int, _ value: Value?) {
     reads += 1
     let known = keys[key]
@@ -137,7 +140,7 @@ struct WriterLedger: Sendable {
     }
   }
 
-  /// What is wrong with the final value of a shared counter.
+  /// Checks the final value of a shared counter against all ledgers and returns the violations.
   static func problems(
     withCounter counter: Int, final: Int64, _ ledgers: [WriterLedger]
   ) -> [String] {

@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// A node joins, is removed, or is replaced.
+/// A membership change: a node joins, is removed, or is replaced.
 struct MemberChange: Hashable, Sendable, CustomStringConvertible {
-  /// By its verb in a schedule.
+  /// The raw value is the keyword used in a schedule.
   enum Kind: String, Sendable { case join, remove, replace }
 
   var kind: Kind
@@ -16,7 +16,7 @@ struct MemberChange: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// All changes of members in a run, in order: from its nemeses and seed, or from its schedule.
+/// The ordered membership changes of a run, derived from its nemeses and seed or from its schedule.
 struct MemberChanges: Hashable, Sendable {
   static let nemeses: [(name: String, text: String, kinds: [MemberChange.Kind])] = [
     ("grow", "a node joins; the other nemeses act while replicas move", [.join]),
@@ -24,11 +24,12 @@ struct MemberChanges: Hashable, Sendable {
     ("replace", "a node is killed, loses its disk, and is replaced, likewise", [.replace]),
     ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
   ]
-  /// Each pair of nodes takes two proxies.
+  /// The cluster size is limited because each pair of nodes needs two proxies.
   private static let mostNodes = 9
 
   static func isNemesis(_ name: String) -> Bool { nemeses.contains { $0.name == name } }
 
+  /// Number of nodes that bootstrap the cluster.
   let founders: Int
   private(set) var all: [MemberChange]
 
@@ -40,7 +41,8 @@ struct MemberChanges: Hashable, Sendable {
     for name in arguments.nemeses {
       for kind in Self.nemeses.first(where: { $0.name == name })?.kinds ?? []
       where !members.isEmpty {
-        // The first to go is a founder: else the cluster might only return to where it began.
+        // Remove an initial node first. Otherwise the cluster might just return to its original
+        // membership.
         let candidates = all.contains { $0.kind == .remove } ? members.count : founders
         let node = kind == .join ? nodes + 1 : members[Int(random.below(UInt64(candidates)))]
         let change = MemberChange(kind: kind, node: node)
@@ -50,10 +52,10 @@ struct MemberChanges: Hashable, Sendable {
     }
   }
 
-  /// Nodes that are members at some time.
+  /// Number of nodes that are members at any point in the run.
   var nodes: Int { founders + all.count { $0.kind == .join } }
 
-  /// Why they can't be done, in a sentence.
+  /// The reason why these changes are not possible, or `nil` if they are.
   var problem: String? {
     guard !all.isEmpty else { return nil }
     guard founders >= 3 else { return "members change in a cluster of 3 or more: add --nodes 3" }
@@ -77,7 +79,7 @@ struct MemberChanges: Hashable, Sendable {
     return nil
   }
 
-  /// `3 → 4 → 3`
+  /// The sequence of cluster sizes, such as `3 → 4 → 3`.
   var sizes: String {
     var members = Array(1...founders)
     var text = "\(founders)"

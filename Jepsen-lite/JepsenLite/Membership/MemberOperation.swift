@@ -1,10 +1,10 @@
 internal import Glibc
 internal import JepsenFaults
 
-/// Carries out one change of members as an operator would, and waits until it is complete.
+/// Performs one membership change as an operator would, and waits until it is complete.
 ///
-/// Other faults act meanwhile, so requests are retried until the deadline. The change has bitten
-/// where both the map and the node itself show its result.
+/// Requests are retried until the deadline because other faults are active at the same time. The
+/// change took effect if both the cluster map and the node itself show its result.
 struct MemberOperation {
   private let change: MemberChange
   private let stage: Stage
@@ -66,7 +66,7 @@ struct MemberOperation {
   private func remove(_ control: any MemberControl) async throws -> String {
     node.allow(memberEnds: control.endsAfterRemoval)
     try await retry {
-      // An earlier try may have taken effect unanswered.
+      // Check first, because an earlier attempt may have succeeded without returning a response.
       if await control.view()?.members[node.number] != nil { try await control.remove(node.number) }
     }
     _ = try await settled(control) { $0.members[node.number] == nil }
@@ -82,7 +82,7 @@ struct MemberOperation {
     guard let lost = before.members[node.number]?.incarnation else { throw Self.unsettled(before) }
     node.isPresent = false
     _ = await node.end(by: SIGKILL)
-    // Empties the journal of unsynced writes: a later power loss must not restore old files.
+    // Clear the journal of unsynced writes so that a later power loss cannot restore the old files.
     if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
     let directory = stage.layout.directory(of: node.number)
     for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
@@ -106,7 +106,8 @@ struct MemberOperation {
     StageFailure(view.map { "the map stands at epoch \($0.epoch), with \($0.shares)" } ?? "no map")
   }
 
-  /// Throws the last error at the deadline, or once a node has ended that must not.
+  /// Retries `attempt` until it succeeds. Throws the last error if the deadline passes or a node
+  /// exits unexpectedly.
   private func retry<Value>(_ attempt: () async throws -> Value) async throws -> Value {
     while true {
       do {
@@ -122,7 +123,7 @@ struct MemberOperation {
 }
 
 extension MemberView {
-  /// `n1 24, n2 24`
+  /// The number of replicas on each node, formatted as `n1 24, n2 24`.
   fileprivate var shares: String {
     members.sorted { $0.key < $1.key }.map { "n\($0) \($1.replicas)" }.joined(separator: ", ")
   }

@@ -1,15 +1,17 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Changes members one at a time, and injects the faults of the other nemeses while replicas move.
+/// Performs membership changes one at a time, and injects the other nemeses' faults while replicas
+/// move.
 ///
-/// How long a change takes is not known beforehand, so faults at fixed times would mostly miss it.
-/// Here the first fault of a change begins after a drawn number of its moves, with victims among
-/// the nodes present then, and more follow while the change lasts.
+/// The duration of a change is not known in advance, so faults at fixed times would usually miss
+/// it. The first fault therefore starts after a random number of replica moves and targets the
+/// nodes present at that time. More faults follow while the change is in progress.
 struct MembershipNemesis {
-  /// Rounds of faults under one change; then it is left to finish.
+  /// Number of fault rounds after which a change may finish undisturbed, unless more rounds are
+  /// needed for every nemesis to run.
   private static let mostRounds = 3
-  /// The first round begins after up to so many moves.
+  /// The first fault round starts after at most this many replica moves.
   private static let mostMovesBefore: UInt64 = 12
   private static let longestFaultMilliseconds = 5_000
   private static let calmNanoseconds: UInt64 = 2_000_000_000
@@ -30,11 +32,11 @@ struct MembershipNemesis {
     random = SeededRandom(seed: seed)
   }
 
-  /// The changes are spread evenly over `seconds`; each waits for the one before it. The first
-  /// that is not complete is the last.
+  /// Spreads the changes evenly over `seconds`. Each change waits for the previous one. Stops after
+  /// the first change that does not complete.
   mutating func run(_ changes: [MemberChange], seconds: Double) async -> [FaultRecord] {
     let interval = UInt64(seconds * 1e9) / UInt64(changes.count + 1)
-    // So that every nemesis has a turn.
+    // Run enough fault rounds per change for every nemesis to be used at least once.
     let leastRounds = (others.count + changes.count - 1) / changes.count
     var records: [FaultRecord] = []
     for (at, change) in changes.enumerated() {
@@ -49,7 +51,8 @@ struct MembershipNemesis {
   }
 
   private mutating func carryOut(_ change: MemberChange, leastRounds: Int) async -> [FaultRecord] {
-    // Its own source: how many rounds a change had does not alter what is drawn for the next.
+    // Fork the random source so that the number of rounds in this change does not affect the next
+    // change.
     var random = random.fork()
     let trigger = await moves() + 1 + Int(random.below(Self.mostMovesBefore))
     let isOver = StopFlag()

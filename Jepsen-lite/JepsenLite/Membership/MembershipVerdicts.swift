@@ -1,10 +1,11 @@
 internal import JepsenHistory
 
-/// What a run says of its changes of members: that they took place, and what they cost callers.
+/// Verdicts on a run's membership changes: whether they completed, and how they affected clients.
 struct MembershipVerdicts {
-  /// The target for the 99th percentile of latency during moves, as a multiple of that before.
+  /// Target for the p99 latency during replica moves, as a multiple of the p99 latency before them.
   private static let slowdownTarget = 3.0
-  /// Clients connect and open sessions in this time, which would inflate the latency before.
+  /// Initial period that is excluded from the baseline latency, because clients are still
+  /// connecting and opening sessions.
   private static let warmUpNanoseconds: UInt64 = 1_000_000_000
 
   private let planned: MemberChanges
@@ -17,7 +18,8 @@ struct MembershipVerdicts {
     others = faults.filter { !$0.changesMembers }
   }
 
-  /// Every change must be complete. `needsOverlap`: and some other fault must have hit one.
+  /// Checks that every change completed. If `needsOverlap` is true, at least one other fault must
+  /// also have taken effect during a change.
   func completion(needsOverlap: Bool) -> Verdict {
     func verdict(_ status: Verdict.Status, _ text: String) -> Verdict {
       Verdict("members changed", status, method: "the map and the nodes' reports", text: text)
@@ -41,8 +43,9 @@ struct MembershipVerdicts {
       "\(text); \(hits) of \(others.count) other faults bit during a change")
   }
 
-  /// Latency and failures during joins and removals. Latency depends on the machine, so only
-  /// failures decide the run. `nil` where other faults would be measured with it.
+  /// Reports latency and failures during joins and removals. Only failures can fail the run,
+  /// because latency depends on the machine. Returns `nil` if other faults would distort the
+  /// measurement.
   func service(_ history: [HistoryOperation]) -> Verdict? {
     let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
     let moves = changes.filter { !kills.contains($0) }
@@ -75,7 +78,7 @@ struct MembershipVerdicts {
     let answered: Int
     let refused: Int
     let unknown: Int
-    /// Milliseconds; 0 where nothing was answered.
+    /// In milliseconds; 0 if no operation completed.
     let p99: Double
 
     init(_ operations: [HistoryOperation]) {

@@ -1,6 +1,7 @@
-/// A fault as an order of a schedule: `cut n3`, `kill n1,n2`, `slow 20 ms and 10 ms`.
+/// Formatting and parsing of faults in schedule syntax, such as `cut n3`, `kill n1,n2` or `slow 20
+/// ms and 10 ms`.
 extension FaultAction {
-  /// Something is decided while it lasts.
+  /// Whether the fault makes random choices while it runs, and therefore needs a seed.
   var hasDice: Bool {
     switch self {
     case .traffic(.reset), .powerLoss, .flipBits: true
@@ -22,8 +23,8 @@ extension FaultAction {
     }
   }
 
-  /// The same with its victims by name, as they were where `leader` led.
-  /// `present`: the nodes that were part of the cluster; `nil`: all.
+  /// Returns this fault with its targets replaced by explicit node numbers, given the current
+  /// `leader`. `present` lists the cluster members; `nil` means all nodes.
   func resolved(of nodes: Int, among present: [Int]? = nil, leader: Int?) -> FaultAction {
     let present = present ?? Array(1...nodes)
     func named(_ choice: NodeChoice) -> NodeChoice {
@@ -57,7 +58,7 @@ extension FaultAction {
     }
   }
 
-  // MARK: Writing
+  // MARK: Formatting
 
   var order: String {
     switch self {
@@ -84,9 +85,9 @@ extension FaultAction {
     }
   }
 
-  // MARK: Reading
+  // MARK: Parsing
 
-  /// One of each kind, and what it does.
+  /// An example of each kind of fault, with a description.
   static let examples = [
     ("cut n3", "from all others; `n1,n2/n3` names the sides, `n1->n2` one direction of one link"),
     ("cut leader", "whoever leads then; so also `follower`, `majority`, and with other orders"),
@@ -116,7 +117,7 @@ extension FaultAction {
 
   private static func verb(_ order: String) -> Substring { order.prefix { $0 != " " } }
 
-  /// How to write what begins with this word, where there is such an order.
+  /// Returns an example of the fault that starts with `verb`, or `nil` if there is no such fault.
   static func example(of verb: Substring) -> String? {
     examples.first { Self.verb($0.0) == verb }?.0
   }
@@ -192,14 +193,14 @@ extension ScheduleWords {
     return copy.skip(word)
   }
 
-  /// `20 ms`; it may be negative.
+  /// Parses a duration such as `20 ms`, which may be negative.
   mutating func milliseconds(_ range: ClosedRange<Int>) throws(FaultSchedule.Problem) -> Int {
     let number = try number(range)
     try take("ms")
     return number
   }
 
-  /// `every 500 ms`
+  /// Parses a period such as `every 500 ms`.
   mutating func period() throws(FaultSchedule.Problem) -> Int {
     try take("every")
     return try milliseconds(1...60_000)
@@ -229,7 +230,7 @@ extension NodeChoice {
     }
   }
 
-  /// `n1,n2`
+  /// Parses a node list such as `n1,n2`.
   static func nodes(_ word: Substring) throws(FaultSchedule.Problem) -> [Int] {
     let names = word.split(separator: ",", omittingEmptySubsequences: false)
     let nodes = names.compactMap { $0.first == "n" ? Int($0.dropFirst()) : nil }
@@ -241,7 +242,7 @@ extension NodeChoice {
 }
 
 extension NodeLink {
-  /// `n1->n2,n2->n1`
+  /// Parses a list of links such as `n1->n2,n2->n1`.
   static func list(_ words: inout ScheduleWords) throws(FaultSchedule.Problem) -> [NodeLink] {
     try list(try words.word("a link"))
   }
@@ -267,12 +268,12 @@ extension Partition {
     case .groups(let groups):
       groups.map { NodeChoice.these($0).order }.joined(separator: "/")
     case .links(let links): links.map { "n\($0.from)->n\($0.to)" }.joined(separator: ",")
-    // These have another form once their nodes are known.
+    // These cases have no schedule syntax. `FaultAction.resolved` converts them to groups or links.
     case .halves, .bridge, .ring, .deaf, .mute: "\(self)"
     }
   }
 
-  /// `n3`, `n1,n2/n3` or `n1->n2`.
+  /// Parses a network partition of the form `n3`, `n1,n2/n3` or `n1->n2`.
   init(order words: inout ScheduleWords) throws(FaultSchedule.Problem) {
     let word = try words.word("a node")
     if word.contains(">") {
@@ -285,7 +286,7 @@ extension Partition {
     }
   }
 
-  /// `n1,n2/n3`
+  /// Parses the sides of a network partition, such as `n1,n2/n3`.
   static func groups(_ word: Substring) throws(FaultSchedule.Problem) -> [[Int]] {
     var groups: [[Int]] = []
     for group in word.split(separator: "/", omittingEmptySubsequences: false) {

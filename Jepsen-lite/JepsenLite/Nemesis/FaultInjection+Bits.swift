@@ -2,7 +2,7 @@ internal import Glibc
 internal import JepsenFaults
 internal import KVBase
 
-/// A bit that was flipped in a file, and what stands around it since.
+/// A flipped bit in a file, with a copy of the surrounding bytes taken just after the flip.
 struct DamagedBit: Sendable {
   private static let reach = 32
   let flip: BitRot.Flip
@@ -15,11 +15,11 @@ struct DamagedBit: Sendable {
     around = Self.read(flip.file, at: start, count: 2 * Self.reach)
   }
 
-  /// The bit is set right where all around it is as it was when it was flipped. A node that ran
-  /// meanwhile may have written the place anew: then nothing is damaged there any more. (The whole
-  /// old file would be wrong: it may have grown since.)
+  /// Flips the bit back, but only if the surrounding bytes are unchanged. Otherwise the node has
+  /// overwritten the region and the damage is gone. Restoring the whole old file would be wrong
+  /// because the file may have grown since.
   ///
-  /// - Returns: whether it was set right.
+  /// - Returns: Whether the bit was restored.
   func restore() -> Bool {
     guard !around.isEmpty, Self.read(flip.file, at: start, count: 2 * Self.reach) == around else {
       return false
@@ -46,12 +46,13 @@ struct DamagedBit: Sendable {
 }
 
 extension FaultInjection {
-  /// Damages files while their nodes are down, starts them, sees what they make of it, and sets the
-  /// bits right again before they run on.
+  /// Stops the nodes, corrupts their files, restarts them and observes their reaction. Then
+  /// restores the bits and restarts the nodes again.
   mutating func flipBits(_ victims: [Int], _ bits: Int) async -> FaultEffect {
     let nodes = victims.map { stage.node($0) }
-    // After a kill, damage of the last write looks like a torn one. The node drops it, is refused
-    // by peers that know of it, and the right bit does not bring it back.
+    // Stop gracefully. After SIGKILL, corruption of the last write would look like a torn write.
+    // The node would drop that write and be rejected by peers that know of it, and restoring the
+    // bit would not bring the write back.
     _ = await Self.end(nodes, by: SIGTERM)
     begin()
     var parts: [String] = []
@@ -83,7 +84,8 @@ extension FaultInjection {
       proof: parts.joined(separator: "; "), didBite: damage.allSatisfy { $0.count == bits })
   }
 
-  /// - Returns: what the node made of the damage, and what became of that.
+  /// Kills the node and restores the flipped bits. Returns a description of the node's reaction and
+  /// of the repair.
   private func repair(_ node: StageNode, _ damage: [DamagedBit]) async -> String {
     node.notice()
     let reaction =

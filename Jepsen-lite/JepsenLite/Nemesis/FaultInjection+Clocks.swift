@@ -13,7 +13,7 @@ extension FaultInjection {
       what: what, nodes: nodes, proof: "the nodes run without the fault library", didBite: false)
   }
 
-  // MARK: The wall clock
+  // MARK: Wall clock
 
   mutating func turnClocks(_ victims: [Int], _ fault: ClockFault) async -> FaultEffect {
     let hit = handles(victims)
@@ -43,7 +43,7 @@ extension FaultInjection {
       what: what, nodes: victims, proof: parts.joined(separator: "; "), didBite: didBite)
   }
 
-  /// Looks again and again at what the processes are shown, for the fault's length.
+  /// Samples the wall clock values that the processes read, for the duration of the fault.
   private func watchClocks(
     _ handles: [FaultHandle], _ fault: ClockFault, since: UInt64
   ) async -> [ClockLooks] {
@@ -60,15 +60,15 @@ extension FaultInjection {
   }
 }
 
-/// How far off a wall clock was found, over many looks.
+/// Samples of the offset that a process observed on its wall clock.
 struct ClockLooks {
   private var looks = 0
   private var off = 0
   private var right = 0
   private var furthest: Int64 = 0
 
-  /// - Parameter nanoseconds: `nil` where the process has not read its clock since the fault began:
-  ///   what it was shown in an earlier fault proves nothing.
+  /// - Parameter nanoseconds: The observed offset, or `nil` if the process has not read its clock
+  ///   since the fault started. A reading from an earlier fault is not evidence for this one.
   mutating func add(_ nanoseconds: Int64?, _ fault: ClockFault) {
     looks += 1
     guard let nanoseconds else { return }
@@ -77,7 +77,8 @@ struct ClockLooks {
     if abs(nanoseconds) < 1_000_000 { right += 1 }
   }
 
-  /// A strobe shows both times. A jump may be seen late, where the node is stopped or down besides.
+  /// A strobe must show both the skewed and the correct time. A jump needs only one skewed sample,
+  /// because the node may also be paused or down and read its clock late.
   func isAsExpected(_ fault: ClockFault) -> Bool {
     switch fault {
     case .jump: off > 0
@@ -92,10 +93,11 @@ struct ClockLooks {
 }
 
 extension FaultInjection {
-  // MARK: Rates
+  // MARK: Clock rates
 
-  /// Clocks of all nodes run apart for the first part of the fault; in the second the leader is cut
-  /// off besides, so that its lease is all that keeps its reads right; or whoever the order names.
+  /// Runs each node's clocks at its own rate. In the second part of the fault, also isolates the
+  /// node that `choice` selects. This is normally the leader, whose reads then depend on its lease
+  /// alone for correctness.
   mutating func driftApart(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {
@@ -126,8 +128,8 @@ extension FaultInjection {
       didBite: clocks.didBite && blocked > 0)
   }
 
-  /// A node's clocks hardly go on, and it is cut off at the same moment: as a leader, with a lease
-  /// that was just renewed.
+  /// Slows a node's clocks and isolates it at the same moment. If the node is the leader, its lease
+  /// has just been renewed.
   mutating func slowClocks(_ victims: [Int], _ rate: Int) async -> FaultEffect {
     guard let victim = victims.first else { return noHandle("clocks at \(rate)/1000", []) }
     let what = "n\(victim): clocks at \(rate)/1000, and cut off from all others"
@@ -153,7 +155,7 @@ extension FaultInjection {
 
   /// Cuts links for the rest of the fault.
   ///
-  /// - Returns: bytes blocked.
+  /// - Returns: The number of bytes blocked.
   private func block(_ cuts: [NodeLink]) async -> UInt64 {
     let links = cuts.map(Link.init)
     let traffic = LinkTraffic(links, on: stage.board)
@@ -163,8 +165,9 @@ extension FaultInjection {
     return traffic.total(\.blockedBytes)
   }
 
-  /// How far the clocks that the processes were shown have gone astray since, beside what the rates
-  /// ask for: what is left of an earlier fault is no proof of this one.
+  /// Compares the drift that each process observed since `before` with the drift that its rate
+  /// implies. Only the difference counts, because an offset left by an earlier fault is not
+  /// evidence for this one.
   private static func readBack(
     _ hit: [(node: Int, handle: FaultHandle)], _ rates: [Int], _ before: [RateLook]
   ) -> (text: String, didBite: Bool) {
@@ -183,8 +186,8 @@ extension FaultInjection {
   }
 }
 
-/// How far off a process's monotonic clocks are, in nanoseconds: by what it was shown last, and by
-/// what was set.
+/// The offset of a process's monotonic clocks in nanoseconds, both as the process last observed it
+/// and as expected from the settings.
 struct RateLook: Hashable, Sendable {
   var shown: Int64
   var expected: Int64
@@ -205,8 +208,8 @@ struct RateLook: Hashable, Sendable {
     RateLook(shown: shown - before.shown, expected: expected - before.expected)
   }
 
-  /// At least half as far off as asked for, on the same side: what was shown last may be a while
-  /// ago where the process had little to do.
+  /// Whether the observed offset has the expected sign and at least half the expected size. The
+  /// tolerance is needed because an idle process may not have read its clock recently.
   var isAsExpected: Bool {
     shown != 0 && expected != 0 && (shown < 0) == (expected < 0) && abs(shown) * 2 >= abs(expected)
   }

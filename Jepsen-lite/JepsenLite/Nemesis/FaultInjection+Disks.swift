@@ -4,15 +4,15 @@ internal import KVBase
 internal import KVCommandLine
 
 extension FaultInjection {
-  /// Syncs stand still for so long at most before the power goes: then there is surely something
-  /// that is written and not synced.
+  /// Maximum time for which syncs are stalled before a power loss. The stall ensures that some data
+  /// has been written but not synced.
   private static let gatherMilliseconds = 400
-  /// Where somebody writes, a sync stands still after so long.
+  /// How early the stall starts. Under a write load, a sync is blocked within this time.
   private static let leadMilliseconds = 30
-  /// A node whose sync has failed must have ended so soon.
+  /// A node must exit within this time after a failed sync.
   private static let endTimeout = Duration.seconds(3)
 
-  // MARK: Power
+  // MARK: Power loss
 
   mutating func losePower(_ victims: [Int]) async -> FaultEffect {
     let nodes = victims.map { stage.node($0) }
@@ -23,7 +23,8 @@ extension FaultInjection {
         what: what, nodes: victims, proof: "the nodes run without the fault library",
         didBite: false)
     }
-    // Just before: what comes last should be what the system answers for, and not its notes.
+    // Stall just before the power loss, so that the last unsynced writes hold served data rather
+    // than the system's own bookkeeping.
     await reachStart(before: Self.leadMilliseconds)
     for handle in handles { handle.stall(forMilliseconds: Self.gatherMilliseconds) }
     for _ in 0..<Self.gatherMilliseconds / 5
@@ -57,7 +58,7 @@ extension FaultInjection {
       didBite: bites > 0 && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
-  // MARK: Disks
+  // MARK: Disk faults
 
   mutating func spoilDisk(_ victims: [Int], _ fault: DiskFault) async -> FaultEffect {
     guard let victim = victims.first, let handle = stage.node(victim).faults else {
@@ -73,7 +74,7 @@ extension FaultInjection {
       handle.failSyncs(1_000_000)
     case .full:
       node.excuse("its disk was full", expecting: stage.expectedEnds(under: .fullDisk))
-      // Few, so that a node with little to write meets the end too.
+      // Leave little space, so that even a node with few writes runs out.
       handle.limitSpace(toBytes: 4 << 10, countsOverwrites: true)
     case .slow(let milliseconds):
       handle.slowDisk(
@@ -82,7 +83,7 @@ extension FaultInjection {
     case .stalled: handle.stall(forMilliseconds: plan.lengthMilliseconds)
     }
     await hold()
-    // One that has just met its first failed sync is given the time to end.
+    // Give a node whose first sync has only just failed some time to exit.
     if case .failSync = fault, handle.counters.syncsFailed > before.syncsFailed {
       _ = await node.process?.waitForEnd(within: Self.endTimeout)
     }
@@ -122,7 +123,7 @@ extension FaultInjection {
       what: "n\(victim): \(fault)", nodes: victims, proof: text, didBite: didBite)
   }
 
-  /// What a failed sync was for may be on the disk or not: half of the time it is not.
+  /// After a failed sync, the data may or may not be on disk, so discard it half of the time.
   private mutating func afterFailedSync(_ handle: FaultHandle) -> String {
     guard random.chance(1, in: 2) else { return "what was written is still there" }
     do {
@@ -132,9 +133,9 @@ extension FaultInjection {
     }
   }
 
-  /// Ends an excuse: a node that stopped is started again.
+  /// Stops tolerating exits of the node, and restarts it if it has exited.
   ///
-  /// - Returns: how the node reacted to the fault.
+  /// - Returns: A description of how the node reacted to the fault.
   private func restart(_ node: StageNode) async -> String {
     node.notice()
     let status = node.excusedEnd

@@ -3,7 +3,7 @@ internal import JepsenNetwork
 internal import KVBase
 internal import KVCommandLine
 
-/// How the counters of links have moved.
+/// Measures how the counters of a set of links have changed since this value was created.
 struct LinkTraffic: Sendable {
   private let board: LinkBoard
   private let links: [Link]
@@ -15,7 +15,7 @@ struct LinkTraffic: Sendable {
     before = links.map { board.counters($0) }
   }
 
-  /// By link, in the order given.
+  /// Returns the increase of a counter for each link, in the order in which the links were given.
   func since(_ field: any KeyPath<LinkCounters, UInt64> & Sendable) -> [UInt64] {
     zip(links, before).map { board.counters($0)[keyPath: field] - $1[keyPath: field] }
   }
@@ -26,24 +26,25 @@ struct LinkTraffic: Sendable {
 }
 
 extension FaultInjection {
-  /// How long traffic is watched before links are cut, to know which are in use.
+  /// How long traffic is observed before links are cut, to determine which links are in use.
   private static let watchMilliseconds = 400
-  /// What is on its way when a link is cut may still arrive.
+  /// Grace period after a cut, during which bytes already in flight may still arrive.
   private static let effectDelayMilliseconds = 100
 
-  // MARK: Cuts
+  // MARK: Network partitions
 
   mutating func cut(_ partition: Partition, _ leader: Int?) async -> FaultEffect {
     let cuts = partition.cuts(nodes: stage.layout.nodes, leader: leader).sorted()
     let text = partition.text(nodes: stage.layout.nodes, leader: leader)
     let nodes = partition.nodes(of: stage.layout.nodes, leader: leader)
-    // Where one direction alone is cut, bytes must go on in the other.
+    // If only one direction of a link is cut, traffic must continue in the other direction.
     let open = cuts.map { NodeLink(from: $0.to, to: $0.from) }.filter { !cuts.contains($0) }
     let proof = await hold(cuts, open)
     return FaultEffect(what: text, nodes: nodes, proof: proof.text, didBite: proof.didBite)
   }
 
-  /// Cuts links for the fault's length, and sees that `open` ones are not.
+  /// Cuts links for the duration of the fault, and checks that the `open` links still carry
+  /// traffic.
   mutating func hold(
     _ cuts: [NodeLink], _ open: [NodeLink]
   ) async -> (text: String, didBite: Bool) {
@@ -85,8 +86,9 @@ extension FaultInjection {
     return (text, stopped.contains { $0 > 0 } && isTight && silent.isEmpty && isOneWay)
   }
 
-  /// Links in use before that were cut, and yet nothing was blocked between their two nodes. (A
-  /// node that only answered has nothing to say once it hears no more, so both directions count.)
+  /// Returns the cut links that were in use before, but on which nothing was blocked in either
+  /// direction. Both directions count because a node that only sends responses goes quiet when
+  /// requests stop arriving.
   private func silentPairs(
     _ inUse: [NodeLink], _ cuts: [NodeLink], _ stopped: [UInt64]
   ) -> [NodeLink] {
@@ -158,7 +160,7 @@ extension FaultInjection {
       didBite: blocked > 0)
   }
 
-  // MARK: Traffic that passes
+  // MARK: Degraded links
 
   mutating func disturb(_ fault: TrafficFault) async -> FaultEffect {
     if case .reset(let period) = fault { return await reset(every: period, fault.rule) }

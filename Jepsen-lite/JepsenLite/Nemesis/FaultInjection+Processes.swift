@@ -26,7 +26,7 @@ extension FaultInjection {
       didBite: stayedDown && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
-  /// Ends all at once.
+  /// Sends `signal` to all of the nodes concurrently and returns their exit statuses.
   static func end(_ nodes: [StageNode], by signal: Int32 = SIGKILL) async -> [ExitStatus?] {
     await withTaskGroup(of: (Int, ExitStatus?).self) { group in
       for (at, node) in nodes.enumerated() {
@@ -38,7 +38,7 @@ extension FaultInjection {
     }
   }
 
-  /// - Returns: why nodes could not be started.
+  /// Starts the nodes. Returns an error message for each node that could not be started.
   func start(_ nodes: [StageNode]) async -> [String] {
     var problems: [String] = []
     for node in nodes {

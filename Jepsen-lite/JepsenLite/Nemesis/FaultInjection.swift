@@ -1,7 +1,8 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// What came of a fault.
+/// The result of injecting a fault: a description, the target nodes, and evidence that it took
+/// effect.
 struct FaultEffect: Sendable {
   var what: String
   var nodes: [Int]
@@ -9,23 +10,24 @@ struct FaultEffect: Sendable {
   var didBite: Bool
 }
 
-/// Who led when a fault began, and what shows it.
+/// The leader at the start of a fault, with a description of how it was determined.
 struct LeaderSighting: Hashable, Sendable {
   var leader: Int
   var text: String
 }
 
-/// Carries out one planned fault: begins it, holds it, ends it, and measures what it did.
+/// Injects one planned fault: starts it, keeps it active for the planned time, ends it, and
+/// measures its effect.
 struct FaultInjection: Sendable {
   let stage: Stage
   let plan: FaultPlan
   let clock: RunClock
   var random: SeededRandom
-  /// When it is to begin, where that is planned to the moment.
+  /// The planned start time, if the fault must start at an exact time.
   var plannedNanoseconds: UInt64?
-  /// Who was cut off while clocks ran apart.
+  /// The node that was isolated during a clock rate fault.
   var victimOfDrift: Int?
-  /// The nodes that were part of the cluster when it began.
+  /// The cluster members at the start of the fault.
   private(set) var present: [Int] = []
   private(set) var startNanoseconds: UInt64 = 0
   private var endNanoseconds: UInt64 = 0
@@ -40,7 +42,7 @@ struct FaultInjection: Sendable {
   mutating func carryOut() async -> FaultRecord {
     let sighting = await sighting()
     switch plan.action {
-    // These prepare themselves until then.
+    // These faults need preparation and wait for the start time themselves.
     case .partition, .powerLoss: break
     default: await reachStart()
     }
@@ -92,7 +94,7 @@ struct FaultInjection: Sendable {
     return record
   }
 
-  /// Why the fault can't be done now.
+  /// Returns the reason why the fault cannot be injected now, or `nil` if it can.
   private func obstacle(_ leader: Int?) -> String? {
     guard let choice = plan.action.choice else { return nil }
     if choice.needsLeader, leader == nil {
@@ -101,16 +103,17 @@ struct FaultInjection: Sendable {
     return nodes(choice, leader).first { !present.contains($0) }.map { "n\($0) was no member" }
   }
 
-  /// Waits for the planned moment, or until so long before it.
+  /// Waits until `milliseconds` before the planned start time.
   func reachStart(before milliseconds: Int = 0) async {
     guard let planned = plannedNanoseconds else { return }
     _ = await clock.wait(until: planned - min(planned, UInt64(milliseconds) * 1_000_000))
   }
 
-  /// The fault begins now: called again where it takes preparation.
+  /// Records the current time as the fault's start. A fault that needs preparation calls this
+  /// again.
   mutating func begin() { startNanoseconds = clock.now }
 
-  /// The fault is over now.
+  /// Records the current time as the fault's end.
   mutating func finish() { endNanoseconds = clock.now }
 
   /// Waits until the fault has lasted as long as planned.
@@ -118,7 +121,7 @@ struct FaultInjection: Sendable {
     _ = await clock.wait(until: startNanoseconds + nanoseconds(share))
   }
 
-  /// So many thousandths of the fault's length.
+  /// Returns the given fraction of the fault's duration, in nanoseconds.
   func nanoseconds(_ thousandths: Int) -> UInt64 {
     UInt64(plan.lengthMilliseconds) * UInt64(thousandths) * 1000
   }
@@ -129,7 +132,8 @@ struct FaultInjection: Sendable {
     choice.nodes(among: present, leader: leader)
   }
 
-  /// Who leads now, by the system's own word; asks again for a while where nobody is known to.
+  /// Asks the system for the current leader, retrying for a while if none is known. Picks a random
+  /// node if the system has no leaders.
   private mutating func sighting() async -> LeaderSighting? {
     guard stage.system?.hasLeaders ?? true else {
       let nodes = stage.present

@@ -1,16 +1,17 @@
 internal import JepsenNetwork
 
-/// One fault of a schedule, decided before the run but for whom it hits where that depends on who
-/// leads then.
+/// One fault in a schedule. Everything is decided before the run, except for targets that depend on
+/// which node is the leader when the fault starts.
 struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
   var nemesis: String
-  /// Since the load began; later where the cluster has not recovered from the fault before.
+  /// Start time relative to the start of the load. The fault is postponed if the cluster has not
+  /// recovered from the previous one.
   var startMilliseconds: Int
   var lengthMilliseconds: Int
   var action: FaultAction
-  /// Of what is decided during the fault.
+  /// Seed for the random choices made while the fault runs.
   var seed: UInt64
-  /// A schedule asks for it, and says whom it hits.
+  /// Whether the fault and its targets come from an explicit schedule.
   var isOrdered = false
 
   var description: String {
@@ -22,21 +23,22 @@ struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// What a fault does.
+/// The kind of a fault and its parameters.
 enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case partition(Partition)
-  /// Links are cut one by one, and healed in another order.
+  /// Links are cut one by one and then healed in a different order.
   case swizzle(cut: [NodeLink], heal: [NodeLink])
-  /// Cut and open in turns.
+  /// The network partition is repeatedly applied and healed.
   case flapping(Partition, periodMilliseconds: Int)
   case traffic(TrafficFault)
   case kill(NodeChoice)
   case pause(NodeChoice)
   case clock(NodeChoice, ClockFault)
-  /// Clocks at rates of their own, by node, in thousandths; in the second part one node, the leader
-  /// where it is told from a lease, is cut off.
+  /// Each node's clocks run at their own rate, in thousandths of normal speed. In the second part
+  /// of the fault, the chosen node is isolated; to test leases, that node is the leader.
   case rates([Int], NodeChoice)
-  /// A node's clocks at so many thousandths of the true rate; it is cut off as well.
+  /// A node's clocks run at the given rate, in thousandths of normal speed, and the node is
+  /// isolated.
   case slowClocks(NodeChoice, Int)
   case powerLoss(NodeChoice)
   case disk(NodeChoice, DiskFault)
@@ -47,8 +49,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     if case .members(let change) = self { change } else { nil }
   }
 
-  /// Whom it hits, where that is chosen when it begins. Where clocks run apart that is who is cut
-  /// off in the second part.
+  /// Selects the fault's target nodes when the fault starts. For `rates`, selects the node that is
+  /// isolated in the second part. `nil` if the fault has no such selection.
   var choice: NodeChoice? {
     switch self {
     case .partition(let partition), .flapping(let partition, _): partition.choice
@@ -60,8 +62,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// How long before its start it has to be prepared: links are watched before they are cut, writes
-  /// gather before the power goes, and it may take a question who leads.
+  /// Lead time that the fault needs before its start: to observe links before they are cut, to
+  /// accumulate unsynced writes before a power loss, or to look up the leader.
   var preparationMilliseconds: Int {
     switch self {
     case .partition, .powerLoss: 500
@@ -69,7 +71,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Faults of one family don't go together.
+  /// The `mix` nemesis never combines two faults of the same family.
   enum Family: Hashable, Sendable { case network, process, clock }
 
   var families: Set<Family> {
@@ -106,7 +108,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// What is done to traffic that still passes.
+/// A fault that degrades links rather than cutting them.
 enum TrafficFault: Hashable, Sendable, CustomStringConvertible {
   case slow(delayMilliseconds: Int, jitterMilliseconds: Int)
   case throttle(bytesPerSecond: Int)
@@ -144,11 +146,11 @@ enum TrafficFault: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// What a node's clocks do.
+/// A fault of a node's wall clock.
 enum ClockFault: Hashable, Sendable, CustomStringConvertible {
-  /// The wall clock, once.
+  /// The wall clock jumps once.
   case jump(milliseconds: Int)
-  /// The wall clock, to and fro.
+  /// The wall clock repeatedly jumps back and forth.
   case strobe(milliseconds: Int, periodMilliseconds: Int)
 
   var milliseconds: Int {
@@ -166,14 +168,14 @@ enum ClockFault: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// What a node's disk does.
+/// A fault of a node's disk.
 enum DiskFault: Hashable, Sendable, CustomStringConvertible {
-  /// The next fsync fails, and all after it.
+  /// The next fsync and all later ones fail.
   case failSync
-  /// No space for what is written.
+  /// Writes fail because the disk is full.
   case full
   case slow(milliseconds: Int)
-  /// One fsync takes as long as the fault.
+  /// An fsync blocks until the fault ends.
   case stalled
 
   var description: String {

@@ -1,18 +1,18 @@
 internal import KVBase
 
-/// Faults as a file has them, written by hand or by a run: one a line.
+/// A fault in a schedule file, which has one fault per line and is written by hand or by a run.
 ///
-///     # n3 is alone for a minute, and n1 dies meanwhile
+///     # n3 is isolated for a minute, and n1 is killed during that time
 ///     at 10 s: cut n3 for 60 s
 ///     at 30 s: kill n1 for 5 s
 ///
-/// Times count from the beginning of the load. A run writes the faults that it has done in the same
-/// form, each with its victims by name, so that they can be done again.
+/// Times are relative to the start of the load. A run writes the faults that it injected in the
+/// same format, with explicit target nodes, so that they can be replayed.
 struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
   var startMilliseconds: Int
   var lengthMilliseconds: Int
   var action: FaultAction
-  /// Of what is decided during the fault, where anything is.
+  /// Seed for the random choices made while the fault runs, if it makes any.
   var seed: UInt64 = 1
 
   var description: String {
@@ -29,12 +29,13 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
 
   var endMilliseconds: Int { startMilliseconds + lengthMilliseconds }
 
-  /// Both are done to one node's process, or to its clock, at the same time.
+  /// Whether both faults may affect the same node's process, or the same node's clock, at the same
+  /// time.
   func clashes(with other: ScheduledFault) -> Bool {
     guard startMilliseconds < other.endMilliseconds, other.startMilliseconds < endMilliseconds,
       !action.families.intersection(other.action.families).subtracting([.network]).isEmpty
     else { return false }
-    // Who leads may be any of them.
+    // A target such as "leader" could be any node, so assume a conflict.
     guard case .these(let own)? = action.choice, case .these(let others)? = other.action.choice
     else { return true }
     return !Set(own).isDisjoint(with: others)
@@ -48,10 +49,11 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension FaultSchedule {
-  /// What is wrong with a schedule, in a sentence.
+  /// A schedule error, with a message for the user.
   struct Problem: Error, Hashable { var text: String }
 
-  /// Nothing begins earlier: clients have to be at work, and links are watched before they are cut.
+  /// Earliest start of a fault. Clients must already be running, and links must be observed before
+  /// they are cut.
   static let leastStartMilliseconds = 1_000
 
   static func parse(_ text: String) throws(Problem) -> [ScheduledFault] {
@@ -93,7 +95,7 @@ extension FaultSchedule {
 }
 
 extension FaultSchedule {
-  /// What is done, and for how long.
+  /// Parses a fault's action and its duration in milliseconds.
   private static func order(
     _ words: inout ScheduleWords
   ) throws(Problem) -> (FaultAction, length: Int) {
@@ -109,12 +111,12 @@ extension FaultSchedule {
   }
 }
 
-/// The words of a line, taken one by one.
+/// Tokenizer for one line of a schedule.
 struct ScheduleWords {
   private var words: ArraySlice<Substring>
 
   init(_ line: some StringProtocol) {
-    // `10s:` is `10 s :`.
+    // Make the colon a separate token, so that `10s:` parses like `10 s :`.
     let spaced = String(line).replacing(":", with: " : ")
     words = spaced.split(whereSeparator: \.isWhitespace)[...]
   }
@@ -151,7 +153,7 @@ struct ScheduleWords {
     return number
   }
 
-  /// `10 s`, `1.5s`, `250 ms`, `2 min`; milliseconds.
+  /// Parses a time such as `10 s`, `1.5s`, `250 ms` or `2 min` and returns it in milliseconds.
   mutating func time() throws(FaultSchedule.Problem) -> Int {
     let first = try word("a time")
     let digits = first.prefix { $0.isNumber || $0 == "." }

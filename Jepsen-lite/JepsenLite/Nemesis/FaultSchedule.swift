@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// Faults that are there at the same time. The cluster recovers before the next ones.
+/// A set of overlapping faults. The cluster is given time to recover before the next round.
 struct FaultRound: Hashable, Sendable {
   var plans: [FaultPlan]
 
@@ -10,14 +10,16 @@ struct FaultRound: Hashable, Sendable {
   }
 }
 
-/// All faults of a run, from its seed. The same arguments give the same schedule.
+/// Generates all faults of a run from its seed. The same arguments always produce the same
+/// schedule.
 enum FaultSchedule {
-  /// No fault ends later than so long before the end of the load.
+  /// Length of the fault-free period at the end of the load. A short run uses a quarter of its
+  /// length instead.
   static let quietEndMilliseconds = 5_000
-  /// Slots are made so short at least where nemeses would else have no turn.
+  /// Minimum length to which time slots are shortened so that every nemesis gets a slot.
   private static let leastSlotMilliseconds = 8_000
 
-  /// Why not all of these can have a turn, in a sentence.
+  /// Returns an error message if the run is too short for every nemesis to get a time slot.
   static func problem(_ names: [String], seconds: Double) -> String? {
     let turns = names.count { $0 != "none" }
     let least = (turns * leastSlotMilliseconds + quietEndMilliseconds) / 1000
@@ -27,8 +29,8 @@ enum FaultSchedule {
   }
 
   /// - Parameters:
-  ///   - names: nemeses of the catalog, which take turns.
-  ///   - groups: who is cut off from whom by `partition`; `nil`: that is drawn.
+  ///   - names: Nemeses from the catalog, used in rotation.
+  ///   - groups: The sides for the `partition` nemesis. If `nil`, they are chosen at random.
   static func make(
     _ names: [String], milliseconds: Int, seed: UInt64, _ abilities: StageAbilities,
     groups: [[Int]]? = nil
@@ -37,7 +39,7 @@ enum FaultSchedule {
     let turns = names.compactMap(NemesisCatalog.named).filter { $0.name != "none" }
     guard !turns.isEmpty else { return [] }
     let usable = milliseconds - min(quietEndMilliseconds, milliseconds / 4)
-    // A slot: calm, a fault, and time to recover.
+    // Each slot consists of a fault-free period, a fault, and time to recover.
     let slots = max(
       usable / 17_000, usable >= 45_000 ? 3 : 1, min(turns.count, usable / leastSlotMilliseconds))
     let slot = usable / slots
@@ -58,7 +60,8 @@ enum FaultSchedule {
     return rounds
   }
 
-  /// One turn of a nemesis among these nodes. `deck`: the kinds that `mix` deals next.
+  /// Plans one round of a nemesis on the given nodes. `deck` is the queue of nemeses that `mix`
+  /// uses next.
   static func round(
     _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
     _ deck: inout [Nemesis], _ random: inout SeededRandom
@@ -80,15 +83,16 @@ enum FaultSchedule {
       action: action, seed: random.next())
   }
 
-  /// One to three faults of different families, one a little after the other. They are dealt from a
-  /// shuffled deck, so that every kind has its turn before one comes again.
+  /// Plans one to three faults of different families, with slightly staggered starts. The nemeses
+  /// are taken from a shuffled deck so that every kind is used before any kind repeats.
   private static func mixture(
     from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
     _ deck: inout [Nemesis],
     _ random: inout SeededRandom
   ) -> [FaultPlan] {
     let target = [1, 1, 1, 2, 2, 3][Int(random.below(6))]
-    // What does not go with the others stays in front, for the next round.
+    // Nemeses that conflict with this round's faults stay at the front of the deck for the next
+    // round.
     if deck.count < target * 4 {
       deck += NemesisCatalog.mixture(abilities).shuffled(using: &random)
     }

@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// What a stage can do: faults that need more are refused before a run.
+/// The capabilities of a test cluster. Faults that need more are rejected before the run starts.
 struct StageAbilities: Hashable, Sendable {
   var nodes: Int
   var hasFramedLinks: Bool
@@ -8,37 +8,39 @@ struct StageAbilities: Hashable, Sendable {
   var changesMembers = false
 }
 
-/// A kind of fault by its name on the command line.
+/// A kind of fault, selected by name on the command line.
 struct Nemesis: Sendable {
   var name: String
-  /// One line for `--help`.
+  /// One-line description for `--help`.
   var text: String
-  /// The least number of nodes.
+  /// Minimum number of nodes.
   var nodes = 1
   var needsFrames = false
   var needsFaultLibrary = false
-  /// Left out of `mix`: breaks what the system promises only within a bound, or is no fault.
+  /// Whether `mix` excludes this nemesis, for example because it injects no fault or exceeds a
+  /// bound that the system's guarantees depend on.
   var isApart = false
-  /// How long one takes, in milliseconds.
+  /// Range of a fault's duration, in milliseconds.
   var length = 5_000...10_000
-  /// Decides one fault for a cluster of these nodes; `nil`: none.
+  /// Chooses one fault for a cluster of the given nodes, or returns `nil` for no fault.
   var make: @Sendable ([Int], inout SeededRandom) -> FaultAction?
 }
 
+/// All nemeses, and the checks of whether a test cluster supports them.
 enum NemesisCatalog {
-  /// For `--help`: name, one line, least number of nodes.
+  /// The name, description and minimum number of nodes of each nemesis, for `--help`.
   static var all: [(name: String, text: String, nodes: Int)] {
     (nemeses + [mix]).map { ($0.name, $0.text, $0.nodes) }
       + MemberChanges.nemeses.map { ($0.name, $0.text, 3) }
   }
 
   private static let fixedMembers = "members change only in `jepsen-lite run` of kvnode"
-  /// The one that is told who is cut off.
+  /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
-  /// The name under which faults of a file run.
+  /// Nemesis name used for faults that come from a schedule file.
   static let schedule = "schedule"
 
-  /// A random mixture; the schedule knows how.
+  /// A random mixture of nemeses. `FaultSchedule` chooses the faults, so `make` returns `nil`.
   static let mix = Nemesis(
     name: "mix", text: "a random mixture of all that follows from the seed, up to three at once",
     nodes: 3, make: { _, _ in nil })
@@ -49,7 +51,8 @@ enum NemesisCatalog {
     (nemeses + [mix]).first { $0.name == name }
   }
 
-  /// Why these faults can't be done on such a stage, in a sentence; `nil`: they can.
+  /// Returns the reason why these faults cannot be injected into such a cluster, or `nil` if they
+  /// can.
   static func problem(with faults: [ScheduledFault], _ abilities: StageAbilities) -> String? {
     for (at, fault) in faults.enumerated() {
       if let problem = problem(fault.action, abilities) { return "\(problem): \(fault)" }
@@ -62,7 +65,7 @@ enum NemesisCatalog {
   }
 
   private static func problem(_ action: FaultAction, _ abilities: StageAbilities) -> String? {
-    // Whoever leads: each node that is named is so in any case.
+    // Any node works as the assumed leader, because explicitly named nodes do not depend on it.
     let named = action.choice?.nodes(of: abilities.nodes, leader: 1) ?? []
     var links: [NodeLink] = []
     switch action {
@@ -96,12 +99,12 @@ enum NemesisCatalog {
     return nil
   }
 
-  /// What may stand in a mixture on such a stage.
+  /// Returns the nemeses that `mix` may use on such a cluster.
   static func mixture(_ abilities: StageAbilities) -> [Nemesis] {
     nemeses.filter { !$0.isApart && problem($0, abilities) == nil }
   }
 
-  /// Why these can't be used, in a sentence; `nil`: they can.
+  /// Returns the reason why the named nemeses cannot be used, or `nil` if they can.
   static func problem(_ names: [String], _ abilities: StageAbilities) -> String? {
     if names.isEmpty { return "give at least one nemesis, or none by its name" }
     for name in names {
@@ -134,7 +137,7 @@ enum NemesisCatalog {
     return nil
   }
 
-  // MARK: The nemeses
+  // MARK: Nemeses
 
   private static let none = Nemesis(
     name: "none", text: "no fault", isApart: true, make: { _, _ in nil })
@@ -302,7 +305,7 @@ enum NemesisCatalog {
       }),
   ]
 
-  // MARK: Dice
+  // MARK: Random choices
 
   private static func index(_ bound: Int, _ random: inout SeededRandom) -> Int {
     Int(random.below(UInt64(max(bound, 1))))
@@ -312,7 +315,8 @@ enum NemesisCatalog {
     nodes.shuffled(using: &random)
   }
 
-  /// Two times of three the leader: the more telling victim.
+  /// Chooses the leader two times out of three, because faults on the leader reveal more. Otherwise
+  /// chooses a random node.
   private static func leaderOrAny(_ nodes: [Int], _ random: inout SeededRandom) -> NodeChoice {
     random.chance(2, in: 3) ? .leader : .these([nodes[index(nodes.count, &random)]])
   }

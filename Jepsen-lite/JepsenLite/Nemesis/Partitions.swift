@@ -1,4 +1,4 @@
-/// What one node sends another.
+/// The directed network link from one node to another.
 struct NodeLink: Hashable, Sendable, Comparable, CustomStringConvertible {
   var from: Int
   var to: Int
@@ -7,7 +7,7 @@ struct NodeLink: Hashable, Sendable, Comparable, CustomStringConvertible {
 
   static func < (a: Self, b: Self) -> Bool { (a.from, a.to) < (b.from, b.to) }
 
-  /// Every link of a cluster, in order.
+  /// Returns every link in a cluster of `nodes` nodes, in sorted order.
   static func all(_ nodes: Int) -> [NodeLink] { nodes > 1 ? among(Array(1...nodes)) : [] }
 
   static func among(_ nodes: [Int]) -> [NodeLink] {
@@ -17,16 +17,17 @@ struct NodeLink: Hashable, Sendable, Comparable, CustomStringConvertible {
   }
 }
 
-/// Which nodes a fault hits: said before the run, resolved when the fault begins.
+/// Selects the nodes that a fault targets. It is chosen before the run and resolved to node numbers
+/// when the fault starts.
 enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   case leader
-  /// Of those that don't lead, in order, this one (counted from 0, around).
+  /// The follower at this zero-based index among the non-leader nodes, wrapping around.
   case follower(Int)
   case these([Int])
-  /// The leader, and as many of the others (by this order) as make a majority.
+  /// The leader plus enough other nodes, taken in the given order, to form a majority.
   case majority(order: [Int])
 
-  /// Whether it takes a leader that is known.
+  /// Whether the leader must be known to resolve this choice.
   var needsLeader: Bool {
     switch self {
     case .leader, .follower, .majority: true
@@ -34,8 +35,8 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// None where it takes a leader, and nobody is known to lead: to hit any other node would be
-  /// another fault than the one that the schedule names.
+  /// Returns no nodes if the choice depends on the leader and no leader is known. Targeting some
+  /// other node would inject a different fault than the schedule specifies.
   func nodes(of count: Int, leader: Int?) -> [Int] {
     nodes(among: Array(1...count), leader: leader)
   }
@@ -55,7 +56,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Why these, in words, where `sighting` says who leads.
+  /// Explains why these nodes were targeted. `sighting` describes how the leader was determined.
   func reason(_ sighting: String) -> String {
     switch self {
     case .leader: sighting
@@ -80,23 +81,23 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// A way to cut a cluster's links. A pure function of who leads.
+/// A network partition. The set of cut links is a pure function of the cluster size and the leader.
 enum Partition: Hashable, Sendable, CustomStringConvertible {
-  /// Cut off from all others, both ways.
+  /// Cuts the chosen nodes off from all other nodes, in both directions.
   case isolate(NodeChoice)
-  /// The first of the order against the rest; the larger part is the rest.
+  /// Separates the first half of `order` from the rest. The rest is the larger side.
   case halves(order: [Int])
-  /// Each of these parts against the others. A node in none of them sees all.
+  /// Separates each group from the other groups. A node that is in no group can reach all nodes.
   case groups([[Int]])
-  /// Just these.
+  /// Cuts exactly these directed links.
   case links([NodeLink])
-  /// Two parts that only the last of the order hears and is heard by.
+  /// Splits the nodes into two sides. Only the last node of `order` can communicate with both.
   case bridge(order: [Int])
-  /// Each sees only its neighbours in the order: all have a majority, no two the same.
+  /// Each node reaches only its neighbours in `order`, so every node sees a different majority.
   case ring(order: [Int])
-  /// Can send and hears nothing.
+  /// The chosen nodes can send but not receive.
   case deaf(NodeChoice)
-  /// Hears and can't send.
+  /// The chosen nodes can receive but not send.
   case mute(NodeChoice)
 
   func cuts(nodes: Int, leader: Int?) -> Set<NodeLink> {
@@ -136,15 +137,15 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// So many neighbours on each side make a majority with the node itself: one of five nodes.
+  /// Number of neighbours on each side that a node needs to form a majority: one for five nodes.
   static func ringReach(_ nodes: Int) -> Int { (nodes / 2 + 1) / 2 }
 
-  /// All links between a part and the rest.
+  /// Returns all links between `part` and the remaining nodes, in both directions.
   private func crossing(_ nodes: Int, _ part: Set<Int>) -> Set<NodeLink> {
     Set(NodeLink.all(nodes).filter { part.contains($0.from) != part.contains($0.to) })
   }
 
-  /// Whose links it cuts, where that is chosen when it begins.
+  /// The selection of nodes whose links are cut, if it is resolved only when the fault starts.
   var choice: NodeChoice? {
     switch self {
     case .isolate(let choice), .deaf(let choice), .mute(let choice): choice
@@ -152,7 +153,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// The same with its victims chosen among the present nodes.
+  /// Returns this partition with its target resolved to explicit nodes from `present`.
   func naming(among present: [Int], leader: Int?) -> Partition {
     let victims = NodeChoice.these(choice?.nodes(among: present, leader: leader) ?? [])
     return switch self {
@@ -163,7 +164,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// The nodes that it is about.
+  /// Returns the nodes that are reported as the fault's targets.
   func nodes(of count: Int, leader: Int?) -> [Int] {
     switch self {
     case .isolate(let choice), .deaf(let choice), .mute(let choice):
@@ -175,7 +176,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// What was done to whom, when that is known.
+  /// Describes the network partition with explicit node names.
   func text(nodes count: Int, leader: Int?) -> String {
     let hit = NodeChoice.list(nodes(of: count, leader: leader))
     switch self {

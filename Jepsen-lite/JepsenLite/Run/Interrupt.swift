@@ -1,13 +1,14 @@
 internal import Glibc
 internal import Synchronization
 
-/// Ctrl-C ends a run early but orderly: the first one is noted here, a second one ends at once.
+/// Handles Ctrl-C. The first signal asks the run to stop early in an orderly way. A second signal
+/// exits immediately.
 enum Interrupt {
   private static let count = Atomic<Int>(0)
 
   static var wasAsked: Bool { count.load(ordering: .relaxed) > 0 }
 
-  /// To be called after `ChildTable.install`, whose handlers it takes the place of.
+  /// Call this after `ChildTable.install`, because it replaces the signal handlers installed there.
   static func install() {
     for number in [SIGINT, SIGTERM, SIGHUP] {
       signal(number) { number in

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import JepsenHistory
 
-/// `jepsen-lite judge DIR`: all checks of a run once more, on what its folder has.
+/// `jepsen-lite judge DIR`: repeats all checks of a run on the files in its directory.
 package enum JudgeCommand {
   private static let help = """
     usage: jepsen-lite judge DIR

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import JepsenHistory
 
-/// `jepsen-lite replay DIR`: the faults of a run once more, to the same victims at the same times.
+/// `jepsen-lite replay DIR`: repeats a run's faults on the same nodes at the same times.
 package enum ReplayCommand {
   private static let help = """
     usage: jepsen-lite replay DIR --out NEW [--shrink] [--force]
@@ -68,12 +68,12 @@ package enum ReplayCommand {
     return request
   }
 
-  /// The same run with these faults, in another folder.
+  /// Returns arguments for the same run with the given faults and a different output directory.
   private static func arguments(
     _ stored: StoredRun, _ faults: [ScheduledFault], out: String, replacing: Bool
   ) throws(SystemProblem) -> RunArguments {
     var arguments = stored.arguments
-    // Beside the folder, which is made anew.
+    // Write the schedule next to the output directory, because the run clears that directory.
     let schedule = "\(out).schedule"
     guard Scratch.write(faults.map { "\($0)\n" }.joined(), to: schedule) else {
       throw SystemProblem("\(schedule) can't be written")
@@ -99,7 +99,7 @@ package enum ReplayCommand {
     return code
   }
 
-  /// What a replay did differently, in a sentence.
+  /// Describes how the replayed faults differed from the original ones.
   static func difference(_ faults: [ScheduledFault], _ done: [ScheduledFault]) -> String {
     let before = faults.sorted { $0.startMilliseconds < $1.startMilliseconds }
     guard before.map(\.action.order) == done.map(\.action.order) else {
@@ -114,7 +114,7 @@ package enum ReplayCommand {
   private static func shrink(
     _ stored: StoredRun, _ all: [ScheduledFault], _ request: Request
   ) async throws(SystemProblem) -> SimulationCommand.ExitCode {
-    // Changes of members always stay: later orders name the nodes that they add.
+    // Always keep membership changes, because later faults may refer to the nodes that they add.
     let changes = all.filter { $0.action.change != nil }
     let faults = all.filter { $0.action.change == nil }
     if Verdict.Status(of: try JudgeCommand.judge(request.folder)) == .passed {
@@ -142,7 +142,7 @@ package enum ReplayCommand {
     while let candidate = shrinker.next(), !Interrupt.wasAsked {
       let code = try await run(candidate)
       if code == .usage { return code }
-      // What was no test says nothing of the fault that was left out.
+      // An invalid run gives no information about the fault that was removed.
       shrinker.tried(isViolated: code == .violated, wasTest: code != .invalid)
     }
     let kept = shrinker.faults
@@ -156,8 +156,9 @@ package enum ReplayCommand {
   }
 }
 
-/// Leaves out one fault after the other from a run that was violated, for as long as it still is.
-/// On real processes a violation may need luck, so that each is tried a few times.
+/// Minimizes the faults of a violating run by removing one at a time, as long as the violation
+/// still occurs. Each candidate is tried several times because runs on real processes are not
+/// deterministic.
 struct RealShrinker {
   static let tries = 3
 
@@ -168,7 +169,7 @@ struct RealShrinker {
 
   init(faults: [ScheduledFault]) { self.faults = faults }
 
-  /// What to run next; `nil`: no single fault can be left out.
+  /// Returns the faults to try next, or `nil` if no single fault can be removed.
   func next() -> [ScheduledFault]? {
     guard faults.count > 1, position < faults.count else { return nil }
     var fewer = faults
@@ -176,7 +177,7 @@ struct RealShrinker {
     return fewer
   }
 
-  /// Of runs that were no test a few are let pass.
+  /// Records a candidate's result. Up to `tries` consecutive invalid runs do not count as attempts.
   mutating func tried(isViolated: Bool, wasTest: Bool = true) {
     if !wasTest, invalid < Self.tries {
       invalid += 1
@@ -186,7 +187,7 @@ struct RealShrinker {
     tried += 1
     if isViolated {
       faults.remove(at: position)
-      // What was needed beside it may no longer be.
+      // Start over, because a fault that was needed before this removal may now be unnecessary.
       position = 0
       tried = 0
     } else if tried == Self.tries {

@@ -1,30 +1,33 @@
 internal import JepsenHistory
 internal import JepsenNetwork
 
-/// Reads every record from every node that the present map names for it, once all has healed: all
-/// copies must be equal, byte by byte, as clients see them. Meanwhile clients reach one node only,
-/// so that nobody else can answer a stale read.
+/// Checks replica convergence after healing. It reads every key from every node that the current
+/// cluster map assigns to the key, and requires byte-for-byte equal values as seen by clients.
+/// While one node is read, clients are cut off from all other nodes, so that no other node can
+/// serve the stale read.
 struct ReplicaReads {
   static let name = "every node holds the same records"
-  /// More keys are not read, and the verdict says so.
+  /// Maximum number of keys to read. The verdict reports how many were skipped.
   private static let mostKeys = 5_000
-  /// A copy may be a moment behind, and a client needs a moment to find the one node.
+  /// Time limit for reading one node. It allows for replica lag and for the client to find the only
+  /// reachable node.
   private static let timeout: Duration = .seconds(15)
-  /// Where copies differ, they are read again after so long.
+  /// Delay before the replicas are read again if they differ.
   private static let pause: Duration = .seconds(2)
 
   let stage: Stage
-  /// The number of the first client that is free.
+  /// The first unused client number.
   let firstClient: Int
-  /// A client of that number, through the proxies of all clients.
+  /// Creates a client with the given number that connects through the shared client proxies.
   let connect: (Int) async throws -> any SystemClient
-  /// How long copies may take to become equal. Nothing is written any more, but a follower applies
-  /// what was committed last a moment after the leader has answered.
+  /// Time allowed for the replicas to converge. Even with no new writes, a follower applies the
+  /// last committed entries slightly after the leader has responded.
   var bound = ReplicaReads.pause
-  /// `stale`: what the node itself has.
+  /// Read level. The default, `stale`, returns the node's local data.
   var level = Call.Level.stale
 
-  /// The keys that a node replicates; `nil`: the read was not answered by it.
+  /// One node's responses for the keys that it replicates. A value is `nil` if the node did not
+  /// serve the read.
   typealias Found = [String: Answer?]
 
   func verdict(_ history: [HistoryOperation]) async -> Verdict {

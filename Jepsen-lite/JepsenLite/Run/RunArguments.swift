@@ -1,20 +1,20 @@
 package import KVBase
 
-/// What `jepsen-lite run` was asked for.
+/// Command-line arguments of `jepsen-lite run`.
 package struct RunArguments: Hashable, Sendable {
   package enum System: String, Hashable, Sendable { case kvnode, etcd }
   package enum Mode: String, Hashable, Sendable { case cp, ap }
 
   package var workload = "register"
   package var nemeses = ["none"]
-  /// Who is cut off from whom by the nemesis `partition`.
+  /// The sides of the network partition for the `partition` nemesis.
   var groups: [[Int]]?
-  /// A file with faults, in the place of nemeses.
+  /// Path of a schedule file, which is used instead of nemeses.
   package var schedule: String?
-  /// What is in it.
+  /// The faults parsed from the schedule file.
   var faults: [ScheduledFault] = []
   package var seconds = 60.0
-  /// Steps a second; 0: as many as the clients get through.
+  /// Workload steps per second across all clients. 0 means no limit.
   package var rate = 200
   package var clients = 10
   package var nodes = 3
@@ -23,26 +23,27 @@ package struct RunArguments: Hashable, Sendable {
   package var system = System.kvnode
   package var bin: String?
   package var reads = "read-index"
-  /// Of the keyspace that clients use. The level counts in an ap one.
+  /// Mode of the keyspace that the clients use. `level` applies only to an ap keyspace.
   package var mode = Mode.cp
   package var level = QuorumLevel.quorum
   package var keepsSiblings = false
   package var logKeep: String?
   package var keys: Int?
   package var timeoutMilliseconds = 2000
-  /// Answered operations a second; `nil`: a fifth of the rate, or 10.
+  /// Minimum completed operations per second for a valid run. `nil` means a fifth of `rate`, or 10
+  /// if the rate is unlimited.
   package var minimumRate: Double?
   package var plant: String?
   package var keepsData = false
-  /// Whether what an earlier run left in the folder is replaced.
+  /// Whether to overwrite an earlier run in the output directory.
   package var replacesRun = false
 
-  /// Why the arguments make no sense, in a sentence.
+  /// A usage error, with a message for the user.
   package struct Problem: Error, Hashable { package var text: String }
 
   package init() {}
 
-  /// - Parameter readFile: the text of a file; `nil` where it can't be read.
+  /// - Parameter readFile: Returns the contents of a file, or `nil` if it cannot be read.
   package init(
     _ arguments: [String], readFile: (String) -> String?
   ) throws(Problem) {
@@ -59,7 +60,7 @@ package struct RunArguments: Hashable, Sendable {
       guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
       given.append((name, value))
     }
-    // What stands on the command line goes before what stands in the file.
+    // Apply config files first, so that command-line flags override them.
     for (flag, value) in given where flag == "config" {
       guard let text = readFile(value) else {
         throw Problem(text: "the file \(value) can't be read")
@@ -89,7 +90,8 @@ package struct RunArguments: Hashable, Sendable {
     if let problem = problemWithMode(given.map(\.flag)) { throw Problem(text: problem) }
   }
 
-  /// Reads the schedule. Without `--seconds` the load goes on for a while after the last fault.
+  /// Reads the schedule file. Without `--seconds`, the load continues for a while after the last
+  /// fault.
   private mutating func read(
     _ schedule: String, _ readFile: (String) -> String?, isLengthGiven: Bool
   ) throws(Problem) {
@@ -106,7 +108,7 @@ package struct RunArguments: Hashable, Sendable {
     }
     let end = Double(faults.map(\.endMilliseconds).max() ?? 0) / 1000
     if !isLengthGiven { seconds = (end + Self.calmAfterSchedule).rounded(.up) }
-    // The load goes on by itself while members change.
+    // A run with membership changes extends the load automatically, so any length is accepted.
     guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
       throw Problem(text: "the last fault ends at \(Self.short(end)) s: give --seconds more")
     }
@@ -115,7 +117,7 @@ package struct RunArguments: Hashable, Sendable {
 
   private static let calmAfterSchedule = 10.0
 
-  /// What an ap keyspace can't do, or what says nothing in a cp one.
+  /// Returns an error message if the workload or a flag does not apply to the keyspace's mode.
   private func problemWithMode(_ given: [String]) -> String? {
     guard mode == .ap else {
       let flag = ["level", "conflict"].first { given.contains($0) }
@@ -233,12 +235,12 @@ package struct RunArguments: Hashable, Sendable {
     return number
   }
 
-  // MARK: What follows from them
+  // MARK: Derived settings
 
-  /// Answered operations a second, below which a run is no test.
+  /// A run that completes fewer operations per second than this is invalid.
   package var leastRate: Double { minimumRate ?? (rate == 0 ? 10 : Double(rate) / 5) }
 
-  /// The nemeses that do something other than change members.
+  /// The nemeses that inject faults, excluding those that only change membership.
   var faultNemeses: [String] {
     if !faults.isEmpty, faults.allSatisfy({ $0.action.change != nil }) { return [] }
     return nemeses.filter { $0 != "none" && !MemberChanges.isNemesis($0) }
@@ -249,7 +251,7 @@ package struct RunArguments: Hashable, Sendable {
     mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .first
   }
 
-  /// The command that does the same again.
+  /// The command line that repeats this run.
   package var command: String {
     var words = [
       "jepsen-lite run", "--workload \(workload)",

@@ -1,7 +1,8 @@
 internal import Glibc
 internal import JepsenHistory
 
-/// `jepsen-lite run`: real processes, faults, and a verdict.
+/// `jepsen-lite run`: runs a workload against real node processes under faults and prints the
+/// verdicts.
 package enum RunCommand {
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments.contains("--help") || arguments.contains("-h") {
@@ -57,14 +58,15 @@ package enum RunCommand {
       settings.logKeep = arguments.logKeep
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
-      // What moves alone cost is measured as an application sees it, with no retry by the harness.
+      // If membership changes are the only faults, disable the harness's own retries, so that the
+      // cost of replica moves is measured as an application would see it.
       settings.rotatesCoordinators =
         MemberChanges(arguments).all.isEmpty || !arguments.faultNemeses.isEmpty
       return try KVSystem(nodes: arguments.nodes, settings: settings)
     }
   }
 
-  // MARK: The end
+  // MARK: Reporting
 
   private static func conclude(
     _ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder
@@ -91,7 +93,7 @@ package enum RunCommand {
     }
   }
 
-  /// A sentence in lines of 80 columns, where its words let it.
+  /// Wraps text at spaces to 80 columns. Longer words are not split.
   static func wrapped(_ text: String, indent: Int = 0) -> String {
     var lines: [String] = [""]
     for word in text.split(separator: " ", omittingEmptySubsequences: false) {
@@ -107,7 +109,8 @@ package enum RunCommand {
     return lines.joined(separator: "\n")
   }
 
-  /// In lines of 80 columns for a person; one line where all is well for a program.
+  /// Formats a verdict, wrapped to 80 columns. A passed verdict stays on one line if the output is
+  /// not a terminal.
   static func line(_ verdict: Verdict, isForPerson: Bool = true) -> String {
     let status = verdict.word
     let text =

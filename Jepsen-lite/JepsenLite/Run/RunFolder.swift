@@ -1,4 +1,4 @@
-/// The folder that receives all of a run.
+/// The output directory of a run.
 struct RunFolder: Sendable {
   let path: String
 
@@ -10,8 +10,9 @@ struct RunFolder: Sendable {
 
   private static let prefixes = ["node-", "faults-", "before-flips-"]
 
-  /// Makes the folder, or empties one that an earlier run has made where it is to be replaced.
-  /// Throws a sentence where it belongs to somebody else, or has the schedule that is to be done.
+  /// Creates the directory or, if `replacing` is true, removes an earlier run's files from it.
+  /// Throws if the directory is not empty and is not from a run, or if it contains the schedule
+  /// that this run uses.
   init(
     _ path: String, command: String, replacing: Bool = false, schedule: String? = nil,
     advice: String = ", or replace it with --force"
@@ -48,7 +49,7 @@ struct RunFolder: Sendable {
 
   func write(_ name: String, _ text: String) -> Bool { Scratch.write(text, to: file(name)) }
 
-  /// With the folders above it.
+  /// Creates a directory and any missing parent directories.
   private static func make(_ path: String) -> Bool {
     if Scratch.exists(path) { return true }
     if let slash = path.lastIndex(of: "/"), slash > path.startIndex, !make(String(path[..<slash])) {

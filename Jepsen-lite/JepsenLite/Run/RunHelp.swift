@@ -1,4 +1,4 @@
-/// What `jepsen-lite run --help` says.
+/// The text of `jepsen-lite run --help`.
 enum RunHelp {
   static let options = """
     usage: jepsen-lite run --out DIR [options]
@@ -43,7 +43,7 @@ enum RunHelp {
     return String(text.dropLast())
   }
 
-  /// Two columns, the second wrapped, within 80 in all.
+  /// Formats a name and its wrapped description as two columns, within a total width of 80.
   private static func line(_ name: String, _ text: String) -> String {
     let indent = 21
     var lines: [String] = []

@@ -2,7 +2,8 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVCommandLine
 
-/// One run, from the first process to the verdicts.
+/// Executes one run: starts the cluster, applies the workload and the faults, heals the cluster,
+/// does the final reads, and checks the history.
 struct RunPlan {
   let arguments: RunArguments
   let system: any SystemUnderTest
@@ -18,7 +19,7 @@ struct RunPlan {
     changes = MemberChanges(arguments)
   }
 
-  /// Why this can't be run, in a sentence.
+  /// Returns the reason why the run is not possible, or `nil` if it is.
   static func problem(_ arguments: RunArguments, _ system: any SystemUnderTest) -> String? {
     let changes = MemberChanges(arguments)
     var abilities = StageAbilities(
@@ -53,7 +54,7 @@ struct RunPlan {
 
   private var load: Load { Load(arguments) }
 
-  /// Throws a sentence where the run could not be made.
+  /// Executes the run. Throws an error with a printable message if it cannot be completed.
   func carryOut() async throws -> RunRecord {
     let stage = try Stage.prepare(
       folder: folder.path, system: changes.nodes, hasDirectedPorts: system.hasDirectedPorts,
@@ -91,7 +92,7 @@ struct RunPlan {
     record.finalNanoseconds = finalFrom
     var copies: [Verdict] = []
     if healed.status == .passed {
-      // First, since a read at a quorum mends the copies that it finds to differ.
+      // Compare the replicas first, because read repair during quorum reads would hide differences.
       say("reading every node's copies")
       copies = await readCopies(stage, recorder.history())
       say("reading everything once more")
@@ -131,7 +132,7 @@ struct RunPlan {
     return [copies, served]
   }
 
-  /// The load, and the faults while it lasts.
+  /// Runs the load and injects the faults concurrently.
   private func disturb(
     _ stage: Stage, _ connections: [any SystemClient], _ recorder: Recorder, _ stop: StopFlag
   ) async -> [FaultRecord] {
@@ -141,7 +142,8 @@ struct RunPlan {
     let faults = Task {
       let records = await inject(on: stage, clock)
       if !changes.all.isEmpty {
-        // The load lasts as long as the changes do, and sees the last placement.
+        // Keep the load running beyond the last membership change, so that it exercises the final
+        // placement.
         _ = await clock.wait(until: max(end, clock.now + Stage.leastCalmNanoseconds))
         isOver.set()
       }
@@ -161,7 +163,7 @@ struct RunPlan {
         let now = clock.now
         if now - lastFlushed >= 1_000_000_000 {
           lastFlushed = now
-          // Little is missing from the file of a run that is cut off.
+          // Flush every second, so that little history is lost if the harness is killed.
           recorder.flush()
         }
         guard now - lastSaid >= 5_000_000_000 else { continue }
@@ -231,7 +233,7 @@ struct RunPlan {
       kinds: workload.kinds)
   }
 
-  /// Keys that could not be read in the end.
+  /// Counts the keys for which no final read succeeded.
   static func unread(_ history: [HistoryOperation], from finalFrom: UInt64) -> Int {
     let last = history.filter {
       $0.startNanoseconds >= finalFrom && ($0.kind == .read || $0.kind == .scan)

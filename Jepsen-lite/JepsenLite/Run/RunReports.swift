@@ -1,9 +1,9 @@
 internal import JepsenHistory
 internal import JepsenReport
 
-/// Writes what a run has shown into its folder.
+/// Writes a run's reports to its output directory.
 enum RunReports {
-  /// Whether all could be written.
+  /// Returns whether all files were written.
   static func write(_ record: RunRecord, _ folder: RunFolder) -> Bool {
     var isWhole = true
     for (name, text) in [
@@ -22,7 +22,8 @@ enum RunReports {
 
   static let lostFile = "lost.jsonl"
 
-  /// Each write that was acknowledged and is gone, with the one that raced with it.
+  /// Returns a JSON line for each acknowledged write that was lost, with the write that raced with
+  /// it.
   private static func lostWrites(_ record: RunRecord) -> String {
     let promises = Promises(record.history)
     let lost =
@@ -31,7 +32,7 @@ enum RunReports {
     return lost.map { $0.jsonLine + "\n" }.joined()
   }
 
-  /// What was done, to be done again.
+  /// Formats the injected faults as a schedule that can be replayed.
   static func schedule(_ faults: [FaultRecord]) -> String {
     let done = faults.filter { !$0.order.isEmpty }.sorted {
       $0.startNanoseconds < $1.startNanoseconds

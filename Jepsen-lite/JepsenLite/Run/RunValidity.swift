@@ -1,25 +1,27 @@
 internal import JepsenHistory
 
-/// Whether a run was a test at all: what did nothing, or saw nothing, proves nothing.
+/// Decides whether a run was a meaningful test. A run in which too few operations completed or too
+/// few faults took effect is invalid rather than passed.
 struct RunValidity {
   var counts: RecordedCounts
   var seconds: Double
   var leastRate: Double
-  /// Nemeses that were asked for; `none` is not among them.
+  /// The requested nemeses, excluding `none`.
   var nemeses: [String]
   var faults: [FaultRecord]
   var finalReadsFailed: Int
-  /// The harness was told to end before the load had lasted as long as asked for.
+  /// Whether the harness was interrupted before the load had run for the requested time.
   var wasInterrupted: Bool
-  /// The load ended before its time, since more than so many operations can't be judged.
+  /// Whether the load stopped early because the history reached the maximum size that can be
+  /// checked.
   var wasFull: Bool
   var otherProblems: [String]
-  /// What clients did while the load lasted.
+  /// The client operations that started during the load.
   var history: [HistoryOperation] = []
-  /// What the workload does.
+  /// The kinds of operation that the workload performs.
   var kinds: [HistoryOperation.Kind] = []
 
-  /// Of all operations, so many in a hundred must have a definite outcome.
+  /// Minimum percentage of operations that must have a definite outcome.
   static let leastDefinitePercent = 50
 
   var verdict: Verdict {
@@ -55,9 +57,10 @@ struct RunValidity {
     return Verdict(name, .passed, method: "counting", text: text)
   }
 
-  // MARK: Kinds of operations
+  // MARK: Operation kinds
 
-  /// Reads alone can make up the rate: what changes nothing proves nothing, either.
+  /// Requires successes of every operation kind. Otherwise reads alone could reach the required
+  /// rate, and a run without successful writes would pass.
   private var kindProblems: [String] {
     guard !kinds.isEmpty else { return [] }
     var minimums = OutcomeMinimums()
@@ -72,12 +75,12 @@ struct RunValidity {
 
   // MARK: Faults
 
-  /// Of so many faults of one kind, how many may have missed.
+  /// Returns how many of `tried` faults of one kind are allowed to have no effect.
   static func allowedMisses(of tried: Int) -> Int { max(1, tried / 4) }
 
-  /// What is wrong with the faults, kind by kind: one that was never injected, never had an effect,
-  /// or too often had none. A mixture is judged as a whole, and each kind that it was made of; a
-  /// kind that came up once may have missed.
+  /// Reports each nemesis that was never injected, never took effect, or too often had no effect. A
+  /// mixture is checked both as a whole and per kind of fault, except for kinds that occurred only
+  /// once.
   private var faultProblems: [String] {
     var problems: [String] = []
     for nemesis in nemeses {
@@ -106,7 +109,7 @@ struct RunValidity {
     return "only \(bitten) of the \(tried.count) faults of \(name) bit"
   }
 
-  /// Each fault that had no effect that could be shown, in a sentence; empty where there is none.
+  /// A sentence that lists the faults with no demonstrable effect. Empty if there are none.
   private var missedText: String {
     let missed = faults.filter { !$0.didBite }
     guard !missed.isEmpty else { return "" }
@@ -117,11 +120,12 @@ struct RunValidity {
       }.joined(separator: "; ") + "."
   }
 
-  // MARK: Ends of nodes
+  // MARK: Unexpected node exits
 
-  /// A node that ended by itself. One that trapped found itself broken, and one that went on after
-  /// its sync had failed has promised what it can't keep: findings about the system. One that
-  /// stopped for another reason makes the run no test of what was to be tested.
+  /// Returns the verdict on unexpected node behavior, or `nil` if there was none. A node that
+  /// trapped detected a bug in itself, and a node that kept running after a failed sync cannot
+  /// guarantee durability. Findings like these are violations. An exit for an unrelated reason only
+  /// makes the run invalid.
   static func verdict(ofEnds ends: [NodeFinding]) -> Verdict? {
     guard !ends.isEmpty else { return nil }
     return Verdict(

@@ -1,19 +1,21 @@
 internal import JepsenHistory
 
-/// What a run's folder says of it beside its history: enough to judge it, or do it, again.
+/// The metadata in a run's directory. Together with the history, it is enough to check or replay
+/// the run.
 struct StoredRun {
-  /// The file that says that a folder is of a run, and which.
+  /// The metadata file. Its presence marks a directory as the output of a run.
   static let file = "run.txt"
-  /// Faults as they were done.
+  /// The file that lists the injected faults.
   static let schedule = "schedule.txt"
 
   var arguments: RunArguments
-  /// When everything was read once more; `nil`: the run did not come so far.
+  /// Start time of the final reads, or `nil` if the run ended before them.
   var finalNanoseconds: UInt64?
-  /// What was found by asking the nodes, which are gone.
+  /// Verdicts that required the live nodes and cannot be recomputed from the history.
   var asked: [Verdict] = []
 
-  /// The command, and a fact a line.
+  /// Formats the metadata file: the command line, the time of the final reads, and one verdict per
+  /// line.
   static func text(_ record: RunRecord) -> String {
     var text = record.command + "\nfinal reads from \(record.finalNanoseconds) ns\n"
     for verdict in record.asked {
@@ -25,7 +27,7 @@ struct StoredRun {
     return text
   }
 
-  /// Throws a sentence where the folder is of no run.
+  /// Reads a run's metadata. Throws if `folder` is not the output directory of a run.
   init(folder: String) throws(SystemProblem) {
     let lines = Scratch.read("\(folder)/\(Self.file)").split(separator: "\n")
     let words = lines.first?.split(separator: " ").map(String.init) ?? []
@@ -41,7 +43,7 @@ struct StoredRun {
       arguments = try RunArguments(
         Array(words.dropFirst(2)),
         readFile: { path in
-          // Where the schedule was may be something else by now.
+          // Prefer the run's own copy, because the original schedule file may have changed since.
           let own = "\(folder)/\(Self.schedule)"
           return Scratch.exists(own) ? Scratch.read(own) : Scratch.read(path)
         })

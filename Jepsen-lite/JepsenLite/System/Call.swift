@@ -1,28 +1,31 @@
 internal import JepsenHistory
 
-/// What a workload asks of a system: the least that a key-value store offers. Values are text.
+/// An operation that a workload issues to the system under test. The operations form a minimal
+/// key-value API with text values.
 package enum Call: Hashable, Sendable {
   case read(key: String, Level)
   case write(key: String, value: String)
-  /// Sets `new` where the value is `expected` (`nil`: where there is none).
+  /// Sets the value to `new` if it equals `expected`. A `nil` `expected` requires the key to be
+  /// absent.
   case compareAndSet(key: String, expected: String?, new: String)
-  /// Sets `new` in the place of what an earlier read has seen: where the record has changed since,
-  /// that is refused, or the change stays beside it, or is lost, as the system has it.
+  /// Replaces the record that an earlier read returned with `new`. If the record has changed since,
+  /// the result depends on the system: the write is rejected, or the other change is kept as a
+  /// sibling, or the other change is lost.
   case replace(key: String, Seen, new: String)
   case delete(key: String)
-  /// Deletes where the record's version is that of an earlier answer.
+  /// Deletes the record if it still has the version from an earlier response.
   case deleteVersion(key: String, version: UInt64)
   case add(key: String, delta: Int64)
-  /// All keys that begin so, with their values, in order.
+  /// Returns all keys with the prefix and their values, in key order.
   case scan(prefix: String)
-  /// Answers when it has ended; the value says how (`WorkflowEnd`).
+  /// Runs a workflow and returns when it has ended. The response's value is a `WorkflowEnd`.
   case run(Workflow)
 
-  /// What a read has seen of a record.
+  /// The version and causal context of a record, as returned by a read.
   package struct Seen: Hashable, Sendable {
-    /// 0: there was none.
+    /// 0 if the record did not exist.
     package var version: UInt64
-    /// `Answer.context`.
+    /// See `Answer.context`.
     package var context: [UInt8]
 
     package init(version: UInt64, context: [UInt8] = []) {
@@ -33,46 +36,46 @@ package enum Call: Hashable, Sendable {
 
   package enum Level: Hashable, Sendable {
     case linearizable
-    /// Not older than what this client's earlier calls have shown it.
+    /// The result is not older than anything that this client has already observed.
     case session
-    /// Whatever a replica has.
+    /// The local data of any replica, however old.
     case stale
-    /// What a replica has, if nothing is missing from it that is older than this.
+    /// The local data of a replica that has every write older than this duration.
     case staleWithin(Duration)
   }
 }
 
-/// What came of a call.
+/// The result of a `Call`.
 package struct Answer: Hashable, Sendable {
   package enum Outcome: Hashable, Sendable {
     case done
-    /// A condition did not hold when the call was carried out.
+    /// The call's condition was false when the call was executed.
     case mismatch
-    /// It did not happen and will not.
+    /// The call did not take effect and never will.
     case refused(String)
-    /// It may have happened, or may yet.
+    /// The call may have taken effect, or may still take effect later.
     case unknown(String)
-    /// The system has no such call.
+    /// The system does not support this call.
     case unsupported
   }
 
   package var outcome: Outcome
-  /// `read`: what was found.
+  /// For `read`: the value, or `nil` if the key is absent.
   package var value: String?
-  /// `read`: further values, of writes that did not know of each other.
+  /// For `read`: additional values from concurrent writes.
   package var siblings: [String] = []
-  /// `read`: what a write needs that is to supersede what was found; empty where there is no such
-  /// thing.
+  /// For `read`: the causal context that a write must pass to supersede the returned values. Empty
+  /// if the system has no such context.
   package var context: [UInt8] = []
-  /// `read`, `write`, …: the record's version; higher is newer. 0 where there is none.
+  /// The record's version after a read or write; higher is newer. 0 if there is no version.
   package var version: UInt64 = 0
-  /// `add`: the sum.
+  /// For `add`: the new value of the counter.
   package var sum: Int64?
-  /// `scan`: what was found.
+  /// For `scan`: the records found.
   package var entries: [Entry] = []
-  /// The node that answered, where the answer says so.
+  /// The node that served the call, if the response identifies it.
   package var node: UInt32?
-  /// How it was served, in the system's words: `commit`, `read-index`, `lease`.
+  /// How the call was served, in the system's own terms, such as `commit`, `read-index` or `lease`.
   package var served: String?
 
   package struct Entry: Hashable, Sendable {
@@ -87,7 +90,7 @@ package struct Answer: Hashable, Sendable {
 
   package init(_ outcome: Outcome) { self.outcome = outcome }
 
-  /// All that was found, the latest last.
+  /// All values that were read, with the newest last.
   var values: [String] { siblings + (value.map { [$0] } ?? []) }
   var seen: Call.Seen { Call.Seen(version: version, context: context) }
 }

@@ -1,12 +1,13 @@
 internal import KVBase
 
-/// How answers of systems under test are looked at.
+/// Accessors for the JSON that systems under test return.
 extension JSON {
   var text: String? {
     if case .text(let text) = self { text } else { nil }
   }
 
-  /// An integer, or a text that is one: 64-bit numbers are often sent as text.
+  /// The value as an integer. Numeric strings are accepted because 64-bit numbers are often sent as
+  /// strings.
   var integer: Int? {
     switch self {
     case .integer(let number): Int(exactly: number)

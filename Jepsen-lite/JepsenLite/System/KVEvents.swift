@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// What the nodes wrote into their `--events` files: roles and commits, held against what Raft
-/// promises.
+/// Checks the role changes and commits in the nodes' `--events` files against two Raft guarantees:
+/// at most one leader per term, and a commit index that never decreases.
 struct KVEvents {
   private struct GroupTerm: Hashable {
     var group: Int
@@ -10,7 +10,8 @@ struct KVEvents {
 
   private struct Commit {
     var index: Int
-    /// A node that starts again begins lower; it then takes a role anew.
+    /// Whether the node has logged a role change since this commit. A restarted node logs one, and
+    /// may then report a lower commit index.
     var hasNewRole: Bool
   }
 

@@ -1,12 +1,13 @@
 package import KVBase
 internal import KVClient
 
-/// A keyspace of `kvnode` as clients use it: what it was made with, and the level of their calls.
+/// A `kvnode` keyspace under test: its configuration and the consistency level of the clients'
+/// calls.
 package struct KVKeyspace: Hashable, Sendable {
   package var name: String
-  /// Of each call to an ap keyspace; `nil`: it is a cp one.
+  /// Consistency level of every call to an ap keyspace. `nil` means that this is a cp keyspace.
   package var level: KVBase.QuorumLevel?
-  /// Concurrent writes stay as siblings. Else the last one wins.
+  /// Whether concurrent writes are kept as siblings. Otherwise the last write wins.
   package var keepsSiblings: Bool
 
   package init(_ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false) {
@@ -15,14 +16,14 @@ package struct KVKeyspace: Hashable, Sendable {
     self.keepsSiblings = keepsSiblings
   }
 
-  /// The one that each cluster has: linearizable.
+  /// The default keyspace, which exists in every cluster and is linearizable.
   package static let first = KVKeyspace("default")
 
   var mode: KeyspaceMode {
     level == nil ? .cp : .ap(conflict: keepsSiblings ? .siblings : .lastWriteWins)
   }
 
-  /// Of an ap keyspace.
+  /// The client library's equivalent of `level`. Meaningful only for an ap keyspace.
   var consistency: Consistency {
     switch level {
     case .one: .one

@@ -6,7 +6,8 @@ internal import KVMoves
 internal import KVPlacement
 internal import KVWire
 
-/// The members of a `kvnode` cluster, and an administrator's connection to them past the proxies.
+/// Tracks the members of a `kvnode` cluster. It owns an admin client that connects to the nodes
+/// directly, bypassing the proxies.
 final class KVMembers: MemberControl {
   private struct State: Sendable {
     var numbers: Set<Int>
@@ -20,13 +21,13 @@ final class KVMembers: MemberControl {
 
   init(founders: Int) { state = Locked(State(numbers: Set(1...founders))) }
 
-  /// The present members, in order.
+  /// The numbers of the current members, in ascending order.
   var numbers: [Int] { state.withLock { $0.numbers.sorted() } }
 
-  /// Its present data directory was made by joining.
+  /// Whether the node's current data directory was created by joining rather than by bootstrapping.
   func isJoiner(_ node: Int) -> Bool { state.withLock { $0.joiners.contains(node) } }
 
-  // MARK: Asking
+  // MARK: Queries
 
   func listen(on ports: [UInt16]) { state.withLock { $0.ports = ports } }
 
@@ -47,7 +48,8 @@ final class KVMembers: MemberControl {
     return report
   }
 
-  /// Asks for the map, and returns the newest seen so far: the node that answers may lag.
+  /// Fetches the cluster map. Returns the newest map seen so far, because the responding node may
+  /// lag.
   func map() async -> ClusterMap? {
     let found = try? await admin().map(CallOptions(timeout: HarnessLimits.report)).map
     return state.withLock { state in
@@ -56,7 +58,7 @@ final class KVMembers: MemberControl {
     }
   }
 
-  /// `nil`: no map was seen yet.
+  /// Returns the group that stores a key, or `nil` if no cluster map has been fetched yet.
   func group(of key: String) -> GroupID? {
     state.withLock { $0.map?.partitions }.map {
       GroupID(partition: Ring.partition(of: Bytes(key), partitions: $0))
@@ -103,7 +105,7 @@ final class KVMembers: MemberControl {
   }
 
   var endsAfterRemoval: [ExpectedEnd] {
-    // The second: of one that was down while its replicas moved.
+    // The second exit applies to a node that was down while its replicas were moved away.
     [
       ExpectedEnd(code: 0, message: "has left the cluster"),
       ExpectedEnd(code: 1, message: "\(DirectoryAdvice.notAMember)"),

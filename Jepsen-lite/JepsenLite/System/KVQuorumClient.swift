@@ -1,19 +1,22 @@
 internal import KVBase
 internal import KVClient
 
-/// A client of an ap keyspace of `kvnode`: reads, writes and deletes, all at one level.
+/// A client for an ap keyspace of `kvnode`. It reads, writes and deletes at a single consistency
+/// level.
 ///
-/// It has a client of the library for each node, which reaches this node only, and begins each call
-/// at another one. The library by itself goes to the first replica of a key: then one node would
-/// coordinate nearly all calls of that key, and clocks that disagree would hardly meet. Clients
-/// beside a node begin at that one, as an application does that runs there.
+/// It holds one library client per node, each restricted to that node, and rotates the coordinator
+/// from call to call. The library would otherwise always pick a key's first replica. One node would
+/// then coordinate nearly all calls for the key, and clock skew between coordinators would hardly
+/// be tested. A client that is placed at a node tries that node first, like an application running
+/// on it.
 final class KVQuorumClient: SystemClient {
+  /// Decides the order in which nodes are tried as coordinator.
   private struct Turn: Sendable {
     var next: Int
     let home: Int?
-    /// By node, until when others are tried first.
+    /// For each node, the time until which other nodes are tried first.
     var avoidedUntil: [ContinuousClock.Instant]
-    /// By node: refusals since its last answer.
+    /// For each node, the number of consecutive refusals.
     var refusals: [Int]
 
     mutating func order() -> [Int] {
@@ -30,20 +33,22 @@ final class KVQuorumClient: SystemClient {
     }
   }
 
-  /// How long a node that refused is asked last; twice as long where it refuses again.
+  /// How long a node is tried last after it refuses a call. Doubles with each further refusal, up
+  /// to 8 times.
   private static let avoidance: Duration = .seconds(1)
 
-  /// By node.
+  /// Indexed by node number minus one.
   private let clients: [Client]
   private let keyspace: KVKeyspace
   private let turn: Locked<Turn>
-  /// What all of them have seen: to the nodes they are one client.
+  /// Session token shared by all of `clients`, so that they act as a single client.
   private let session = Locked(SessionToken())
 
-  /// The nodes that replicate a key; they are asked first. `nil`: all do.
+  /// Returns the nodes that replicate a key, which are tried first. `nil` means all nodes.
   private let holders: @Sendable (String) -> [Int]?
 
-  /// `clients`: one for each node, or one for all. `home`: the node that it is beside, from 1.
+  /// `clients` holds one client per node, or a single client for all nodes. `home` is the number of
+  /// the node at which this client is placed, starting at 1.
   init(
     _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0, beside home: Int? = nil,
     holders: @escaping @Sendable (String) -> [Int]?
@@ -75,7 +80,7 @@ final class KVQuorumClient: SystemClient {
         turn.withLock { $0.refusals[at] = 0 }
         break
       }
-      // Nothing was done, and another node may do it.
+      // A refused call had no effect, so it is safe to try another node.
       turn.withLock { $0.refused(at) }
     }
     return answer
@@ -144,12 +149,13 @@ final class KVQuorumClient: SystemClient {
 }
 
 extension Client {
-  /// One that reaches a single node: where the others are said to be nobody listens.
+  /// Creates a client that can reach only `node`. The other nodes are mapped to ports on which
+  /// nothing is expected to listen.
   convenience init(reaching node: Int, of ports: [UInt16]) throws(KVError) {
     try self.init(ports: ports.enumerated().map { $0 + 1 == node ? $1 : UInt16($0 + 1) })
   }
 
-  /// One that reaches the nodes at these ports, whatever the map says.
+  /// Creates a client that uses these ports instead of the addresses in the cluster map.
   convenience init(ports: [UInt16]) throws(KVError) {
     try self.init(endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" })
   }

@@ -1,12 +1,12 @@
 internal import KVBase
 internal import KVWire
 
-/// What several nodes said of themselves at about the same time.
+/// Checks on status reports that were collected from several nodes at about the same time.
 struct KVReports {
   private let reports: [NodeReport]
-  /// How many copies of each group there must be; 0: not known.
+  /// Required number of replicas per group, or 0 if unknown.
   private let expectedCopies: Int
-  /// By group, in order: what each node that has a copy says.
+  /// For each group in order, the state reported by each node that has a replica.
   private let groups: [(group: GroupID, copies: [(node: NodeID, state: NodeReport.Group)])]
 
   init(_ reports: [NodeReport], copies expected: Int = 0) {
@@ -19,7 +19,8 @@ struct KVReports {
     groups = copies.keys.sorted().map { ($0, copies[$0] ?? []) }
   }
 
-  /// What is not well with the leaders; `nil`: each group has one, and all copies know it.
+  /// Describes a leadership problem. `nil` if every group has one leader that all of its replicas
+  /// know.
   var leaderTrouble: String? {
     if groups.isEmpty { return "no node has said what it holds" }
     for (group, copies) in groups {
@@ -35,7 +36,7 @@ struct KVReports {
     return nil
   }
 
-  /// By group: the furthest commit that a leader speaks of.
+  /// For each group, the highest commit index that a leader reports.
   var committed: [GroupID: LogIndex] {
     var found: [GroupID: LogIndex] = [:]
     for (group, copies) in groups {
@@ -44,7 +45,7 @@ struct KVReports {
     return found
   }
 
-  /// Every copy of a group has applied the same entries.
+  /// Whether every group has all of its replicas, and they have applied the same entries.
   var hasConverged: Bool {
     missing == nil
       && groups.allSatisfy { _, copies in
@@ -54,7 +55,8 @@ struct KVReports {
       }
   }
 
-  /// Two copies have applied equally many entries, but not the same ones: no waiting mends that.
+  /// Whether two replicas have the same applied index but different digests. Waiting cannot fix
+  /// that.
   var hasUnequalDigests: Bool { unequal != nil }
 
   private var unequal: String? {
@@ -71,7 +73,7 @@ struct KVReports {
     return nil
   }
 
-  /// A group that lacks a copy.
+  /// Describes a group that has too few replicas, if there is one.
   private var missing: String? {
     if groups.isEmpty { return "no node has said what it holds" }
     let short = groups.first { $0.copies.count < expectedCopies }
@@ -100,7 +102,8 @@ struct KVReports {
         + "applied the same ones, by their digest")
   }
 
-  /// No replica is missing, and none is left behind. `mapped`: by group, the nodes in the map.
+  /// Checks that no replica is missing or left over. `mapped` lists each group's nodes according to
+  /// the cluster map.
   func placement(_ mapped: [[NodeID]]) -> Inspection {
     let name = "replicas are where the map says"
     guard !mapped.isEmpty else {

@@ -4,21 +4,24 @@ internal import KVClient
 internal import KVCommand
 internal import KVWire
 
-/// `kvnode` under test: how a node is started, and what the nodes say of themselves.
+/// `kvnode` as the system under test: builds the nodes' command lines, creates clients, and checks
+/// the nodes' status reports.
 package final class KVSystem: SystemUnderTest {
-  /// What the nodes are told beside their addresses.
+  /// Settings for the nodes, apart from their addresses, and for their clients.
   package struct Settings: Hashable, Sendable {
-    /// The folder that `kvnode` is in; `nil`: that of this program.
+    /// Directory that contains `kvnode`. `nil` means the directory of this executable.
     package var bin: String?
     /// `read-index` or `lease`.
     package var reads = "read-index"
-    /// How much log is kept for followers that lag, such as `1MiB`; `nil`: the node's default.
+    /// Amount of log retained for lagging followers, such as `1MiB`. `nil` uses the node's default.
     package var logKeep: String?
-    /// A fault that is built into the nodes; only for builds that have some.
+    /// Name of a planted fault to enable. Requires a build that includes planted faults.
     package var plant: String?
-    /// Those that clients use; the first is that of clients who are told nothing else.
+    /// The keyspaces that clients use. The first is the default for clients that do not specify
+    /// one.
     package var keyspaces = [KVKeyspace.first]
-    /// Each call to an ap keyspace begins at another replica. Else the client library chooses.
+    /// Whether successive calls to an ap keyspace use different coordinators. Otherwise the client
+    /// library chooses.
     package var rotatesCoordinators = true
 
     package init() {}
@@ -30,7 +33,7 @@ package final class KVSystem: SystemUnderTest {
   private let members: KVMembers
   private let version = Locked("")
 
-  /// Throws a sentence where there is no program.
+  /// Throws if the `kvnode` executable is not found.
   package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
     self.nodes = nodes
     self.settings = settings
@@ -48,37 +51,38 @@ package final class KVSystem: SystemUnderTest {
   package var memberControl: (any MemberControl)? { members }
   package var hasDirectedPorts: Bool { true }
   package var hasFramedLinks: Bool { true }
-  /// An ap keyspace has none.
+  /// False if all keyspaces under test are ap keyspaces, which have no leaders.
   package var hasLeaders: Bool { settings.keyspaces.contains { $0.level == nil } }
-  /// The log alone: the state is made from it, and much beside is notes for people.
+  /// Only the log counts. The state is rebuilt from the log, and many other files are only
+  /// diagnostics.
   package func holdsData(_ file: String) -> Bool { file.hasPrefix("log/") }
 
   package func expectedEnds(under fault: EndingFault) -> [ExpectedEnd] {
     switch fault {
     case .failedSync: [ExpectedEnd(code: 1, message: "Input/output error")]
     case .fullDisk: [ExpectedEnd(code: 1, message: "No space left on device")]
-    // Which of them says so depends on the file that was hit.
+    // Which message appears depends on which file was corrupted.
     case .flippedBits:
       ["can't start: ", "stopped: "].map { ExpectedEnd(code: 1, message: $0) }
     }
   }
 
-  /// A node that runs goes on, and one that starts finds what it has written: after a loss of
-  /// power, too. A port that somebody else has taken is no fault of its own.
+  /// A running node must keep running, and a starting node must recover its own data, even after a
+  /// power loss. A port that another process has taken is not the node's fault.
   package func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool {
     if status.isTrap { return true }
     guard status == .code(1) else { return false }
     return !words.contains("ddress already in use")
   }
 
-  /// How many nodes have a copy of each group.
+  /// The replication factor.
   private var copies: Int { min(nodes, nodes > 3 ? 7 : 3) }
 
-  // MARK: Starting
+  // MARK: Startup
 
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
     members.listen(on: layout.clientPorts)
-    // A proxy stands on each directed link.
+    // Each directed link goes through its own proxy.
     func proxy(to other: Int) -> String { "127.0.0.1:\(layout.links[node - 1][other - 1])" }
     let proxies = (1...layout.nodes).filter { $0 != node }.map { "\($0)=\(proxy(to: $0))" }
     var command = [
@@ -92,7 +96,8 @@ package final class KVSystem: SystemUnderTest {
     } else {
       let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
       command += ["--peers", peers.joined(separator: ",")]
-      // More nodes should mean more copies: else most faults would miss most keys.
+      // Raise the replication factor with the cluster size. Otherwise most faults would miss most
+      // keys.
       if nodes > 3 { command += ["--replication", "\(copies)"] }
     }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
@@ -110,7 +115,8 @@ package final class KVSystem: SystemUnderTest {
     try connect(client: number, to: settings.keyspaces[0], layout)
   }
 
-  /// `place`: the node that the client is beside, counted from 1; it reaches what that one reaches.
+  /// `place` is the number of the node at which the client is placed, starting at 1. The client can
+  /// reach the same nodes as that node.
   func connect(
     client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {
@@ -127,9 +133,10 @@ package final class KVSystem: SystemUnderTest {
     ) { [members] in members.holders(of: $0) }
   }
 
-  // MARK: Asking
+  // MARK: Queries
 
-  /// What the present members say, by node, and which of them do not answer.
+  /// Returns the current members' status reports in node order, and the members that did not
+  /// respond.
   @concurrent
   func reports(
     within timeout: TimeAmount = HarnessLimits.report
@@ -153,7 +160,7 @@ package final class KVSystem: SystemUnderTest {
     for report in await reports(within: HarnessLimits.quickReport).all {
       guard let found = report.groups.first(where: { $0.group == group }), found.role == .leader
       else { continue }
-      // A leader that was cut off still believes; the newer term is right.
+      // An isolated leader may still report itself as leader, so trust the highest term.
       if newest.map({ $0.term < found.term }) ?? true { newest = (found.term, report.node) }
     }
     return newest.map { Int($0.node.rawValue) }
@@ -164,7 +171,7 @@ package final class KVSystem: SystemUnderTest {
     if let node = before.silent.first { return "node \(node) does not answer" }
     if let problem = KVReports(before.all).leaderTrouble { return problem }
     if let problem = QuorumReports(before.all).quarantine { return problem }
-    // What was committed a moment ago must have been applied by all since.
+    // After a short wait, every replica must have applied the entries that were already committed.
     let committed = KVReports(before.all).committed
     try? await Task.sleep(for: HarnessLimits.poll)
     let after = await reports()
@@ -183,7 +190,7 @@ package final class KVSystem: SystemUnderTest {
   package func inspect(_ layout: Layout) async -> [Inspection] {
     var found = await replicasAtRest()
     var events = KVEvents()
-    // Also of those that have left: they led in their terms.
+    // Include nodes that have been removed, because they may have been leaders in earlier terms.
     for node in 1...layout.nodes where node <= nodes || members.isJoiner(node) {
       events.read(layout.events(of: node), node: node)
     }
@@ -223,7 +230,7 @@ package final class KVSystem: SystemUnderTest {
   package func close() async { await members.close() }
 }
 
-/// Why a system can't be tested, in a sentence.
+/// An error that prevents a system from being tested, with a message for the user.
 package struct SystemProblem: Error, Hashable, Sendable, CustomStringConvertible {
   package var description: String
   package init(_ description: String) { self.description = description }

@@ -4,16 +4,16 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVWire
 
-/// A client of `kvnode`, by the client library of the project.
+/// A client for a cp keyspace of `kvnode`, built on the project's client library.
 final class KVSystemClient: SystemClient {
-  /// What the calls so far have shown: where keys live, and how far each group had come.
+  /// State for session consistency: each key's group, and the highest log index seen in each group.
   private struct Session: Sendable {
     var groups: [String: GroupID] = [:]
     var seen: [GroupID: LogIndex] = [:]
   }
 
   private static let pageRecords = 256
-  /// Between two looks at a workflow.
+  /// Polling interval for a workflow's state.
   private static let workflowPause = Duration.milliseconds(10)
 
   private let client: Client
@@ -76,7 +76,7 @@ final class KVSystemClient: SystemClient {
       answer = Answer(.mismatch)
       answer.version = current.rawValue
     case .outOfRange, .keyspaceDropped, .refused, .misuse: answer = Answer(.refused("\(result)"))
-    // An earlier try of the same call may have taken effect.
+    // The outcome is unknown because an earlier attempt of the same call may have taken effect.
     case .sessionRefused, .other: answer = Answer(.unknown("\(result)"))
     }
     note(receipt, key, &answer)
@@ -131,7 +131,8 @@ final class KVSystemClient: SystemClient {
     return answer
   }
 
-  /// As a saga. Its last step is the one from which there is no way back.
+  /// Runs a workflow as a saga. The last step is the pivot, after which the saga cannot be
+  /// compensated.
   private func run(_ workflow: Workflow, _ timeout: Duration) async -> Answer {
     var saga = SagaBuilder("workflow")
     for (at, step) in workflow.steps.enumerated() {
@@ -151,7 +152,7 @@ final class KVSystemClient: SystemClient {
       return error.outcome == .rejected
         ? Answer(.refused(error.message)) : Answer(.unknown(error.message))
     }
-    // From now on it goes on, whatever this client hears.
+    // The saga has started and continues even if the status requests fail.
     while ContinuousClock.now < deadline {
       if let end = (try? await client.saga(workflow.id, options: options))?.workflowEnd {
         var answer = Answer(.done)
@@ -163,7 +164,7 @@ final class KVSystemClient: SystemClient {
     return Answer(.unknown("the saga has not ended in time"))
   }
 
-  // MARK: Answers
+  // MARK: Responses
 
   private func failure(_ outcome: Outcome) -> Answer {
     switch outcome {
@@ -184,7 +185,7 @@ final class KVSystemClient: SystemClient {
 }
 
 extension Saga {
-  /// `nil`: it goes on.
+  /// The saga's final result, or `nil` if the saga is still in progress.
   fileprivate var workflowEnd: WorkflowEnd? {
     switch state {
     case .completed: .completed

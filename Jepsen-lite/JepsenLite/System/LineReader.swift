@@ -1,8 +1,8 @@
 internal import Glibc
 
-/// Reads a file line by line, however long it is.
+/// Reads a file of any size line by line.
 enum LineReader {
-  /// Longer lines are left out.
+  /// Buffered data is discarded if it exceeds this many bytes without a line break.
   private static let longestLine = 1 << 20
 
   static func read(_ path: String, _ body: (ArraySlice<UInt8>) -> Void) {

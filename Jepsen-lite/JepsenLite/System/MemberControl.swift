@@ -1,8 +1,8 @@
-/// What a system whose members can change offers the membership nemesis.
+/// The operations that the membership nemesis needs from a system that supports membership changes.
 package protocol MemberControl: Sendable {
-  /// The node is a member from now on, and `launch` starts it as one that joins.
+  /// Marks the node as a member, so that `launch` starts it as a joining node.
   func admit(_ node: Int)
-  /// The node has left, and is asked nothing any more.
+  /// Marks the node as removed, so that it is no longer queried.
   func dismiss(_ node: Int)
 
   /// Asks the cluster to move the node's replicas away and remove it. Idempotent.
@@ -10,31 +10,32 @@ package protocol MemberControl: Sendable {
   /// Declares one data directory of the node lost. Idempotent.
   func giveUp(incarnation: UInt64, of node: Int) async throws
 
-  /// The newest that any node has reported so far; `nil`: none has yet.
+  /// Returns the newest membership that any node has reported so far, or `nil` if none has.
   func view() async -> MemberView?
-  /// The number of replicas that the node itself reports; `nil`: it does not answer.
+  /// Returns the number of replicas that the node itself reports, or `nil` if it does not respond.
   func replicas(on node: Int) async -> Int?
-  /// The nodes that replicate a key as of the last `view`; `nil`: there was none.
+  /// Returns the nodes that replicate a key as of the last `view`, or `nil` if there is no view
+  /// yet.
   func holders(of key: String) -> [Int]?
 
-  /// How a node ends once it is removed.
+  /// The expected exits of a node after it has been removed.
   var endsAfterRemoval: [ExpectedEnd] { get }
-  /// How a joining node ends that can't reach a quorum.
+  /// The expected exits of a joining node that cannot reach a quorum.
   var endsOfFailedJoin: [ExpectedEnd] { get }
 }
 
 /// One version of a cluster's membership and placement.
 package struct MemberView: Hashable, Sendable {
   package struct Member: Hashable, Sendable {
-    /// Identifies its data directory; 0: none is registered.
+    /// The member's data directory ID, or 0 if none is registered.
     var incarnation: UInt64
     var replicas: Int
   }
 
   var epoch: UInt64
   var members: [Int: Member]
-  /// Moves begun since the cluster was formed.
+  /// Number of replica moves started since the cluster was bootstrapped.
   var moves: Int
-  /// No replica moves, and none is left to move.
+  /// Whether no replica move is in progress or pending.
   var isSettled: Bool
 }

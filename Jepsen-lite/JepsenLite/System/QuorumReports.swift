@@ -1,21 +1,22 @@
 internal import KVBase
 internal import KVWire
 
-/// What nodes said of their ap replicas at about the same time.
+/// Checks on the state of the ap replicas, as reported by the nodes at about the same time.
 struct QuorumReports {
   private let reports: [NodeReport]
 
   init(_ reports: [NodeReport]) { self.reports = reports }
 
-  /// A node that gives no versions, in a sentence.
+  /// Describes a quarantined node, meaning one that does not assign versions. `nil` if there is
+  /// none.
   var quarantine: String? {
     reports.first { !$0.quorum.quarantine.isEmpty }.map {
       "node \($0.node.rawValue) coordinates no writes: \($0.quorum.quarantine)"
     }
   }
 
-  /// Once nothing is written any more, nobody owes anybody a record, and all that was written is
-  /// stable: known to be on every replica.
+  /// Checks the state after writes have stopped. No hints may be pending, and all writes must be
+  /// stable, meaning that they are known to be on every replica.
   func inspection(of nodes: Int) -> Inspection {
     let name = "ap replicas come to rest"
     let silent = nodes - reports.count

@@ -1,69 +1,70 @@
-/// A system that the harness can start, disturb and ask: `kvnode` or, to test another one, whatever
-/// implements this. Nodes are counted from 1.
+/// A system that the harness can start, inject faults into, and query. Implement this protocol to
+/// test a system other than `kvnode`. Nodes are numbered from 1.
 ///
-/// The harness owns the processes, the proxies and the files. The system says how a node is
-/// started and how to talk to it.
+/// The harness owns the processes, the proxies and the files. The implementation defines how to
+/// start a node and how to communicate with it.
 package protocol SystemUnderTest: Sendable {
   /// Name and version, for the report.
   var name: String { get }
-  /// The nodes that form the cluster.
+  /// Number of nodes that bootstrap the cluster.
   var nodes: Int { get }
 
-  /// Whether a connection between nodes shows by its port which node it comes from. Where not (all
-  /// nodes must be given the same addresses), the proxies find out by the process that opened it.
+  /// Whether each node can be given its own addresses for its peers, so that a connection's port
+  /// identifies the sending node. Otherwise the proxies identify the sender by the process that
+  /// opened the connection.
   var hasDirectedPorts: Bool { get }
-  /// Whether the bytes between nodes are frames with a big-endian 32-bit length before them, so
-  /// that whole frames can be doubled and reordered.
+  /// Whether traffic between nodes consists of frames with a big-endian 32-bit length prefix, so
+  /// that the proxies can duplicate and reorder whole frames.
   var hasFramedLinks: Bool { get }
 
-  /// Whether a library can be loaded into the nodes' processes, for faults of disks and clocks: not
-  /// into programs that don't call the system through libc.
+  /// Whether the fault library can be preloaded into the nodes for disk and clock faults. It does
+  /// not work for programs that make system calls without libc.
   var loadsLibraries: Bool { get }
 
-  /// Whether a file, by its path below a node's folder, holds what the system answers for when the
-  /// power goes.
+  /// Whether a file holds data that the system must preserve across a power loss. `file` is
+  /// relative to the node's data directory.
   func holdsData(_ file: String) -> Bool
 
-  /// What starts a node. It must listen on loopback only, and keep its files under
-  /// `layout.directory(of: node)`.
+  /// Returns the command that starts a node. The node must listen on loopback only and keep its
+  /// files under `layout.directory(of: node)`.
   func launch(_ node: Int, _ layout: Layout) -> Launch
 
-  /// Makes what clients need, once all nodes serve.
+  /// Creates anything that clients need, such as keyspaces. Called once all nodes are serving.
   func prepare() async throws
 
-  /// A client that reaches the nodes through the proxies. `number` counts from 0.
+  /// Creates a client that reaches the nodes through the proxies. `number` starts at 0.
   func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient
 
-  /// Where not, whom a nemesis calls the leader is drawn from its seed.
+  /// Whether the system has leaders. If not, a nemesis that targets the leader picks a random node.
   var hasLeaders: Bool { get }
 
-  /// The node that leads the group of the key, or the cluster; `nil` where nobody says so.
+  /// Returns the leader of the key's group or of the whole cluster, or `nil` if no leader is known.
   func leader(of key: String) async -> Int?
 
-  /// Asks every node directly, past the proxies; `nil`: all serve and know a leader. Else what is
-  /// not well, in a sentence.
+  /// Queries every node directly, bypassing the proxies. Returns `nil` if all nodes are serving and
+  /// know a leader, and a description of the problem otherwise.
   func trouble() async -> String?
 
-  /// What the nodes say of their inside, once all have healed and nothing is written any more:
-  /// equal copies, applied entries, at most one leader a term. Empty where the system has no such
-  /// window.
+  /// Checks the nodes' internal state after healing, when writes have stopped: for example equal
+  /// replicas, applied entries, and at most one leader per term. Empty if the system does not
+  /// expose such state.
   func inspect(_ layout: Layout) async -> [Inspection]
 
-  /// How a node that meets such a fault may end, and what it must say then.
+  /// Returns the exit codes and log messages with which a node may exit under this fault.
   func expectedEnds(under fault: EndingFault) -> [ExpectedEnd]
 
-  /// Whether a node that ended by itself, without a fault that explains it, has broken a promise by
-  /// that: it trapped, or refused data that are its own. Else the reason lies outside of it.
+  /// Whether an exit that no injected fault explains violates a guarantee, for example because the
+  /// node trapped or rejected its own data. Otherwise the cause is external to the system.
   func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool
 
-  /// `nil`: its members are fixed.
+  /// `nil` if the system does not support membership changes.
   var memberControl: (any MemberControl)? { get }
 
-  /// Lets go of connections of its own.
+  /// Closes the implementation's own connections.
   func close() async
 }
 
-/// A fault under which a node may end by itself.
+/// A fault in response to which a node is allowed to exit.
 package enum EndingFault: Hashable, Sendable, CaseIterable {
   case failedSync
   case fullDisk
@@ -82,11 +83,11 @@ extension SystemUnderTest {
   package func holdsData(_ file: String) -> Bool { true }
 }
 
-/// One finding about the inside.
+/// The result of one check of the system's internal state.
 package struct Inspection: Hashable, Sendable {
   package var name: String
   package var isGood: Bool
-  /// `nil` in `isGood` is not possible: where a check could not be made, this says so.
+  /// False if the check could not be performed. `isGood` alone cannot express that case.
   package var couldCheck: Bool
   package var text: String
 
@@ -98,11 +99,11 @@ package struct Inspection: Hashable, Sendable {
   }
 }
 
-/// A process to start.
+/// Describes a process to start.
 package struct Launch: Hashable, Sendable {
   /// The program and its arguments.
   package var command: [String]
-  /// Set beside the harness's own.
+  /// Variables that are added to the harness's own environment.
   package var environment: [String: String]
 
   package init(command: [String], environment: [String: String] = [:]) {
@@ -111,25 +112,25 @@ package struct Launch: Hashable, Sendable {
   }
 }
 
-/// Where things are: ports and folders. All addresses are on 127.0.0.1.
+/// The ports and directories of a test cluster. All addresses are on 127.0.0.1.
 package struct Layout: Sendable {
-  /// The run's folder.
+  /// The run's output directory.
   package var folder: String
-  /// Including those that join later.
+  /// Number of nodes, including those that join later.
   package var nodes: Int
-  /// By node: the port that the node itself listens on for clients (and, where the system has one
-  /// port for both, for nodes).
+  /// For each node, the port on which it listens for clients. Peers use it too if the system has a
+  /// single port.
   package var clientPorts: [UInt16]
-  /// By node: the port that it listens on for other nodes; equal to `clientPorts` where the system
-  /// has one port for both.
+  /// For each node, the port on which it listens for peers. Equal to `clientPorts` if the system
+  /// has a single port.
   package var peerPorts: [UInt16]
-  /// `links[a][b]`: the proxy through which node a + 1 reaches the peer port of node b + 1. Where
-  /// the system has no directed ports, the same for every a.
+  /// `links[a][b]` is the proxy port through which node a + 1 reaches the peer port of node b + 1.
+  /// It is the same for every a if the system has no directed ports.
   package var links: [[UInt16]]
-  /// By node: the proxy through which clients reach it.
+  /// For each node, the proxy port through which clients reach it.
   package var clientLinks: [UInt16]
-  /// `placeLinks[a][b]`: the proxy through which clients beside node a + 1 reach node b + 1. Empty
-  /// where there are no such clients.
+  /// `placeLinks[a][b]` is the proxy port through which clients placed at node a + 1 reach node b +
+  /// 1. Empty if no clients are placed at nodes.
   package var placeLinks: [[UInt16]] = []
 
   package init(
@@ -149,7 +150,7 @@ package struct Layout: Sendable {
   package func events(of node: Int) -> String { "\(folder)/node-\(node).events" }
 }
 
-/// A client of the system: one caller at a time, like a process of the history.
+/// A client of the system under test. It runs one call at a time, like a process in the history.
 package protocol SystemClient: Sendable {
   func perform(_ call: Call, timeout: Duration) async -> Answer
   func close() async

@@ -1,9 +1,11 @@
-/// Changes of several records that take effect as a whole, or not at all. Its id starts it once.
+/// A set of changes to several records that takes effect completely or not at all. A given `id`
+/// starts the workflow at most once.
 package struct Workflow: Hashable, Sendable {
   package enum Change: Hashable, Sendable {
-    /// To a counter, which must not fall below 0.
+    /// Adds to a counter, which must not fall below 0.
     case add(Int64)
-    /// Of a record that is not there; nobody sees it before the workflow has ended.
+    /// Creates a record that must not exist yet. The record is invisible until the workflow has
+    /// ended.
     case create(String)
   }
 
@@ -18,7 +20,7 @@ package struct Workflow: Hashable, Sendable {
   }
 
   package var id: String
-  /// From the last one on there is no way back.
+  /// Once the last step has taken effect, the workflow can no longer be compensated.
   package var steps: [Step]
 
   package init(id: String, steps: [Step]) {
@@ -27,11 +29,11 @@ package struct Workflow: Hashable, Sendable {
   }
 }
 
-/// How a workflow has ended.
+/// The final result of a workflow.
 package enum WorkflowEnd: String, Sendable {
   case completed
-  /// Nothing of it is left.
+  /// The workflow was compensated, and none of its changes remain.
   case undone
-  /// Neither: a person would have to decide.
+  /// The workflow was neither completed nor compensated and needs an operator.
   case stuck
 }

@@ -2,7 +2,7 @@ internal import Glibc
 internal import KVBase
 internal import KVLoop
 
-/// How a process ended.
+/// The exit code of a process, or the signal that terminated it.
 package enum ExitStatus: Hashable, Sendable, CustomStringConvertible {
   case code(Int32)
   case signal(Int32)
@@ -14,7 +14,7 @@ package enum ExitStatus: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Whether the program found itself broken, or the system found it so.
+  /// Whether the process crashed, for example on a failed assertion or an invalid memory access.
   package var isTrap: Bool {
     switch self {
     case .code: false
@@ -23,14 +23,14 @@ package enum ExitStatus: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// A process that this one started, in a group of its own.
+/// A child process that runs in its own process group.
 final class ChildProcess: Sendable {
   let pid: pid_t
   private let ended = Locked<ExitStatus?>(nil)
 
   init(pid: pid_t) { self.pid = pid }
 
-  /// How it ended; `nil` while it runs.
+  /// Returns the exit status, or `nil` if the process is still running.
   func poll() -> ExitStatus? {
     ended.withLock { ended in
       if let ended { return ended }
@@ -47,22 +47,23 @@ final class ChildProcess: Sendable {
 
   var isRunning: Bool { poll() == nil }
 
-  /// Sent only while its number can't be another process's.
+  /// Sends a signal unless the process has been reaped, because its PID may since have been reused.
   func send(_ signal: Int32) {
     ended.withLock { ended in
       if ended == nil { _ = kill(pid, signal) }
     }
   }
 
-  /// What the system says it does: `R`, `S`, `T` (stopped), `Z`, …; `nil` where it is gone.
+  /// The process state from `/proc`, such as `R`, `S`, `T` (stopped) or `Z`. `nil` if the process
+  /// no longer exists.
   var state: Character? {
     let text = Scratch.read("/proc/\(pid)/stat")
-    // The program's name stands before it in brackets, and may hold anything.
+    // Search from the end, because the program name in parentheses may contain any character.
     guard let bracket = text.lastIndex(of: ")") else { return nil }
     return text[bracket...].dropFirst(2).first
   }
 
-  /// How it ended; `nil` where it has not within that time.
+  /// Returns the exit status, or `nil` if the process does not exit within `timeout`.
   func waitForEnd(within timeout: Duration) async -> ExitStatus? {
     let deadline = ContinuousClock.now + timeout
     while true {
@@ -72,20 +73,20 @@ final class ChildProcess: Sendable {
     }
   }
 
-  /// Ends it whatever it does.
+  /// Kills the process with SIGKILL and waits for it to exit.
   func end() async {
     send(SIGKILL)
     _ = await waitForEnd(within: HarnessLimits.processEnd)
   }
 }
 
-/// Why a process could not be started.
+/// An error in starting a process.
 struct SpawnError: Error, CustomStringConvertible {
   var description: String
 }
 
-/// Starts processes on a thread that lives as long as this process: the system ends them with the
-/// thread that started them, so none survives where this process is killed.
+/// Starts child processes from a thread that lives as long as the harness. The kernel kills each
+/// child when its parent thread exits, so no child survives if the harness is killed.
 final class Spawner: Sendable {
   private let loop: EventLoop
   private static let tiePath = "/usr/bin/setpriv"
@@ -96,15 +97,15 @@ final class Spawner: Sendable {
   }
 
   /// - Parameters:
-  ///   - environment: set for this process alone, beside what this one has.
-  ///   - output: a file that gets standard output and error, at its end.
+  ///   - environment: Variables for the child only, in addition to the harness's environment.
+  ///   - output: File to which standard output and standard error are appended.
   func start(
     _ command: [String], environment: [String: String] = [:], output: String
   ) async throws(SpawnError) -> ChildProcess {
     var tied =
       unsafe access(Self.tiePath, X_OK) == 0 ? [Self.tiePath, "--pdeathsig", "KILL", "--"] : []
     if !environment.isEmpty {
-      // Not given to the programs that only start this one: a library to be loaded is for it alone.
+      // Set the variables through `env`, so that the wrapper programs do not preload the library.
       tied += ["/usr/bin/env"] + environment.sorted { $0.key < $1.key }.map { "\($0)=\($1)" }
     }
     let whole = tied + command
@@ -159,7 +160,7 @@ final class Spawner: Sendable {
   }
 }
 
-/// The processes that run, where a signal handler finds them.
+/// The PIDs of the running child processes, stored so that a signal handler can read them.
 enum ChildTable {
   private static let slots = 64
   nonisolated(unsafe) private static let pids: UnsafeMutablePointer<pid_t> = {
@@ -169,9 +170,10 @@ enum ChildTable {
   }()
   private static let lock = Locked(0)
 
-  /// Ends what was started when this process exits or is told to.
+  /// Installs handlers that kill all children when the harness exits or receives a termination
+  /// signal.
   static func install() {
-    // Made before a handler could need it.
+    // Force the lazy initialization now, before a signal handler needs the table.
     unsafe _ = pids
     atexit { ChildTable.endAll() }
     for number in [SIGINT, SIGTERM, SIGHUP] {
@@ -197,7 +199,7 @@ enum ChildTable {
     }
   }
 
-  /// Calls nothing but what a signal handler may.
+  /// Kills the process groups of all children. Uses only async-signal-safe calls.
   static func endAll() {
     for slot in 0..<slots where unsafe pids[slot] > 0 { _ = unsafe kill(-pids[slot], SIGKILL) }
   }

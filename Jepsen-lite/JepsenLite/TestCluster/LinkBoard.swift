@@ -13,7 +13,7 @@ struct Link: Hashable, Sendable {
 
   init(_ link: NodeLink) { self.init(from: .node(link.from), to: .node(link.to)) }
 
-  /// Between clients and one node, both ways.
+  /// Returns the links between the clients and one node, in both directions.
   static func clients(_ node: Int) -> [Link] {
     [Link(from: .clients, to: .node(node)), Link(from: .node(node), to: .clients)]
   }
@@ -30,8 +30,9 @@ struct Link: Hashable, Sendable {
 }
 
 extension LinkRule {
-  /// What holds for clients beside a node where this holds for the node. Only nodes bear frames
-  /// that come twice, or in another order.
+  /// The variant of this rule for clients placed at the affected node. Frames are not duplicated,
+  /// reordered or corrupted for such clients, because only nodes tolerate duplicated and reordered
+  /// frames.
   var ofClients: LinkRule {
     var rule = self
     rule.duplicatePerThousand = 0
@@ -40,7 +41,8 @@ extension LinkRule {
     return rule
   }
 
-  /// What holds where several faults hit one link: the worse of each.
+  /// Combines the rules of two faults on the same link, taking the more severe value of each
+  /// setting.
   func and(_ other: LinkRule) -> LinkRule {
     var both = self
     both.isCut = isCut || other.isCut
@@ -58,7 +60,8 @@ extension LinkRule {
   }
 }
 
-/// The rules of all links. Each fault lays its own on top, and takes only its own away.
+/// The fault rules of all links. Each fault adds its own layer of rules and later removes only that
+/// layer, so faults can overlap.
 final class LinkBoard: Sendable {
   private struct Layer {
     var token: Int
@@ -82,7 +85,7 @@ final class LinkBoard: Sendable {
     self.count = count
   }
 
-  /// - Returns: what to give to `lift`.
+  /// Adds a layer of rules. Returns a token for replacing or removing the layer.
   func lay(_ rules: [Link: LinkRule]) -> Int {
     state.withLock { state in
       let token = state.nextToken
@@ -93,7 +96,7 @@ final class LinkBoard: Sendable {
     }
   }
 
-  /// Other rules in the place of those laid before.
+  /// Replaces the rules of an existing layer.
   func replace(_ token: Int, with rules: [Link: LinkRule]) {
     state.withLock { state in
       guard let at = state.layers.firstIndex(where: { $0.token == token }) else { return }

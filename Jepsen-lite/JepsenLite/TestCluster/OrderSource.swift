@@ -2,14 +2,14 @@ internal import Glibc
 internal import KVBase
 internal import KVLoop
 
-/// Lines that are typed, or written into a pipe.
+/// Reads command lines for `jepsen-lite stage` from standard input and from a named pipe.
 final class OrderSource: Sendable {
   private let lines = Locked([String]())
   private let path: String
   private let pipe: Int32
 
-  /// Somebody reads what is written into it. One that has been killed has left a pipe without a
-  /// reader, which is removed.
+  /// Whether a process is reading from the pipe. Removes a stale pipe that a killed process left
+  /// behind.
   static func isServed(pipe path: String) -> Bool {
     let descriptor = unsafe open(path, O_WRONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else {
@@ -23,7 +23,8 @@ final class OrderSource: Sendable {
   init(pipe path: String) throws {
     self.path = path
     Scratch.remove(path)
-    // Held open for writing, too: else it would end with its first writer.
+    // Create the pipe and open it for writing too. Otherwise reads would reach end-of-file when the
+    // first writer closes it.
     guard unsafe mkfifo(path, 0o600) == 0 else {
       throw StageFailure("the pipe \(path) can't be made")
     }
@@ -31,7 +32,7 @@ final class OrderSource: Sendable {
     guard pipe >= 0 else { throw StageFailure("the pipe \(path) can't be opened") }
     for descriptor in [STDIN_FILENO, pipe] {
       let lines = lines
-      // It ends with the process, or with its input.
+      // The thread runs until its input ends or the process exits.
       _ = NamedThread(name: "orders") { Self.read(descriptor, into: lines) }
     }
   }

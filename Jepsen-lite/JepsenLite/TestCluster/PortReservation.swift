@@ -1,11 +1,11 @@
 internal import Glibc
 
-/// A port of this machine that nobody else gets while this is held, though a node may listen on it,
-/// end, and listen again.
+/// Reserves a loopback port for a node, even while the node is down between restarts.
 ///
-/// It lies below the range from which the system gives ports to outgoing connections: else one of
-/// those could have it while its node is down. A socket that is bound and doesn't listen keeps
-/// others from choosing it, and not a node that listens with `SO_REUSEADDR`, as servers do.
+/// The port is below the ephemeral range, so that no outgoing connection can take it while the node
+/// is down. The reservation is a socket that is bound but does not listen. It stops other processes
+/// from choosing the port, but a node can still listen on the port with `SO_REUSEADDR`, as servers
+/// normally do.
 struct PortReservation: ~Copyable, Sendable {
   let port: UInt16
   private let descriptor: Int32
@@ -19,7 +19,8 @@ struct PortReservation: ~Copyable, Sendable {
 
   private static let lowest: UInt16 = 10_000
 
-  /// The first free port from a place that differs from process to process; `nil` where none is.
+  /// Reserves the first free port, starting the search at an offset derived from the PID. Returns
+  /// `nil` if no port is free.
   static func make() -> PortReservation? {
     let (low, high) = (Int(lowest), Int(max(firstEphemeral(), lowest + 1000)))
     let first = Int(UInt32(bitPattern: getpid()) &* 2_654_435_761 >> 8)
@@ -33,7 +34,7 @@ struct PortReservation: ~Copyable, Sendable {
   private static func reserve(_ port: UInt16) -> PortReservation? {
     let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard made >= 0 else { return nil }
-    // Bound without the option, so that a port that is used in any way is passed over.
+    // Bind before setting SO_REUSEADDR, so that the bind fails if the port is in use in any way.
     let status = unsafe LoopbackAddress.with(port: port) { unsafe bind(made, $0, $1) }
     var yes: Int32 = 1
     let set = unsafe setsockopt(
@@ -45,14 +46,14 @@ struct PortReservation: ~Copyable, Sendable {
     return PortReservation(port: port, descriptor: made)
   }
 
-  /// Where the range of outgoing connections begins.
+  /// Returns the first port of the ephemeral range, which the kernel uses for outgoing connections.
   private static func firstEphemeral() -> UInt16 {
     let text = Scratch.read("/proc/sys/net/ipv4/ip_local_port_range")
     return text.split(whereSeparator: \.isWhitespace).first.flatMap { UInt16($0) } ?? 32_768
   }
 }
 
-/// Held together. A class, since an array can't hold what is not copied.
+/// Wraps a `PortReservation` in a class, because an array cannot hold noncopyable values.
 final class HeldPort: Sendable {
   private let reservation: PortReservation
   var port: UInt16 { reservation.port }

@@ -2,9 +2,10 @@ internal import JepsenFaults
 internal import JepsenHistory
 
 extension Stage {
-  /// Ends whatever still disturbs the cluster, starts what is down, and waits until all is well.
+  /// Ends all remaining faults, restarts the nodes that are down, and waits until the cluster is
+  /// healthy.
   ///
-  /// - Returns: `heals`: passed, or invalid with what was wrong.
+  /// - Returns: The `heals` verdict: passed, or invalid with a description of the problem.
   func heal() async -> Verdict {
     board.liftAll()
     for node in nodes {

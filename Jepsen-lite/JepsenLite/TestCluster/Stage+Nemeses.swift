@@ -3,9 +3,10 @@ internal import JepsenHistory
 internal import KVBase
 
 extension Stage {
-  /// How long a run waits after a fault until the cluster has recovered, before it goes on anyway.
+  /// Maximum time that a run waits for the cluster to recover from a fault before it continues
+  /// anyway.
   static let recoveryTimeout: Duration = .seconds(30)
-  /// The least calm between a recovery and the next fault.
+  /// Minimum fault-free time between a recovery and the next fault.
   static let leastCalmNanoseconds: UInt64 = 1_000_000_000
 
   var abilities: StageAbilities {
@@ -13,8 +14,8 @@ extension Stage {
       nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary)
   }
 
-  /// Carries out given faults, each at its time whatever became of those before it. Only a
-  /// change of members waits for the change before it.
+  /// Injects scheduled faults, each at its own time and regardless of the earlier faults' results.
+  /// Only a membership change waits for the previous membership change.
   func carryOut(
     _ faults: [ScheduledFault], clock: RunClock, hotKey: String
   ) async -> [FaultRecord] {
@@ -33,8 +34,8 @@ extension Stage {
     return done.sorted { $0.startNanoseconds < $1.startNanoseconds }
   }
 
-  /// Carries out the faults of a schedule while the load runs, one round after the other, and
-  /// writes each to `faults.jsonl`. The caller has asked the catalog whether the names can be used.
+  /// Generates a schedule from the nemeses and injects it round by round while the load runs. Logs
+  /// each fault to `faults.jsonl`. The caller must have validated `names` with `NemesisCatalog`.
   func runNemeses(
     _ names: [String], groups: [[Int]]? = nil, seconds: Double, seed: UInt64, clock: RunClock,
     hotKey: String
@@ -50,7 +51,7 @@ extension Stage {
       let planned = UInt64(round.startMilliseconds) * 1_000_000
       let start = max(planned, notBefore)
       let length = UInt64(round.endMilliseconds - round.startMilliseconds) * 1_000_000
-      // Recoveries took so long that there is no time left for this one.
+      // Stop if slow recoveries have delayed this round so much that it no longer fits in the run.
       if start > planned, start + length + 2_000_000_000 > end { break }
       let lead = round.plans.map(\.action.preparationMilliseconds).max() ?? 0
       guard await clock.wait(until: start - min(start, UInt64(lead) * 1_000_000)) else { break }
@@ -68,6 +69,7 @@ extension Stage {
     return records
   }
 
+  /// Injects the faults of one round concurrently. The first one starts at `start`.
   func carryOut(
     _ round: FaultRound, startingAt start: UInt64, _ clock: RunClock
   ) async -> [FaultRecord] {
@@ -76,7 +78,7 @@ extension Stage {
         let offset = UInt64(plan.startMilliseconds - round.startMilliseconds) * 1_000_000
         group.addTask {
           let lead = UInt64(plan.action.preparationMilliseconds) * 1_000_000
-          // Told to end: what has not begun is left out.
+          // If the run is cancelled, skip the faults that have not started.
           guard await clock.wait(until: start + offset - min(start + offset, lead)) else {
             return (at, nil)
           }
@@ -97,7 +99,7 @@ extension Stage {
 }
 
 extension RunClock {
-  /// - Returns: false where the task was cancelled meanwhile.
+  /// Sleeps until `instant`. Returns false if the task was cancelled.
   func wait(until instant: UInt64) async -> Bool {
     while true {
       let now = now
@@ -112,7 +114,7 @@ extension RunClock {
 }
 
 extension FaultRecord {
-  /// One line of the fault log.
+  /// This record as a line of `faults.jsonl`.
   var jsonLine: String {
     "{\"nemesis\":\(JSON.quoted(nemesis)),\"what\":\(JSON.quoted(what)),\"nodes\":["
       + nodes.map(String.init).joined(separator: ",")

@@ -4,16 +4,19 @@ internal import JepsenHistory
 internal import JepsenNetwork
 internal import KVBase
 
-/// Why the stage could not be set.
+/// An error in setting up or operating the test cluster.
 struct StageFailure: Error, CustomStringConvertible {
   var description: String
   init(_ description: String) { self.description = description }
 }
 
-/// A cluster on this machine and all that can be done to it: processes, proxies on every directed
-/// link, files and clocks.
+/// A test cluster on this machine. It owns the node processes, a proxy on every directed link, and
+/// the handles for disk and clock faults.
+///
+/// `prepare` allocates the ports and proxies, and `start` launches the nodes. A run then injects
+/// faults, calls `heal` before its final reads, and finally calls `shutDown`.
 final class Stage: Sendable {
-  /// How long a healed cluster may take until all nodes serve.
+  /// Time limit for all nodes to serve requests after startup or healing.
   static let healthTimeout: Duration = .seconds(60)
 
   let layout: Layout
@@ -25,11 +28,11 @@ final class Stage: Sendable {
   private let spawner: Spawner
   private let cast = Locked(Cast())
 
-  /// What is known from `start` and `runNemeses` on.
+  /// State that is set by `start` and `startMonitor`.
   private struct Cast: Sendable {
     var system: (any SystemUnderTest)?
     var watch: Watch?
-    /// Whose group's leader is meant by "the leader".
+    /// "The leader" in a fault means the leader of this key's group.
     var hotKey = ""
   }
 
@@ -56,8 +59,9 @@ final class Stage: Sendable {
       count: { network.counters(from: $0.from, to: $0.to) })
   }
 
-  /// Ports, proxies and folders; no process yet. `hasPlaces`: there are clients beside nodes, whom
-  /// a partition cuts off as it does their node.
+  /// Creates the directories, ports and proxies, but starts no process. If `hasPlaces` is true,
+  /// also creates proxies for clients placed at nodes. A network partition cuts such clients off
+  /// together with their node.
   static func prepare(
     folder: String, system count: Int, hasDirectedPorts: Bool, hasFramedLinks: Bool,
     hasSeparatePeerPorts: Bool, usesFaultLibrary: Bool, hasPlaces: Bool = false
@@ -131,8 +135,9 @@ final class Stage: Sendable {
 
   var system: (any SystemUnderTest)? { cast.withLock { $0.system } }
 
-  /// Whether some of these files, by their paths below a node's folder, hold what the system
-  /// answers for. A power loss that lost a text log or a cache proves nothing.
+  /// Whether any of these files holds data that the system must preserve. Paths are relative to a
+  /// node's data directory. A power loss that affects only a text log or a cache does not count as
+  /// effective.
   func holdsServedData(_ files: [String]) -> Bool {
     files.contains { file in system.map { $0.holdsData(file) } ?? true }
   }
@@ -143,12 +148,13 @@ final class Stage: Sendable {
 
   func node(_ number: Int) -> StageNode { nodes[number - 1] }
 
-  /// The numbers of the nodes that are part of the cluster now.
+  /// The numbers of the nodes that are currently cluster members.
   var present: [Int] { nodes.filter(\.isPresent).map(\.number) }
 
-  // MARK: The cluster's life
+  // MARK: Lifecycle
 
-  /// The nodes that form the cluster, until all serve. The others are absent until they join.
+  /// Starts the initial nodes and waits until all of them serve requests. The other nodes stay
+  /// absent until they join.
   func start(_ system: any SystemUnderTest) async throws {
     cast.withLock { $0.system = system }
     for node in nodes { node.isPresent = node.number <= system.nodes }
@@ -169,7 +175,7 @@ final class Stage: Sendable {
     }
   }
 
-  /// Starts a node's process; nothing where it runs or is absent.
+  /// Starts a node's process, unless the node is already running or is not a member.
   func launch(_ node: StageNode) async throws {
     guard let system else { return }
     try await node.startOnce {
@@ -183,7 +189,7 @@ final class Stage: Sendable {
     }
   }
 
-  /// Ends all processes and proxies. What `nodeStates` and `unexpectedEnds` say stays.
+  /// Stops all processes and proxies. `nodeStates` and `unexpectedExits` remain available.
   func end() async {
     await cast.withLock { $0.watch }?.stop()
     for node in nodes {
@@ -193,7 +199,7 @@ final class Stage: Sendable {
     network.close()
   }
 
-  /// Ends everything once `body` has, whatever came of it.
+  /// Runs `body` and then shuts the cluster down, even if `body` throws.
   func endAfter<Value>(_ body: () async throws -> Value) async throws -> Value {
     Interrupt.install()
     do {
@@ -206,19 +212,20 @@ final class Stage: Sendable {
     }
   }
 
-  // MARK: What was seen
+  // MARK: Observations
 
-  /// From the beginning of `runNemeses` to now, or to `end`.
+  /// Each node's states, from the start of monitoring until now or until `shutDown`.
   var nodeStates: [NodeState] { cast.withLock { $0.watch }?.states ?? [] }
 
-  /// Nodes that ended without a fault that explains it, or went on where they must not.
+  /// Returns the findings about nodes that exited without a fault to explain it, or that kept
+  /// running when they had to exit.
   func unexpectedEnds() -> [NodeFinding] {
     for node in nodes { node.notice() }
     return nodes.flatMap(\.findings)
   }
 
-  /// Asks the system now who leads the group of the hot key; `nil` where nobody says so, or whoever
-  /// is named does not run.
+  /// Asks the system for the leader of the hot key's group. Returns `nil` if no leader is known or
+  /// the reported leader is not running.
   func askForLeader() async -> (leader: Int, key: String)? {
     let key = cast.withLock { $0.hotKey }
     guard let leader = await system?.leader(of: key), node(leader).isRunning else { return nil }
@@ -237,7 +244,8 @@ final class Stage: Sendable {
 
   // MARK: Health
 
-  /// What is not well: a process that should run and does not, or what the system says.
+  /// Describes a member that is down or paused, or a problem that the system reports. Returns `nil`
+  /// if the cluster is healthy.
   func trouble() async -> String? {
     for node in nodes { node.notice() }
     if let down = nodes.first(where: { $0.isPresent && !$0.isRunning }) {
@@ -249,9 +257,9 @@ final class Stage: Sendable {
     return await system?.trouble()
   }
 
-  /// Waits until all is well.
+  /// Waits until the cluster is healthy or the timeout expires.
   ///
-  /// - Returns: how long that took, and what was wrong last.
+  /// - Returns: The elapsed time and, if the cluster is still unhealthy, the last problem.
   func waitUntilHealthy(within timeout: Duration) async -> (seconds: Double, trouble: String?) {
     let began = ContinuousClock.now
     var trouble = await trouble()

@@ -1,4 +1,4 @@
-/// `jepsen-lite stage`: a cluster that is broken by hand.
+/// `jepsen-lite stage`: runs a local cluster into which the user injects faults interactively.
 package enum StageCommand {
   private static let help = """
     usage: jepsen-lite stage [--nodes N] [--out DIR] [--bin DIR]
@@ -29,7 +29,7 @@ package enum StageCommand {
       var settings = KVSystem.Settings()
       settings.bin = request.bin
       let system = try KVSystem(nodes: request.nodes, settings: settings)
-      // What a run has left is not lost for a stage.
+      // Overwrite only the output of an earlier `stage`, never the results of a run.
       let earlier = Scratch.read("\(request.out)/\(StoredRun.file)")
       guard !OrderSource.isServed(pipe: "\(request.out)/orders") else {
         throw SystemProblem(

@@ -3,7 +3,7 @@ internal import JepsenNetwork
 internal import KVBase
 internal import KVWire
 
-/// Does what is ordered.
+/// Executes the interactive commands of `jepsen-lite stage`.
 struct StageHand {
   let stage: Stage
   let system: KVSystem
@@ -14,7 +14,8 @@ struct StageHand {
     self.system = system
   }
 
-  /// A command for each node: kvctl that reaches what the node reaches.
+  /// Writes one script per node. Each runs kvctl through proxies that reach only the nodes that
+  /// this node can reach.
   func makeCommands(in folder: RunFolder, bin: String) throws {
     for node in 1...system.nodes {
       let endpoints = stage.layout.placeLinks[node - 1].enumerated().map {
@@ -33,7 +34,7 @@ struct StageHand {
     }
   }
 
-  /// Returns when it is told to quit.
+  /// Reads and executes commands until `quit` or an interrupt.
   mutating func obey(_ orders: OrderSource) async {
     let isTyped = isatty(STDIN_FILENO) == 1
     if isTyped { prompt() }
@@ -60,7 +61,7 @@ struct StageHand {
 
   private func say(_ text: String) { SimulationCommand.show(text) }
 
-  /// What was done, in a sentence.
+  /// Executes a command and returns a description of the result.
   private mutating func carryOut(_ order: StageOrder) async -> String {
     switch order {
     case .cut(let partition):
@@ -111,7 +112,8 @@ struct StageHand {
     }
   }
 
-  /// Milliseconds; `nil`: none.
+  /// Returns the longest delay on a node's outgoing links in milliseconds, or `nil` if there is
+  /// none.
   private func delay(from node: Int) -> UInt64? {
     let links = NodeLink.all(system.nodes).filter { $0.from == node }
     let delay = links.map { stage.board.rule(Link($0)).delayNanoseconds }.max() ?? 0

@@ -3,19 +3,19 @@ internal import JepsenFaults
 internal import JepsenHistory
 internal import KVBase
 
-/// Something that a node did, and must not do.
+/// Unexpected behavior of a node, such as an unexplained exit.
 struct NodeFinding: Hashable, Sendable {
   var text: String
-  /// Whether the system has broken a promise by it. Else the run is no test of what was to be
-  /// tested, for a reason that may lie outside the system.
+  /// True if the behavior violates a guarantee of the system. Otherwise the cause may be external,
+  /// and the run is only invalid.
   var isViolation: Bool
 }
 
-/// How a node may end by itself under a fault: with this exit code, saying this. A row of the fault
-/// names each; any other end is a finding.
+/// An exit code and log message with which a node is allowed to exit under a fault. Each fault
+/// lists its allowed exits. Any other exit is a `NodeFinding`.
 package struct ExpectedEnd: Hashable, Sendable {
   package var code: Int32
-  /// Part of what it says last; empty: whatever that is.
+  /// Text that the end of the node's log must contain. An empty string matches any log.
   package var message: String
 
   package init(code: Int32, message: String) {
@@ -28,29 +28,31 @@ package struct ExpectedEnd: Hashable, Sendable {
   }
 }
 
-/// One node of the stage: its process, and what the harness does to it on purpose.
+/// One node of the test cluster. Tracks the node's process and distinguishes exits that the harness
+/// caused or expects from unexpected exits.
 final class StageNode: Sendable {
   let number: Int
   let log: String
-  /// Of its disk and its clocks; `nil` where it runs without the fault library.
+  /// Controls disk and clock faults. `nil` if the node runs without the fault library.
   let faults: FaultHandle?
 
   private struct State {
     var process: ChildProcess?
     var system: (any SystemUnderTest)?
-    /// Where in its log what this process says begins.
+    /// Offset in the log file at which the current process's output starts.
     var saysFrom = 0
-    /// Why the process may end by itself just now, and how.
+    /// The active fault that allows the process to exit on its own, and the allowed exits.
     var excuse: (why: String, ends: [ExpectedEnd])?
-    /// The harness ends it, or has.
+    /// Whether the harness is terminating the process or has terminated it.
     var isEnding = false
     var isPaused = false
-    /// How it ended while it was excused.
+    /// The exit status, if the process exited in a way that the active fault allows.
     var excusedEnd: ExitStatus?
     var findings: [NodeFinding] = []
     var isPresent = true
     var isStarting = false
-    /// How it may end because it joins or leaves, whatever fault it is under.
+    /// Exits that are allowed because the node is joining or leaving, regardless of any active
+    /// fault.
     var memberEnds: [ExpectedEnd] = []
     var hasMetMemberEnd = false
   }
@@ -76,25 +78,26 @@ final class StageNode: Sendable {
   var findings: [NodeFinding] { state.withLock { $0.findings } }
   var excusedEnd: ExitStatus? { state.withLock { $0.excusedEnd } }
 
-  /// It is part of the cluster. An absent node is not started, and no fault is done to it.
+  /// Whether the node is a cluster member. An absent node is neither started nor targeted by
+  /// faults.
   var isPresent: Bool {
     get { state.withLock { $0.isPresent } }
     set { state.withLock { $0.isPresent = newValue } }
   }
 
-  /// While it joins or leaves it may end in these ways.
+  /// Sets the exits that are allowed while the node joins or leaves.
   func allow(memberEnds ends: [ExpectedEnd]) {
     notice()
     state.withLock { $0.memberEnds = ends }
   }
 
-  /// Its last process ended in a way that `allow(memberEnds:)` named.
+  /// Whether the node's last process exited in a way that was passed to `allow(membershipExits:)`.
   var hasMetMemberEnd: Bool {
     notice()
     return state.withLock { $0.hasMetMemberEnd }
   }
 
-  /// Runs `start` unless the node is absent, runs, or is being started by another task.
+  /// Runs `start` unless the node is absent, already running, or being started by another task.
   func startOnce(_ start: () async throws -> Void) async rethrows {
     notice()
     let mayStart = state.withLock { state in
@@ -109,14 +112,14 @@ final class StageNode: Sendable {
     try await start()
   }
 
-  /// The last lines of what it said, for a sentence.
+  /// The last line of the node's log, truncated for use in a message.
   var lastWords: String {
     let lines = Scratch.read(log, from: max(0, Scratch.size(log) - 4096)).split(separator: "\n")
     guard let last = lines.last else { return "nothing" }
     return last.count > 300 ? String(last.prefix(300)) + "…" : String(last)
   }
 
-  /// - Parameter size: that of its log before it was started.
+  /// Records that a new process has started. `size` is the size of the log file before the start.
   func began(
     _ process: ChildProcess, of system: (any SystemUnderTest)?, sayingFrom size: Int
   ) {
@@ -131,18 +134,19 @@ final class StageNode: Sendable {
     }
   }
 
-  /// From now on it may end by itself in one of these ways, and that is no finding.
+  /// Allows the node to exit on its own in the given ways, without causing a finding.
   func excuse(_ why: String, expecting ends: [ExpectedEnd]) {
     state.withLock { $0.excuse = (why, ends) }
   }
 
-  /// An end that came while the excuse held is still excused.
+  /// Stops allowing exits. An exit that has already happened is still treated as allowed.
   func endExcuse() {
     notice()
     state.withLock { $0.excuse = nil }
   }
 
-  /// Records that its process ended by itself, where it did and should not have.
+  /// Checks whether the process has exited on its own, and records a finding if the exit was not
+  /// allowed.
   func notice() {
     let hasEnded = state.withLock { state in
       !state.isEnding && state.process.map { !$0.isRunning } ?? false
@@ -180,7 +184,8 @@ final class StageNode: Sendable {
 
   func find(_ finding: NodeFinding) { state.withLock { $0.findings.append(finding) } }
 
-  /// Tells it to end, so that it is no finding, and waits.
+  /// Sends `signal` and waits for the exit, which does not count as a finding. Sends SIGKILL after
+  /// `timeout`.
   func end(by signal: Int32, within timeout: Duration = HarnessLimits.processEnd) async
     -> ExitStatus?
   {
@@ -218,7 +223,7 @@ final class StageNode: Sendable {
     }
   }
 
-  /// What the system says of its process: see `ChildProcess.state`.
+  /// The kernel's state of the process. See `ChildProcess.state`.
   var processState: Character? { process?.state }
 
   func condition(leader: Int?) -> NodeState.Condition {

@@ -1,7 +1,7 @@
-/// What is typed at a stage.
+/// An interactive command of `jepsen-lite stage`.
 enum StageOrder: Hashable {
   case cut(Partition)
-  /// All links, or those of one node, by so many milliseconds.
+  /// Delays the outgoing traffic of one node, or of all nodes if `node` is `nil`.
   case slow(node: Int?, milliseconds: Int)
   case heal
   case kill([Int])
@@ -13,7 +13,7 @@ enum StageOrder: Hashable {
   case help
   case quit
 
-  /// A line an order.
+  /// Help text with one line per command.
   static let overview = """
     cut n3             n3, and clients beside it, reach no other node
     cut n1 n2          n1 and n2 do not reach each other
@@ -27,7 +27,7 @@ enum StageOrder: Hashable {
     quit               ends the nodes; their data stays
     """
 
-  /// `nil`: an empty line.
+  /// Parses a command. Returns `nil` for an empty line.
   init?(_ line: String, nodes: Int) throws(FaultSchedule.Problem) {
     var words = ScheduleWords(line.prefix { $0 != "#" })
     if words.isEmpty { return nil }
@@ -62,7 +62,7 @@ enum StageOrder: Hashable {
     return nodes
   }
 
-  /// `n3`, `n1 n2`, `n1->n2` or `n1,n2/n3`.
+  /// Parses a network partition of the form `n3`, `n1 n2`, `n1->n2` or `n1,n2/n3`.
   private static func partition(
     _ words: inout ScheduleWords
   ) throws(FaultSchedule.Problem) -> Partition {

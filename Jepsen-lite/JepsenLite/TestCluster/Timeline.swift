@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// What state each node was in when, from samples.
+/// Builds each node's history of states from periodic samples.
 struct Timeline: Sendable {
   private var current: [NodeState?]
   private var closed: [NodeState] = []
@@ -20,7 +20,7 @@ struct Timeline: Sendable {
       node: node, condition: condition, startNanoseconds: now, endNanoseconds: now)
   }
 
-  /// By node, then by time.
+  /// All state intervals, sorted by node and then by time.
   var states: [NodeState] {
     (closed + current.compactMap(\.self)).sorted {
       ($0.node, $0.startNanoseconds) < ($1.node, $1.startNanoseconds)

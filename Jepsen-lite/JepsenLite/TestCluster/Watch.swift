@@ -1,7 +1,8 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Looks at every node again and again: what state it is in, who leads, whether it ended by itself.
+/// Periodically samples each node's state, queries the current leader, and detects unexpected
+/// exits.
 final class Watch: Sendable {
   private struct State {
     var timeline: Timeline
@@ -10,7 +11,7 @@ final class Watch: Sendable {
     var isOver = false
   }
 
-  /// A leader that nobody confirmed for so long is not known.
+  /// The leader counts as unknown if it has not been confirmed for this long.
   private static let memoryNanoseconds: UInt64 = 1_500_000_000
 
   private let nodes: [StageNode]
@@ -59,7 +60,7 @@ final class Watch: Sendable {
     }
   }
 
-  /// `nil` where nobody has said so of late.
+  /// The last reported leader, or `nil` if none has been reported recently.
   var leader: Int? {
     let now = clock.now
     return state.withLock { state in

@@ -1,8 +1,9 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Banks of accounts whose sum never changes. A bank is one record, `a0=10,a1=7,…`; a transfer
-/// reads it and replaces it at the version it read.
+/// Transfers money between the accounts of a bank, whose total must never change. Each bank is a
+/// single record of the form `a0=10,a1=7,…`. A transfer reads the record and replaces it only if
+/// the version is unchanged.
 struct BankWorkload: Workload {
   static let accounts = 5
   static let opening: Int64 = 100
@@ -58,7 +59,7 @@ struct BankWorkload: Workload {
     }
   }
 
-  // MARK: The record
+  // MARK: Record encoding
 
   private static func encode(_ balances: [(name: String, balance: Int64)]) -> String {
     balances.map { "\($0.name)=\($0.balance)" }.joined(separator: ",")

@@ -1,16 +1,17 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// One client of the load: makes calls, and writes down what came of them.
+/// One client of a workload. It issues calls and records their results in the history.
 ///
-/// One task at a time uses it.
+/// Only one task may use a caller at a time.
 final class Caller {
   private static let tries = 5
 
   private let client: any SystemClient
   private let recorder: Recorder
   let timeout: Duration
-  /// How many clients there are: the distance from one process number of a client to its next.
+  /// The total number of clients. A client's process number increases by this step, so that the
+  /// numbers stay unique.
   private let clients: Int
   private(set) var process: Int
   private var values = 0
@@ -28,18 +29,19 @@ final class Caller {
     process = number
   }
 
-  /// A text that nobody else writes.
+  /// Returns a value that is unique across all clients.
   func uniqueText() -> String {
     values += 1
     return "\(process).\(values)"
   }
 
-  /// One that this client gave so many before the last; perhaps of an earlier process.
+  /// Returns the unique value generated `count` values before the last one. It uses the current
+  /// process number, although that value may have been generated under an earlier number.
   func textBefore(_ count: UInt64) -> String { "\(process).\(max(0, values - Int(count)))" }
 
   // MARK: Operations
 
-  /// An operation that begins now.
+  /// Creates an operation that starts now.
   func begin(
     _ kind: HistoryOperation.Kind, _ key: String, value: HistoryValue? = nil,
     expected: HistoryValue? = nil
@@ -57,8 +59,9 @@ final class Caller {
     return answer
   }
 
-  /// Ends an operation as the answer to its last call says, and records it. After one whose outcome
-  /// is unknown this client goes on as another process, as in Jepsen: the old one may be busy yet.
+  /// Completes an operation with the result of its last call, and records it. After an unknown
+  /// outcome, the client continues under a new process number, as in Jepsen, because the old
+  /// operation may still be in flight.
   func end(_ begun: HistoryOperation, _ answer: Answer) {
     var operation = begun
     operation.node = answer.node
@@ -67,7 +70,7 @@ final class Caller {
     switch answer.outcome {
     case .done: operation.outcome = .ok
     case .mismatch:
-      // That somebody else has a lock is an answer, too.
+      // A failed compare-and-set or a lock held by another client is a valid result, not a refusal.
       operation.outcome =
         begun.kind == .cas || begun.kind == .acquire
         ? .mismatch : .refused("the condition did not hold")
@@ -83,15 +86,15 @@ final class Caller {
     recorder.record(operation)
   }
 
-  // MARK: What several workloads do
+  // MARK: Helpers shared by workloads
 
-  /// A read of a text, recorded as it was found.
+  /// Reads a key and records its value as text.
   @discardableResult
   func read(_ key: String, _ level: Call.Level = .linearizable) async -> Answer {
     await read(key, level) { $0.map { .text($0) } }
   }
 
-  /// - Parameter decode: what the record's text stands for in the history.
+  /// - Parameter decode: Converts the record's text to its value in the history.
   @discardableResult
   func read(
     _ key: String, _ level: Call.Level = .linearizable, _ decode: (String?) -> HistoryValue?
@@ -99,7 +102,7 @@ final class Caller {
     await readAll(key, level) { decode($0.last) }
   }
 
-  /// - Parameter decode: what the record's text and its siblings stand for in the history.
+  /// - Parameter decode: Converts the record's text and its siblings to a value in the history.
   @discardableResult
   func readAll(
     _ key: String, _ level: Call.Level = .linearizable, _ decode: ([String]) -> HistoryValue?
@@ -111,17 +114,17 @@ final class Caller {
     return answer
   }
 
-  /// Tries a read anew until it is answered: the last reads of a run must not fail for a moment's
-  /// trouble. Every try is recorded.
+  /// Retries a read a few times until it succeeds, so that a transient failure does not fail the
+  /// final reads. Every attempt is recorded.
   func insist(_ read: () async -> Answer) async {
     for _ in 0..<Self.tries {
       if await read().outcome == .done { return }
     }
   }
 
-  /// Reads a record and replaces it by what `change` makes of it and its siblings, anew where
-  /// somebody came between. `change` answers `nil` where it refuses. The answer is that of the last
-  /// call; one that failed before anything was written is refused.
+  /// Performs a read-modify-write, retrying if another client changed the record in between.
+  /// `change` receives the value and its siblings, and returns `nil` to abort. Returns the result
+  /// of the last call. A failure before any write counts as refused.
   func readAndReplace(_ key: String, _ change: ([String]) -> String?) async -> Answer {
     let deadline = ContinuousClock.now + timeout
     while true {

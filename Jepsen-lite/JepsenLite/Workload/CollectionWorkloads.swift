@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Lists and sets are one record each: the elements with commas between.
+/// Encodes a list or a set as a single record of comma-separated elements.
 private enum Elements {
   static func decode(_ text: String?) -> [Substring] {
     (text ?? "").split(separator: ",")
@@ -15,7 +15,7 @@ private enum Elements {
     text.map { $0.isEmpty ? element : "\($0),\(element)" } ?? element
   }
 
-  /// What any of the siblings has, in order.
+  /// Merges the elements of all siblings, sorted. A single value keeps its own order.
   static func union(_ siblings: [String]) -> [String] {
     siblings.count == 1
       ? decode(siblings[0]).map(String.init)
@@ -23,7 +23,7 @@ private enum Elements {
   }
 }
 
-/// Append-only lists; an append reads the record and replaces it at the version it read.
+/// Append-only lists. An append reads the record and replaces it only if the version is unchanged.
 struct ListWorkload: Workload {
   private let wheel: KeyWheel
 
@@ -52,15 +52,16 @@ struct ListWorkload: Workload {
   }
 }
 
-/// Grow-only sets, kept as the lists are. In an ap keyspace siblings are joined by whoever adds the
-/// next element; without siblings additions may be lost, and are counted.
+/// Grow-only sets, stored and updated like the lists of `ListWorkload`. In an ap keyspace with
+/// siblings, the client that adds the next element merges the siblings. Without siblings, additions
+/// may be lost, and the losses are counted.
 struct SetWorkload: Workload {
   static let prefix = "set"
-  /// Of one record, in an ap keyspace.
+  /// Number of additions to one set in an ap keyspace before a new key replaces it.
   static let quorumElements = 50
 
   private let wheel: KeyWheel
-  /// `nil`: the system has one order of changes.
+  /// The ap keyspace under test, or `nil` if the system totally orders all writes.
   private let keyspace: KVKeyspace?
 
   init(keys: Int, in keyspace: KVKeyspace? = nil) {

@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Counters: additions that answer the sum, and reads.
+/// Counters, with reads and with increments that return the new value.
 struct CounterWorkload: Workload {
   private let wheel: KeyWheel
 
@@ -24,7 +24,7 @@ struct CounterWorkload: Workload {
     caller.end(operation, answer)
   }
 
-  /// A text that is no number is kept as it is, and found wrong by the check.
+  /// Keeps a non-numeric value as text, so that the check reports it.
   private static func value(_ text: String?) -> HistoryValue? {
     text.map { text in Int64(text).map { .integer($0) } ?? .text(text) }
   }
@@ -36,7 +36,8 @@ struct CounterWorkload: Workload {
   }
 }
 
-/// Ids: each is the sum that an addition of one answered, after the counter's name.
+/// Generates unique IDs. Each ID consists of a counter's name and the value returned by an
+/// increment.
 struct IDWorkload: Workload {
   private let keys: Int
 

@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Keys that are in use at a time: one that was used often enough gives way to a new one, so that
-/// no record and no history of a key grows without bound.
+/// A rotating set of active keys. A key is replaced by a new one after `usesPerKey` uses, so that
+/// neither a record nor a key's history grows without bound.
 final class KeyWheel: Sendable {
   private struct State: Sendable {
     var numbers: [Int]
@@ -20,13 +20,13 @@ final class KeyWheel: Sendable {
       State(numbers: Array(0..<keys), uses: [Int](repeating: 0, count: keys), next: keys))
   }
 
-  /// A key in use.
+  /// Returns a random active key without counting a use.
   func pick(_ random: inout SeededRandom) -> String {
     let (number, count) = state.withLock { ($0.numbers, $0.numbers.count) }
     return "\(prefix)-\(number[Int(random.below(UInt64(count)))])"
   }
 
-  /// A key in use, of which one more use is counted.
+  /// Returns a random active key and counts one use of it.
   func use(_ random: inout SeededRandom) -> String {
     let drawn = random.next()
     let number = state.withLock { state in
@@ -43,6 +43,6 @@ final class KeyWheel: Sendable {
     return "\(prefix)-\(number)"
   }
 
-  /// Every key that ever was in use.
+  /// Every key that has ever been active.
   var all: [String] { state.withLock { (0..<$0.next).map { "\(prefix)-\($0)" } } }
 }

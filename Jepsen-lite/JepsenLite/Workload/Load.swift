@@ -2,7 +2,7 @@ internal import JepsenHistory
 internal import KVBase
 internal import Synchronization
 
-/// Ends a load before its time.
+/// A thread-safe flag for stopping the load early.
 final class StopFlag: Sendable {
   private let value = Atomic<Bool>(false)
 
@@ -10,21 +10,22 @@ final class StopFlag: Sendable {
   func set() { value.store(true, ordering: .relaxed) }
 }
 
-/// Clients that carry out a workload, each with one step at a time.
+/// Runs a workload on several clients. Each client executes one step at a time.
 struct Load {
   var clients: Int
-  /// Steps a second, of all clients together; 0: each begins the next when the last has ended.
+  /// Steps per second across all clients. 0 means that each client starts a step as soon as its
+  /// previous step has finished.
   var rate: Int
   var timeout: Duration
   var seed: UInt64
 
-  /// A client that has fallen so far behind its schedule drops what it missed: a burst would only
-  /// show how long the queue had become.
+  /// A client that falls this far behind schedule skips the missed steps, because a burst of them
+  /// would only measure the backlog.
   private static let mostLag = Duration.milliseconds(500)
-  /// What reads in the end may take.
+  /// Timeout for the final reads.
   private static let finalTimeout = Duration.seconds(10)
 
-  /// One process number apart from those of the clients: for what is written before and read after.
+  /// Number of callers, including the extra one that does the initial writes and the final reads.
   var stride: Int { clients + 1 }
 
   func caller(_ client: any SystemClient, _ number: Int, _ recorder: Recorder) -> Caller {
@@ -34,8 +35,8 @@ struct Load {
       random: SeededRandom(seed: seed &* 1_000_003 &+ UInt64(number)))
   }
 
-  /// Runs until the recorder's clock shows `end` (nanoseconds), the flag is set, or the recorder is
-  /// full. What is in progress then is waited for.
+  /// Runs until the recorder's clock reaches `end` (in nanoseconds), `stop` is set, or the recorder
+  /// is full. Then waits for the steps in progress.
   func run(
     _ workload: any Workload, _ connections: [any SystemClient], _ recorder: Recorder,
     until end: UInt64, _ stop: StopFlag
@@ -54,7 +55,7 @@ struct Load {
     _ end: UInt64, _ stop: StopFlag
   ) async {
     let caller = caller(client, number, recorder)
-    // A schedule of its own, so that what the workload draws does not change when it is due.
+    // Use a separate random source for pacing, so that the workload's choices do not affect timing.
     var pacing = SeededRandom(seed: seed &* 7919 &+ UInt64(number))
     let interval = rate > 0 ? Duration.nanoseconds(1_000_000_000 * clients / rate) : .zero
     var next = ContinuousClock.now + interval * Double(pacing.below(1000)) / 1000
@@ -63,13 +64,13 @@ struct Load {
         let now = ContinuousClock.now
         if now < next {
           let left = UInt64(max(0, (next - now) / .nanoseconds(1)))
-          // Nothing is begun after the end.
+          // Do not wait for a step that would start after the end.
           if recorder.clock.now + left >= end { break }
           try? await Task.sleep(until: next)
         } else if now - next > Self.mostLag {
           next = now
         }
-        // Between half and one and a half of the mean.
+        // Randomize the interval between 0.5 and 1.5 times the mean.
         next += interval * (0.5 + Double(pacing.below(1000)) / 1000)
       }
       if recorder.clock.now >= end { break }

@@ -1,14 +1,15 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Locks with fencing tokens, each guarding a record.
+/// Locks with fencing tokens, each of which guards one record.
 ///
-/// A lock is a record that is written where there is none; its version is the token. Whoever has
-/// waited too long breaks it, as an expiry would, so that a holder may be wrong about holding it:
-/// what is guarded must be safe all the same. It carries the token of its last writer, and takes no
-/// write with a smaller one.
+/// A client acquires a lock by creating its record, and the record's version is the fencing token.
+/// Other clients break a lock that has been held for longer than the lease, which simulates expiry.
+/// A client may therefore wrongly believe that it holds the lock, and the guarded record must still
+/// be safe. The guarded record stores its last writer's token, and a write with a smaller token is
+/// rejected.
 ///
-/// In the history, the guarded record's reads and writes stand under the name of its lock, and a
+/// In the history, reads and writes of the guarded record use the lock's name as their key, and a
 /// write has its token in `result`.
 struct LockWorkload: Workload {
   private struct Watched: Sendable {
@@ -17,9 +18,9 @@ struct LockWorkload: Workload {
   }
 
   private let locks: Int
-  /// How long a lock that somebody else has is left alone.
+  /// How long a client waits before it breaks a lock that another client holds.
   private let lease: Duration
-  /// Whether what is guarded looks at the tokens; a test shows what comes of it where not.
+  /// Whether writes to the guarded record check the token. A test disables this to show the effect.
   private let isFenced: Bool
   private let watched = Locked([String: Watched]())
 
@@ -42,7 +43,7 @@ struct LockWorkload: Workload {
       return
     }
     guard let token = await acquire(caller, lock) else { return }
-    // Most hold it for a moment; some fall asleep over it, and others take it.
+    // Most holders keep the lock briefly. Some sleep past the lease, so that others break the lock.
     let isSleepy = caller.random.chance(1, in: 20)
     let pause =
       isSleepy ? lease * 3 / 2 : .milliseconds(Int(caller.random.below(10)))
@@ -50,13 +51,14 @@ struct LockWorkload: Workload {
       try? await Task.sleep(for: pause)
       let holder = caller.process
       await write(caller, lock, token)
-      // Whoever does not know what became of its write is gone, and with it the lock's holder.
+      // After a write with an unknown outcome, the client is a new process that does not hold the
+      // lock.
       guard caller.process == holder else { return }
     }
     await release(caller, lock, token)
   }
 
-  /// The token, or `nil`.
+  /// Returns the fencing token, or `nil` if the lock was not acquired.
   private func acquire(_ caller: Caller, _ lock: String) async -> UInt64? {
     var operation = caller.begin(.acquire, lock)
     let owner = caller.uniqueText()

@@ -2,10 +2,11 @@ internal import Glibc
 package import JepsenHistory
 internal import KVBase
 
-/// Keeps what clients did, and writes it to a file as it goes, so that a run that is cut off leaves
-/// its history.
+/// Records the clients' operations in memory and streams them to a file, so that an aborted run
+/// still leaves its history.
 package final class Recorder: Sendable {
-  /// Beyond so many operations the load ends: a history must fit into memory to be judged.
+  /// The load stops after this many operations, because the history must fit in memory to be
+  /// checked.
   package static let mostOperations = 3_000_000
   private static let flushBytes = 1 << 18
 
@@ -21,7 +22,7 @@ package final class Recorder: Sendable {
   private let descriptor: Int32
   private let state = Locked(State())
 
-  /// - Parameter file: is made anew; `nil`: nothing is written.
+  /// - Parameter file: The file to create or overwrite. If `nil`, nothing is written to disk.
   package init(clock: RunClock, file: String?) throws(SystemProblem) {
     self.clock = clock
     guard let file else {
@@ -46,7 +47,7 @@ package final class Recorder: Sendable {
     }
   }
 
-  /// The system has no such call: the workload is none for it.
+  /// Records that the system does not support a call, which means that it cannot run this workload.
   func noteUnsupported(_ call: Call) {
     state.withLock { $0.isUnsupported = "\(call)" }
   }
@@ -58,7 +59,7 @@ package final class Recorder: Sendable {
 
   package func flush() { state.withLock { flush(&$0) } }
 
-  /// All that was recorded, by start.
+  /// Returns all recorded operations, sorted by start time.
   package func history() -> [HistoryOperation] {
     state.withLock { $0.operations }.sorted {
       ($0.startNanoseconds, $0.process) < ($1.startNanoseconds, $1.process)
@@ -72,7 +73,7 @@ package final class Recorder: Sendable {
   }
 }
 
-/// How many operations ended how.
+/// The number of operations with each outcome.
 package struct RecordedCounts: Hashable, Sendable {
   package var ok = 0
   package var mismatched = 0
@@ -82,7 +83,7 @@ package struct RecordedCounts: Hashable, Sendable {
   package init() {}
 
   package var all: Int { ok + mismatched + refused + unknown }
-  /// What the system answered with something that it did or saw.
+  /// Operations that the system executed, whether they succeeded or their condition failed.
   package var answered: Int { ok + mismatched }
 
   package mutating func add(_ operation: HistoryOperation) {

@@ -1,15 +1,17 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Registers with unique values: a few hot keys, and many that are rarely used. Of the latter some
-/// are also deleted.
+/// Registers with unique values, on a few hot keys and many rarely used keys. Some of the rarely
+/// used keys are also deleted.
 struct RegisterWorkload: Workload {
   private static let hotKeys = 3
 
   private let keys: Int
-  /// Of an ap keyspace, which has no cas.
+  /// The consistency level of an ap keyspace, which has no compare-and-set. `nil` for a cp
+  /// keyspace.
   private let level: QuorumLevel?
-  /// By key: a value that somebody saw or wrote not long ago, for the next cas.
+  /// For each key, a recently read or written value, used as the expected value of the next
+  /// compare-and-set.
   private let seen = Locked([String: String]())
 
   init(keys: Int?, level: QuorumLevel? = nil) {
@@ -19,7 +21,7 @@ struct RegisterWorkload: Workload {
 
   var hotKey: String { "hot-0" }
   var checks: [Check] {
-    // One replica promises only that what is read was written.
+    // Level `one` guarantees only that every value that is read was written at some point.
     level == .one
       ? [.staleness, .overriddenWrites, .ifLinearizable(.register)]
       : [.linearizable(.register), .noLostWrites, .noResurrection]
@@ -31,7 +33,8 @@ struct RegisterWorkload: Workload {
   func step(_ caller: Caller) async {
     let isHot = caller.random.chance(1, in: 2)
     let number = caller.random.below(UInt64(isHot ? Self.hotKeys : keys))
-    // Every fourth of the many is for deletes, which make a history slower to judge.
+    // Only every fourth rarely used key gets deletes, because deletes make a history slower to
+    // check.
     let isDeleted = !isHot && number % 4 == 3
     let key = isHot ? "hot-\(number)" : isDeleted ? "brief-\(number)" : "cold-\(number)"
     switch caller.random.below(20) {

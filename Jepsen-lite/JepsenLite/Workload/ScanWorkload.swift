@@ -1,10 +1,11 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Keys under a prefix come and go, each once, while the prefix is scanned.
+/// Scans a prefix while keys under the prefix are created and deleted. Each key is created only
+/// once.
 struct ScanWorkload: Workload {
   private let wheel: KeyWheel
-  /// By prefix: keys that were put and not yet deleted.
+  /// For each prefix, the keys that have been written and not yet deleted.
   private let present = Locked([String: [String]]())
 
   init(keys: Int) { wheel = KeyWheel("scan", keys: keys, usesPerKey: 60) }

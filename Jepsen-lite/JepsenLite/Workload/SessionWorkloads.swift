@@ -1,11 +1,11 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Writes, and reads at the level `session`: each process must see its own writes, and never an
-/// older state than before.
+/// Writes, and reads at level `session`. Each process must read its own writes and must never
+/// observe an older state than it has seen before.
 struct SessionWorkload: Workload {
   private let keys: Int
-  /// Of writes to an ap keyspace.
+  /// The consistency level of writes to an ap keyspace. `nil` for a cp keyspace.
   private let level: QuorumLevel?
 
   init(keys: Int, level: QuorumLevel? = nil) {
@@ -33,10 +33,10 @@ struct SessionWorkload: Workload {
   }
 }
 
-/// Writes, and reads at the level `stale`: how old is what they find?
+/// Writes, and reads at level `stale`, in order to measure how stale the reads are.
 struct StaleWorkload: Workload {
   private let keys: Int
-  /// Of writes to an ap keyspace.
+  /// The consistency level of writes to an ap keyspace. `nil` for a cp keyspace.
   private let level: QuorumLevel?
 
   init(keys: Int, level: QuorumLevel? = nil) {
@@ -62,8 +62,8 @@ struct StaleWorkload: Workload {
   }
 }
 
-/// Writes, and reads at the level `stale` that refuse what is older than a second. A node's clock
-/// may run a little slower than the harness's.
+/// Writes, and `stale` reads with a maximum age of one second. The check allows a small margin
+/// because a node's clock may run slightly slower than the harness's clock.
 struct MaximumAgeWorkload: Workload {
   private static let limit = Duration.seconds(1)
   private static let clockMargin = Duration.milliseconds(10)

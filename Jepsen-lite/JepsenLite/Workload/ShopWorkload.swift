@@ -1,8 +1,8 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Registers and sets at once, as a shop has prices and carts: what `compare` does in each
-/// keyspace. In one that keeps siblings there are only sets.
+/// Combines registers and sets, like the prices and carts of a shop. `jepsen-lite compare` runs
+/// this workload in each keyspace. A keyspace that keeps siblings gets only the sets.
 struct ShopWorkload: Workload {
   private let registers: RegisterWorkload?
   private let sets: SetWorkload
@@ -33,7 +33,7 @@ struct ShopWorkload: Workload {
   }
 }
 
-/// The keys of a history that one of its workloads has used.
+/// Selects the operations of a combined history that belong to one of its workloads.
 enum KeyPart: Hashable, Sendable {
   case registers
   case sets

@@ -1,20 +1,22 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Starts workflows, and sees to it that each has been heard of in the end.
+/// Starts workflows and tracks those with an unknown outcome, so that their results can be
+/// determined at the end of the run.
 struct WorkflowClients: Sendable {
   private struct State: Sendable {
     var last = 0
-    /// Some that were answered: they are asked for again.
+    /// Recently finished workflows, which are occasionally submitted again.
     var answered: [Workflow] = []
-    /// Nobody knows how these have ended.
+    /// Workflows whose outcome is unknown.
     var open: [Workflow] = []
   }
 
   private static let remembered = 64
   private let state = Locked(State())
 
-  /// Now and then one that was started before, which must change nothing.
+  /// Runs a new workflow. Occasionally resubmits a finished workflow instead, which must have no
+  /// effect.
   func run(_ caller: Caller, _ steps: [Workflow.Step]) async {
     let isRepeated = caller.random.chance(1, in: 20)
     let drawn = caller.random.next()
@@ -37,7 +39,7 @@ struct WorkflowClients: Sendable {
     }
   }
 
-  /// To start it once more says how it has ended.
+  /// Resubmits each workflow with an unknown outcome in order to learn its result.
   func finish(_ caller: Caller) async {
     for workflow in state.withLock({ $0.open }) {
       for _ in 0..<5 {
@@ -56,7 +58,7 @@ struct WorkflowClients: Sendable {
   }
 }
 
-/// Transfers between accounts that are records of their own, in whatever partitions.
+/// Transfers between accounts. Each account is a separate record and may be in any partition.
 struct TransferWorkload: Workload {
   private static let opening: Int64 = 100
 
@@ -97,8 +99,8 @@ struct TransferWorkload: Workload {
   }
 }
 
-/// Orders take one from the stock, are booked where nobody sees them yet, and are paid; where there
-/// is no stock or no money left, nothing remains of them.
+/// Each order takes an item from the stock, creates an order record that is not yet visible, and
+/// charges a purse. If there is not enough stock or money, the order must leave no trace.
 struct OrderWorkload: Workload {
   private let items: Int
   private let clients = WorkflowClients()
@@ -122,7 +124,7 @@ struct OrderWorkload: Workload {
     switch caller.random.below(20) {
     case 0..<5: await caller.readCounter("stock-\(item)")
     case 5..<8:
-      // One of the last orders of this client, or nothing.
+      // Read one of this client's recent orders, which may not exist.
       await caller.read(orderKey(caller, back: caller.random.below(4)))
     case 8..<9: await clients.run(caller, [Workflow.Step("stock-\(item)", .add(8))])
     case 9..<10: await clients.run(caller, [Workflow.Step("purse-\(purse)", .add(80))])
@@ -148,14 +150,14 @@ struct OrderWorkload: Workload {
       await caller.insist { await caller.readCounter("stock-\(item)") }
       await caller.insist { await caller.readCounter("purse-\(item)") }
     }
-    // Of many orders the last ones.
+    // If there are many orders, read only the most recent ones.
     let orders = history.compactMap(\.createdKey)
     for key in orders.suffix(5000) { await caller.insist { await caller.read(key) } }
   }
 }
 
 extension HistoryOperation {
-  /// Of a workflow: the record that it makes.
+  /// For a workflow operation, the key of the record that it creates.
   fileprivate var createdKey: String? {
     guard kind == .transfer, case .map(let changes)? = value else { return nil }
     return changes.first { $0.value.text != nil }?.name

@@ -1,23 +1,24 @@
 internal import JepsenHistory
 
-/// What clients do, and what is promised of it.
+/// Defines the operations that clients perform and the checks that the resulting history must pass.
 protocol Workload: Sendable {
-  /// A key that is in use all the time: a nemesis asks who leads it.
+  /// A key that is in use throughout the run. Nemeses target the leader of this key's group.
   var hotKey: String { get }
 
-  /// Writes what must be there before the load; recorded like the rest.
+  /// Writes the initial data before the load starts. These writes are recorded in the history too.
   func prepare(_ caller: Caller) async
 
-  /// One step of one client: an operation or a few.
+  /// Runs one step of one client, consisting of one or a few operations.
   func step(_ caller: Caller) async
 
-  /// Reads everything once more when all has healed, so that nothing that was lost stays unseen.
+  /// Reads all data after the cluster has healed, so that any lost write is detected.
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async
 
-  /// What is checked of the history.
+  /// The checks to run on the history.
   var checks: [Check] { get }
 
-  /// What it does: without some successes of each of these a run proves nothing.
+  /// The kinds of operation that the workload performs. A run is valid only if each kind has some
+  /// successes.
   var kinds: [HistoryOperation.Kind] { get }
 }
 
@@ -25,42 +26,43 @@ extension Workload {
   func prepare(_ caller: Caller) async {}
 }
 
-/// A check of a history.
+/// A check that can be run on a history.
 enum Check: Hashable, Sendable {
   case linearizable(LinearizabilityChecker.Model)
-  /// Every key that a scan found or missed is explained, key by key.
+  /// For each key, its presence or absence in every scan is consistent with that key's history.
   case scans
-  /// Changes of several records are there as a whole or not at all.
+  /// Each workflow's changes took effect completely or not at all.
   case workflows
-  /// What a lock guards has taken no write of somebody who had lost it. The lock may be broken so
-  /// long after it was asked for.
+  /// No guarded record accepted a write from a client that had lost the lock. A lock may be broken
+  /// once `lease` has passed since it was requested.
   case fencing(lease: Duration)
   case noLostWrites
-  /// The same where it is not promised.
+  /// Checks linearizability although it is not guaranteed. A violation does not fail the run.
   case ifLinearizable(LinearizabilityChecker.Model)
-  /// How many were, where that is not promised.
+  /// Counts lost writes in a mode that does not guarantee to keep them.
   case overriddenWrites
-  /// Of sets: how many additions were, where that is not promised.
+  /// Counts lost set additions in a mode that does not guarantee to keep them.
   case lostAdditions
-  /// How old what reads of sets found was.
+  /// Measures how stale the reads of sets were.
   case setStaleness
   case noResurrection
   case readYourWrites
   case monotonicReads
   case sessionOrder
   case staleness
-  /// One of these, of some of the keys.
+  /// Applies another check to a subset of the keys.
   indirect case of(KeyPart, Check)
-  /// No read shows what had been replaced for longer than this when it began.
+  /// No read returns a value that had been overwritten for longer than this when the read started.
   case maximumAge(Duration)
 }
 
-/// The workloads by name.
+/// A named workload in `WorkloadCatalog`.
 package struct WorkloadEntry: Sendable {
   package var name: String
   package var text: String
   let make: @Sendable (_ keys: Int?) -> any Workload
-  /// For an ap keyspace; `nil`: it needs consensus, or is judged by it.
+  /// Creates the workload for an ap keyspace. `nil` if the workload or its checks rely on
+  /// consensus.
   var quorum: (@Sendable (_ keys: Int?, KVKeyspace) -> any Workload)?
 }
 
@@ -115,8 +117,8 @@ package enum WorkloadCatalog {
 
   package static func named(_ name: String) -> WorkloadEntry? { all.first { $0.name == name } }
 
-  /// The workload that a run was asked for, in the form that fits its keyspace. Its name has been
-  /// checked.
+  /// Creates the workload named in `arguments`, in the variant for the keyspace's mode. The name
+  /// must already have been validated.
   static func make(for arguments: RunArguments) -> any Workload {
     guard let entry = named(arguments.workload) else {
       preconditionFailure("there is no workload \(arguments.workload)")

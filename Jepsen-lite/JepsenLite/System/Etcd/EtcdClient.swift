@@ -2,11 +2,11 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommandLine
 
-/// A client of etcd that stays with one node for as long as that answers, and then asks the next.
+/// An etcd client that uses one node until a request fails, and then switches to the next node.
 final class EtcdClient: SystemClient {
   private let doors: [EtcdDoor]
   private let current: Locked<Int>
-  /// How often `add` tries again where somebody else was faster.
+  /// Maximum number of attempts of `add` when concurrent writes conflict with it.
   private static let addTries = 32
 
   init(_ doors: [EtcdDoor], first: Int) {
@@ -84,7 +84,7 @@ final class EtcdClient: SystemClient {
     }
   }
 
-  /// etcd can't add: read, then replace what was read, until nobody came between.
+  /// etcd has no atomic increment, so read and compare-and-swap until there is no conflict.
   private func add(_ key: String, _ delta: Int64, _ timeout: Duration) async -> Answer {
     let deadline = ContinuousClock.now + timeout
     for _ in 0..<Self.addTries {
@@ -101,7 +101,7 @@ final class EtcdClient: SystemClient {
     return Answer(.refused("others were faster \(Self.addTries) times"))
   }
 
-  // MARK: Asking
+  // MARK: Requests
 
   private func ask(
     _ path: String, _ body: String, _ timeout: Duration, _ fill: (inout Answer, JSON) -> Void
@@ -134,7 +134,8 @@ final class EtcdClient: SystemClient {
       + "\"value\":\"\(Self.encoded(value))\"}"
   }
 
-  /// 0: there is none.
+  /// Builds a comparison of the key's modification revision. Version 0 means that the key is
+  /// absent.
   private static func isAt(_ key: String, _ version: UInt64) -> String {
     "{\"key\":\"\(Self.encoded(key))\",\"target\":\"MOD\",\"result\":\"EQUAL\","
       + "\"mod_revision\":\"\(version)\"}"
@@ -144,15 +145,15 @@ final class EtcdClient: SystemClient {
     UInt64(json["header"]?["revision"]?.integer ?? 0)
   }
 
-  /// What is empty is left out of an answer.
+  /// Decodes a base64 field. etcd omits empty fields, so a missing field decodes as "".
   private static func text(_ encoded: JSON?) -> String {
     String(decoding: Encodings.bytes(base64: encoded?.text ?? "") ?? [], as: UTF8.self)
   }
 
-  /// JSON carries bytes in base 64.
+  /// etcd's JSON API encodes bytes as base64.
   private static func encoded(_ text: String) -> String { Encodings.base64(Array(text.utf8)) }
 
-  /// The first key after all that begin so; a zero byte stands for the end of all keys.
+  /// Returns the first key after all keys with the prefix. A single zero byte means no upper bound.
   private static func end(ofPrefix prefix: String) -> [UInt8] {
     KeyOrder.end(ofPrefix: Bytes(prefix))?.array ?? [0]
   }

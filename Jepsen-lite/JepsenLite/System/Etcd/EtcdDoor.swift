@@ -1,11 +1,11 @@
 internal import KVBase
 internal import KVLoop
 
-/// One node of etcd, asked in JSON.
+/// A connection to the JSON API of one etcd node.
 struct EtcdDoor: Sendable {
   enum Result: Sendable {
     case answer(JSON)
-    /// The request was not sent, or not understood: it did not happen.
+    /// The request was not sent or was invalid, so it did not take effect.
     case refused(String)
     case unknown(String)
   }
@@ -30,7 +30,7 @@ struct EtcdDoor: Sendable {
       }
       if status == 200 { return .answer(answer) }
       let message = answer["message"]?.text ?? answer["error"]?.text ?? "status \(status)"
-      // 3: invalid argument. Whatever else a node answers, the request may have gone its way.
+      // Code 3 is "invalid argument". After any other error, the request may still take effect.
       return answer["code"]?.integer == 3 ? .refused(message) : .unknown(message)
     }
   }

@@ -3,8 +3,8 @@ internal import KVBase
 internal import KVCommandLine
 internal import KVLoop
 
-/// etcd under test, by the JSON front of its version 3 interface: an example of how another system
-/// is given to the harness.
+/// etcd as the system under test, accessed through the JSON gateway of its v3 API. It serves as an
+/// example of how to add another system to the harness.
 package final class EtcdSystem: SystemUnderTest {
   private struct State: Sendable {
     var layout: Layout?
@@ -17,7 +17,9 @@ package final class EtcdSystem: SystemUnderTest {
   private let loop: EventLoop
   private let state = Locked(State())
 
-  /// - Parameter bin: the folder that `etcd` is in. Throws a sentence where it is not there.
+  /// Throws if the `etcd` executable is not found.
+  ///
+  /// - Parameter bin: The directory that contains `etcd`.
   package init(nodes: Int, bin: String) throws(SystemProblem) {
     self.nodes = nodes
     program = bin + "/etcd"
@@ -36,14 +38,14 @@ package final class EtcdSystem: SystemUnderTest {
     let version = state.withLock { $0.version }
     return version.isEmpty ? "etcd" : "etcd \(version)"
   }
-  /// All members are told the same addresses.
+  /// All etcd members must be given the same peer addresses.
   package var hasDirectedPorts: Bool { false }
-  /// They speak HTTP.
+  /// etcd peers communicate over HTTP, not with length-prefixed frames.
   package var hasFramedLinks: Bool { false }
-  /// It is a Go program, which calls the system by itself.
+  /// etcd is a Go program and makes system calls without libc.
   package var loadsLibraries: Bool { false }
 
-  /// A Go program ends with 2 where it panics, and with 1 where it says so.
+  /// A Go program exits with code 2 on a panic and with code 1 on a fatal error that it reports.
   package func expectedEnds(under fault: EndingFault) -> [ExpectedEnd] {
     [1, 2].map { ExpectedEnd(code: $0, message: "") }
   }
@@ -51,7 +53,8 @@ package final class EtcdSystem: SystemUnderTest {
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
     state.withLock { $0.layout = layout }
     func peer(_ to: Int) -> String {
-      // The way to a node is the same from everywhere; a lone node has no other to ask.
+      // All peers use the same proxy to reach a node, so any sender will do. A single node has no
+      // proxy.
       let from = to == 1 ? min(2, layout.nodes) : 1
       let port = layout.nodes == 1 ? layout.peerPorts[0] : layout.links[from - 1][to - 1]
       return "http://127.0.0.1:\(port)"
@@ -73,7 +76,7 @@ package final class EtcdSystem: SystemUnderTest {
       layout.clientLinks.map { EtcdDoor(loop: loop, port: $0) }, first: number % layout.nodes)
   }
 
-  // MARK: Asking
+  // MARK: Queries
 
   private struct Status {
     var member: String
@@ -92,7 +95,8 @@ package final class EtcdSystem: SystemUnderTest {
   }
 
   private func status(of door: EtcdDoor) async -> Status? {
-    // One request at a time: a door of its own, since several may ask.
+    // Use a separate connection, because each handles one request at a time and several tasks may
+    // query at once.
     let own = EtcdDoor(loop: loop, port: door.port)
     defer { own.close() }
     guard
@@ -106,7 +110,7 @@ package final class EtcdSystem: SystemUnderTest {
       revision: answer["header"]?["revision"]?.integer ?? 0)
   }
 
-  /// By node; `nil` for one that does not answer.
+  /// Returns each node's status, or `nil` for a node that does not respond.
   @concurrent
   private func statuses() async -> [Status?] {
     let doors = doors()
@@ -123,7 +127,7 @@ package final class EtcdSystem: SystemUnderTest {
   package func leader(of key: String) async -> Int? {
     let all = await statuses()
     let leading = all.indices.filter { all[$0].map { $0.leader == $0.member } ?? false }
-    // A leader that was cut off still believes; the one that has applied more is right.
+    // An isolated leader may still report itself as leader, so trust the highest applied index.
     return leading.max { (all[$0]?.applied ?? 0) < (all[$1]?.applied ?? 0) }.map { $0 + 1 }
   }
 

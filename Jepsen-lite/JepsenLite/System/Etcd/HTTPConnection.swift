@@ -2,23 +2,23 @@ internal import KVBase
 internal import KVClient
 internal import KVLoop
 
-/// A connection to one HTTP server on this machine that stays open over its requests, of which
-/// there is one at a time. HTTP/1.1 (RFC 9112), as little of it as JSON over POST needs.
+/// A persistent connection to a local HTTP server, with one request in flight at a time. It
+/// implements only the subset of HTTP/1.1 (RFC 9112) that JSON over POST needs.
 ///
-/// Everything but `init` and `post` is for the loop's thread.
+/// Everything except `init`, `post` and `close` must run on the event loop thread.
 final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
   enum Result: Sendable {
     case answer(status: Int, body: [UInt8])
-    /// The request has not left this process.
+    /// The request never left this process.
     case notSent(String)
-    /// It has, or part of it; what came of it is not known.
+    /// The request was sent, at least in part, and its outcome is unknown.
     case noAnswer(String)
   }
 
   private struct Pending {
     var continuation: CheckedContinuation<Result, Never>
     var timer: LoopTimer
-    /// The bytes were given to a connection that is open.
+    /// Whether the request was handed to an open connection.
     var isSent: Bool
   }
 
@@ -48,7 +48,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     _ = loop.post { self.end(.noAnswer("the connection was closed")) }
   }
 
-  // MARK: On the loop's thread
+  // MARK: Event loop thread
 
   private func begin(
     _ bytes: Bytes, _ timeout: TimeAmount, _ continuation: CheckedContinuation<Result, Never>
@@ -69,7 +69,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     open.write(bytes)
   }
 
-  /// Ends what waits, and the connection.
+  /// Closes the connection and completes the pending request, if any, with `result`.
   private func end(_ result: Result) {
     let open = connection
     connection = nil
@@ -110,7 +110,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
   }
 }
 
-/// A response that comes in pieces.
+/// Incremental parser for an HTTP response.
 struct HTTPResponse {
   enum Progress {
     case more
