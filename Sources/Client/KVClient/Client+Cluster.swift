@@ -3,11 +3,20 @@ package import KVClientCore
 internal import KVCommand
 package import KVWire
 
-/// Keyspaces and nodes.
+/// Keyspace management and node health.
 extension Client {
-  /// Creates a keyspace: a linearizable one, unless `mode` says otherwise. Throws `alreadyExists`
-  /// where there is one of that name, and `invalidArgument` where the mode's settings exclude each
-  /// other.
+  /// Creates a keyspace.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the keyspace: 1 to 64 ASCII letters, digits, `-`, `_` or `.`.
+  ///   - mode: The consistency mode, which cannot be changed later. The default is `.cp`
+  ///     (linearizable).
+  ///   - options: Options for the call. Only the timeout is used.
+  /// - Returns: The new keyspace.
+  /// - Throws: `KVError`: `alreadyExists` if the name is taken, `invalidArgument` if the name is
+  ///   invalid or the mode combines siblings with periodic durability, `resourceExhausted` if the
+  ///   keyspace limit is reached, or a common error (see `Client`). If the outcome is `unknown`,
+  ///   call `keyspaces(options:)` to find out whether the keyspace was created.
   @discardableResult
   public func createKeyspace(
     _ name: String, mode: KeyspaceMode = .cp, options: Options = Options()
@@ -18,7 +27,14 @@ extension Client {
     return Keyspace(descriptor)
   }
 
-  /// Drops a keyspace and all its records. Throws `notFound` where there is none of that name.
+  /// Drops a keyspace and deletes all its records.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the keyspace.
+  ///   - options: Options for the call. Only the timeout is used.
+  /// - Throws: `KVError`: `notFound` if the keyspace does not exist, or a common error (see
+  ///   `Client`). If the outcome is `unknown`, call `keyspaces(options:)` to find out whether the
+  ///   keyspace was dropped.
   public func dropKeyspace(
     _ name: String, options: Options = Options()
   ) async throws(KVError) {
@@ -31,12 +47,23 @@ extension Client {
     }
   }
 
-  /// All keyspaces, by id.
+  /// Lists the keyspaces of the cluster.
+  ///
+  /// - Parameter options: Options for the call. Only the timeout is used.
+  /// - Returns: All keyspaces, ordered by ID.
+  /// - Throws: `KVError`: a common error (see `Client`) if the cluster map cannot be fetched. The
+  ///   call changes nothing and is safe to repeat.
   public func keyspaces(options: Options = Options()) async throws(KVError) -> [Keyspace] {
     try await map(options.core()).map.keyspaces.map { Keyspace($0) }
   }
 
-  /// What each node says of its readiness; `nil` for one that does not answer.
+  /// Asks each member of the cluster in turn whether it is ready to serve requests.
+  ///
+  /// - Parameter options: Options for the call. The timeout applies separately to fetching the
+  ///   cluster map and to each node.
+  /// - Returns: One element per member. `health` is `nil` for a node that did not respond.
+  /// - Throws: `KVError`: a common error (see `Client`) if the cluster map cannot be fetched. The
+  ///   call changes nothing and is safe to repeat.
   public func health(
     options: Options = Options()
   ) async throws(KVError) -> [(node: UInt32, health: NodeHealth?)] {
@@ -58,7 +85,7 @@ extension Client {
     return answers
   }
 
-  /// A fresh map.
+  /// Fetches the cluster map from a node, bypassing the cached copy.
   package func map(_ options: CallOptions) async throws(KVError) -> ClusterView {
     let outcome = await perform(.map, options)
     guard case .map(let view) = outcome else { throw KVError(outcome) }

@@ -3,59 +3,68 @@ package import KVClientCore
 internal import KVCommand
 internal import KVWire
 
-/// Reads and writes of single records, and of several by their keys.
+/// Reads and writes of records by key.
 extension Client {
-  /// What a write did.
+  /// The result of a put.
   public struct Written: Hashable, Sendable {
-    /// The record's version from now on; in an ap keyspace that of this write. As `Value.version`.
+    /// The new version of the record. In an ap keyspace, the version of this write. See
+    /// `Value.version`.
     public var version: UInt64
-    /// How it was written.
+    /// Details of how the write was served.
     public var receipt: Receipt
   }
 
-  /// What an append did.
+  /// The result of an append.
   public struct Appended: Hashable, Sendable {
-    /// Bytes of the value from now on.
+    /// The new length of the value, in bytes.
     public var length: Int
-    /// The record's version from now on.
+    /// The new version of the record.
     public var version: UInt64
-    /// How it was written.
+    /// Details of how the write was served.
     public var receipt: Receipt
   }
 
-  /// What a delete did.
+  /// The result of a delete.
   public struct Deleted: Hashable, Sendable {
-    /// Whether there was a record; `nil` in an ap keyspace, which does not look.
+    /// Whether the record existed. `nil` in an ap keyspace, which does not check.
     public var existed: Bool?
-    /// How it was written.
+    /// Details of how the write was served.
     public var receipt: Receipt
   }
 
-  /// What an addition did.
+  /// The result of adding to a counter.
   public struct Added: Hashable, Sendable {
-    /// The counter from now on.
+    /// The new value of the counter.
     public var value: Int64
-    /// The record's version from now on.
+    /// The new version of the record.
     public var version: UInt64
-    /// How it was written.
+    /// Details of how the write was served.
     public var receipt: Receipt
   }
 
-  /// What a read found.
+  /// The result of a read.
   public struct Found: Hashable, Sendable {
-    /// `nil`: there is no such record. Of siblings, the one with the latest version.
+    /// The value, or `nil` if the key does not exist. With siblings, the latest version.
     public var value: Value?
-    /// All values of the key by version: several only in an ap keyspace that keeps siblings.
+    /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can
+    /// return more than one.
     public var siblings: [Value]
-    /// In an ap keyspace: for the write that is to supersede what was found, also where that is
-    /// nothing. Else `nil`.
+    /// In an ap keyspace, the context to pass to a write that should supersede the values found.
+    /// Pass it even if no value was found. `nil` in a cp keyspace.
     public var context: ReadContext?
-    /// How it was read.
+    /// Details of how the read was served.
     public var receipt: Receipt
   }
 
-  /// The value of `key`; `nil` where there is none. Without `consistency`, at the level that is the
-  /// keyspace's default.
+  /// Reads the value of a key.
+  ///
+  /// - Parameters:
+  ///   - key: The key, 1 to 4,096 bytes.
+  ///   - consistency: The consistency level, or `nil` for the keyspace's default.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The value, or `nil` if the key does not exist. With siblings, the latest version.
+  /// - Throws: `KVError`: `invalidArgument` if the keyspace does not support the level, or a common
+  ///   error (see `Client`). A read is safe to repeat after either outcome.
   public func get(
     _ key: some KeyConvertible, consistency: Consistency? = nil,
     options: Options = Options()
@@ -63,7 +72,15 @@ extension Client {
     try await find(key, consistency: consistency, options: options).value
   }
 
-  /// The value of `key`, with how it was read, and in an ap keyspace with its siblings.
+  /// Reads a key and returns its receipt, siblings and read context along with the value.
+  ///
+  /// - Parameters:
+  ///   - key: The key, 1 to 4,096 bytes.
+  ///   - consistency: The consistency level, or `nil` for the keyspace's default.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The result of the read. Its `value` is `nil` if the key does not exist.
+  /// - Throws: `KVError`: `invalidArgument` if the keyspace does not support the level, or a common
+  ///   error (see `Client`). A read is safe to repeat after either outcome.
   public func find(
     _ key: some KeyConvertible, consistency: Consistency? = nil,
     options: Options = Options()
@@ -84,9 +101,17 @@ extension Client {
     }
   }
 
-  /// The values of `keys`, in their order. Keys of one partition are read from one snapshot; over
-  /// several partitions there is none. Of siblings, those with the latest version: `find` gives
-  /// all.
+  /// Reads several keys. Keys that are fetched from a partition in one request (up to 1,024 keys
+  /// and 3 MiB) are read from one snapshot. There is no snapshot across partitions.
+  ///
+  /// - Parameters:
+  ///   - keys: Up to 16,384 keys.
+  ///   - consistency: The consistency level, or `nil` for the keyspace's default.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The values in the order of `keys`, with `nil` for a key that does not exist. With
+  ///   siblings, only the latest version is returned; use `find` to get all of them.
+  /// - Throws: `KVError`: `invalidArgument` for too many keys or an unsupported level, or a common
+  ///   error (see `Client`). A read is safe to repeat after either outcome.
   public func multiGet(
     _ keys: [some KeyConvertible], consistency: Consistency? = nil,
     options: Options = Options()
@@ -100,17 +125,27 @@ extension Client {
     }
   }
 
-  /// Sets `key` to `value`. Throws `conditionFailed` where the condition does not hold.
+  /// Sets the value of a key.
   ///
-  /// In an ap keyspace a write that fails as `unknown` is never sent again by the client: that
-  /// would be another write.
+  /// In an ap keyspace the client never resends a write whose outcome is unknown, because the retry
+  /// would be a separate write.
+  ///
   /// - Parameters:
-  ///   - condition: in cp keyspaces only.
-  ///   - context: of the read whose siblings this write supersedes; without it none are, and where
-  ///     the keyspace keeps siblings the value is one more. In ap keyspaces only.
-  ///   - timeToLive: how long the value lives, by the clocks of the replicas; `nil`: until it is
-  ///     deleted. In ap keyspaces only.
-  ///   - consistency: how many replicas it waits for; `nil`: as the keyspace is set up.
+  ///   - key: The key, 1 to 4,096 bytes.
+  ///   - value: The value, at most 1 MiB.
+  ///   - condition: The condition under which the write takes effect. For cp keyspaces only.
+  ///   - context: The context of the read whose siblings this write supersedes. Without a context,
+  ///     a keyspace that keeps siblings adds the value as another sibling. For ap keyspaces only.
+  ///   - timeToLive: The time until the value expires, measured by the replicas' clocks, or `nil`
+  ///     for no expiry. For ap keyspaces only.
+  ///   - consistency: How many replicas must acknowledge the write; `nil` for the keyspace's
+  ///     default.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The new version and the receipt.
+  /// - Throws: `KVError`: `conditionFailed` if the condition does not hold, `aborted` if a saga has
+  ///   locked the record, `resourceExhausted` if the key has too many siblings, `invalidArgument`
+  ///   if the keyspace's mode does not support an argument, or a common error (see `Client`). If
+  ///   the outcome is `unknown`, the write may have taken effect; read the key before repeating it.
   @discardableResult
   public func put(
     _ key: some KeyConvertible, _ value: some KeyConvertible, if condition: Condition = .always,
@@ -134,9 +169,22 @@ extension Client {
     }
   }
 
-  /// Deletes `key`, and says whether there was a record. Throws `conditionFailed` where the
-  /// condition does not hold. The parameters are those of `put`. An ap keyspace that keeps siblings
-  /// refuses a delete without a context, which would delete nothing.
+  /// Deletes a key.
+  ///
+  /// - Parameters:
+  ///   - key: The key, 1 to 4,096 bytes.
+  ///   - condition: The condition under which the delete takes effect. For cp keyspaces only.
+  ///   - context: The context of the read whose values are to be deleted. For ap keyspaces only. A
+  ///     keyspace that keeps siblings requires it, because the delete would otherwise remove
+  ///     nothing.
+  ///   - consistency: How many replicas must acknowledge the write; `nil` for the keyspace's
+  ///     default.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The receipt and, in a cp keyspace, whether the record existed.
+  /// - Throws: `KVError`: `conditionFailed` if the condition does not hold, `aborted` if a saga has
+  ///   locked the record, `invalidArgument` for a missing context or an argument that the mode does
+  ///   not support, or a common error (see `Client`). If the outcome is `unknown`, the delete may
+  ///   have taken effect.
   @discardableResult
   public func delete(
     _ key: some KeyConvertible, if condition: Condition = .always, context: ReadContext? = nil,
@@ -155,8 +203,18 @@ extension Client {
     }
   }
 
-  /// Sets `key` to `value` where `expected` holds. `nil`: it did not, and nothing was changed.
-  /// In cp keyspaces only, as `add` and `append`.
+  /// Sets the value of a key if a condition holds. For cp keyspaces only.
+  ///
+  /// - Parameters:
+  ///   - key: The key, 1 to 4,096 bytes.
+  ///   - expected: The condition that the current record must meet.
+  ///   - value: The new value, at most 1 MiB.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The new version and the receipt, or `nil` if the condition did not hold and nothing
+  ///   was changed.
+  /// - Throws: `KVError`: `aborted` if a saga has locked the record, `invalidArgument` for a
+  ///   condition in an ap keyspace, or a common error (see `Client`). If the outcome is `unknown`,
+  ///   the write may have taken effect; read the key to find out.
   public func compareAndSet(
     _ key: some KeyConvertible, expected: Condition, _ value: some KeyConvertible,
     options: Options = Options()
@@ -169,8 +227,17 @@ extension Client {
     }
   }
 
-  /// Adds `delta` to the counter at `key`, which begins at 0; the answer has the sum.
-  /// Throws `outOfRange` where the sum would leave `bounds` or the record is no integer.
+  /// Atomically adds to a counter, which is stored as decimal text. For cp keyspaces only.
+  ///
+  /// - Parameters:
+  ///   - key: The key of the counter. A key that does not exist counts as 0.
+  ///   - delta: The amount to add, which may be negative.
+  ///   - bounds: The range in which the sum must lie.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The sum, the new version and the receipt.
+  /// - Throws: `KVError`: `outOfRange` if the sum would be outside `bounds` or the value is not an
+  ///   integer, `aborted` if a saga blocks the record, `invalidArgument` in an ap keyspace, or a
+  ///   common error (see `Client`). If the outcome is `unknown`, repeating the call may add twice.
   @discardableResult
   public func add(
     _ key: some KeyConvertible, _ delta: Int64 = 1,
@@ -187,9 +254,16 @@ extension Client {
     return Added(value: value, version: version.rawValue, receipt: Receipt(receipt))
   }
 
-  /// Puts `suffix` after the end of the value of `key`, which begins empty; the answer has the new
-  /// length. Throws `outOfRange`, and nothing is changed, where the value would become longer than
-  /// 1 MiB.
+  /// Atomically appends bytes to the value of a key. For cp keyspaces only.
+  ///
+  /// - Parameters:
+  ///   - key: The key. A key that does not exist counts as an empty value.
+  ///   - suffix: The bytes to append.
+  ///   - options: The keyspace, timeout and other options.
+  /// - Returns: The new length, the new version and the receipt.
+  /// - Throws: `KVError`: `outOfRange` if the value would exceed 1 MiB (nothing is changed),
+  ///   `aborted` if a saga has locked the record, `invalidArgument` in an ap keyspace, or a common
+  ///   error (see `Client`). If the outcome is `unknown`, repeating the call may append twice.
   @discardableResult
   public func append(
     _ key: some KeyConvertible, _ suffix: some KeyConvertible, options: Options = Options()
@@ -204,24 +278,24 @@ extension Client {
   }
 }
 
-/// What can be a key or a value: text, or bytes.
+/// A type that can be used as a key or a value, such as `String` or `[UInt8]`.
 public protocol KeyConvertible: Sendable {
-  /// The bytes as they are stored.
+  /// The bytes to store.
   var keyBytes: [UInt8] { get }
 }
 
 extension String: KeyConvertible {
-  /// The text in UTF-8.
+  /// The UTF-8 encoding of the string.
   public var keyBytes: [UInt8] { Array(utf8) }
 }
 
 extension [UInt8]: KeyConvertible {
-  /// The bytes themselves.
+  /// The array itself.
   public var keyBytes: [UInt8] { self }
 }
 
 extension KVError {
-  /// The error that an outcome other than the wanted one is.
+  /// Converts an outcome that the caller does not accept as success into an error.
   package init(_ outcome: KVClientCore.Outcome) {
     switch outcome {
     case .rejected(let failure): self.init(.rejected, failure)

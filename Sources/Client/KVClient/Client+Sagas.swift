@@ -5,19 +5,29 @@ internal import KVLoop
 package import KVSaga
 internal import KVWire
 
-/// Workflows over several records.
+/// Sagas: workflows that change several records.
 extension Client {
-  /// Where the clocks of this machine and of the nodes are apart.
+  /// Maximum number of attempts to start a saga. More than one attempt is needed if this machine's
+  /// clock differs from the nodes' clocks.
   private static let startTries = 8
 
-  /// Starts a saga, and returns when it is sure to be carried out to its end, whoever fails.
+  /// Starts a saga from a JSON definition. Once this method returns, the cluster runs the saga to
+  /// its end even if the client or a node fails.
   ///
   /// - Parameters:
-  ///   - definition: in JSON: see SAGAS.md.
-  ///   - inputs: what its references stand for.
-  ///   - id: to start a saga twice with one id starts it once: for good, where the id was an answer
-  ///     of this method; else for as long as the saga is remembered. `nil`: a new one.
-  /// - Returns: the id. Throws `invalidArgument` where the definition is wrong, and says where.
+  ///   - definition: The saga definition in JSON; see docs/reference/sagas.md.
+  ///   - inputs: The values of the definition's `${name}` references.
+  ///   - id: The saga ID, or `nil` to generate one. Starting the same saga twice with one ID runs
+  ///     it once. For a generated ID this holds forever. For an ID that you chose, it holds for as
+  ///     long as the cluster retains the saga.
+  ///   - options: Options for the call. The timeout applies to each request; the keyspace is
+  ///     ignored.
+  /// - Returns: The saga ID.
+  /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
+  ///   message gives the location); `aborted` if a different saga has the ID, the ID has expired,
+  ///   or too many sagas are unfinished; or a common error (see `Client`). If the outcome is
+  ///   `unknown`, the saga may have started. Repeating the call is then safe only if you passed an
+  ///   `id`.
   @discardableResult
   public func startSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
@@ -26,7 +36,19 @@ extension Client {
     try await start(sagaPlan(definition, inputs: inputs, options: options), id, options)
   }
 
-  /// Starts a saga that was put together in code. The parameters are those of a definition.
+  /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster runs
+  /// the saga to its end even if the client or a node fails.
+  ///
+  /// - Parameters:
+  ///   - saga: The steps of the saga.
+  ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
+  ///   - options: Options for the call. The timeout applies to each request; the keyspace is
+  ///     ignored.
+  /// - Returns: The saga ID.
+  /// - Throws: `KVError`: `invalidArgument` if a step is invalid; `aborted` if a different saga has
+  ///   the ID, the ID has expired, or too many sagas are unfinished; or a common error (see
+  ///   `Client`). If the outcome is `unknown`, the saga may have started. Repeating the call is
+  ///   then safe only if you passed an `id`.
   @discardableResult
   public func startSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
@@ -34,15 +56,34 @@ extension Client {
     try await start(plan(saga.definition, inputs: [:], options), id, options)
   }
 
-  /// Starts a saga, and returns it when it has ended or needs a person. Where this fails as
-  /// `unknown` the saga may go on: `startSaga` gives an id to ask for it.
+  /// Starts a saga that was built with `SagaBuilder`, and waits until it ends or is stuck.
+  ///
+  /// - Parameters:
+  ///   - saga: The steps of the saga.
+  ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
+  ///   - options: Options for the call. The timeout applies to each request, not to the whole saga.
+  /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
+  ///   state, because a compensated or stuck saga does not cause an error.
+  /// - Throws: `KVError`: any error of `startSaga(_:id:options:)`. An error after the saga has
+  ///   started always has the outcome `unknown`, and the saga may still be running. To be able to
+  ///   look the saga up in that case, pass an `id` or use `startSaga`, which returns the ID.
   public func runSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
   ) async throws(KVError) -> Saga {
     try await end(ofSaga: startSaga(saga, id: id, options: options), options)
   }
 
-  /// The same with a definition in JSON.
+  /// Starts a saga from a JSON definition, and waits until it ends or is stuck.
+  ///
+  /// - Parameters:
+  ///   - definition: The saga definition in JSON; see docs/reference/sagas.md.
+  ///   - inputs: The values of the definition's `${name}` references.
+  ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
+  ///   - options: Options for the call. The timeout applies to each request, not to the whole saga.
+  /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
+  ///   state, because a compensated or stuck saga does not cause an error.
+  /// - Throws: `KVError`: any error of `startSaga(_:inputs:id:options:)`. An error after the saga
+  ///   has started always has the outcome `unknown`, and the saga may still be running.
   public func runSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
     options: Options = Options()
@@ -79,10 +120,10 @@ extension Client {
       outcome = await ask(.start(plan), of: name, options)
       switch outcome {
       case .applied(.written, _): return name
-      // This machine's clock is ahead.
+      // This machine's clock is ahead of the cluster's. Retry with the cluster's time.
       case .applied(.sagaAhead(let milliseconds), _): plan.createdMilliseconds = milliseconds
-      // It is behind, and the saga looks like an old one: whoever asks from the future is told the
-      // time.
+      // This machine's clock is behind, so the ID looks expired. Retry with the maximum creation
+      // time, to which the cluster responds with `sagaAhead` and its own time.
       case .applied(.sagaRefused(.expired), _): plan.createdMilliseconds = .max
       default: throw KVError(outcome)
       }
@@ -90,7 +131,8 @@ extension Client {
     throw KVError(outcome)
   }
 
-  /// What a definition becomes with these inputs.
+  /// Parses a JSON definition and turns it into a plan by substituting `inputs` and resolving the
+  /// keyspace names.
   package func sagaPlan(
     _ definition: String, inputs: [String: String], options: Options
   ) async throws(KVError) -> SagaPlan {
@@ -116,7 +158,14 @@ extension Client {
     }
   }
 
-  /// The saga of that id; `nil`: there is none, or it is forgotten.
+  /// Reads the current state of a saga.
+  ///
+  /// - Parameters:
+  ///   - id: The saga ID.
+  ///   - options: Options for the call. The keyspace is ignored.
+  /// - Returns: The saga, or `nil` if no saga has this ID or the cluster no longer retains it.
+  /// - Throws: `KVError`: `internal` if the saga's record cannot be decoded, or a common error (see
+  ///   `Client`). The call changes nothing and is safe to repeat.
   public func saga(_ id: String, options: Options = Options()) async throws(KVError) -> Saga? {
     let outcome = await perform(.get(key: Bytes(id)), Self.core(options))
     guard case .record(let record, _) = outcome else { throw KVError(outcome) }
@@ -131,8 +180,16 @@ extension Client {
     }
   }
 
-  /// Sagas that are remembered, by id: at most `limit` of those that `isIncluded` admits. What has
-  /// ended is forgotten after 7 days, and where a partition has more than 10,000, the oldest first.
+  /// Lists the sagas that the cluster retains. A saga is retained for 7 days after it ends. A
+  /// partition retains at most 10,000 ended sagas and removes the oldest first.
+  ///
+  /// - Parameters:
+  ///   - limit: The maximum number of sagas to return.
+  ///   - options: Options for the call. The timeout applies to each page; the keyspace is ignored.
+  ///   - isIncluded: A filter that runs on the client. Only matching sagas count towards `limit`.
+  /// - Returns: The matching sagas, ordered by ID.
+  /// - Throws: `KVError`: `internal` if a saga's record cannot be decoded, or a common error (see
+  ///   `Client`). The call changes nothing and is safe to repeat.
   public func sagas(
     limit: Int = 1000, options: Options = Options(),
     where isIncluded: (Saga) -> Bool = { _ in true }
@@ -152,23 +209,55 @@ extension Client {
     }
   }
 
-  /// A person has removed what a stuck saga was refused for: tries it once more.
+  /// Retries the step or compensation at which a saga is stuck. Call this method after fixing the
+  /// cause of the failure.
+  ///
+  /// - Parameters:
+  ///   - id: The ID of the stuck saga.
+  ///   - options: Options for the call. The keyspace is ignored.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended or is not stuck, or a
+  ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
+  ///   check with `saga(_:options:)`.
   public func retrySaga(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.order(.retry), of: id, options)
   }
 
-  /// Lets a stuck saga go on without the step, or without undoing it.
+  /// Skips the step or compensation at which a saga is stuck, so that the saga can continue. The
+  /// saga then ends in state `resolved`.
+  ///
+  /// - Parameters:
+  ///   - id: The ID of the stuck saga.
+  ///   - options: Options for the call. The keyspace is ignored.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended or is not stuck, or a
+  ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
+  ///   check with `saga(_:options:)` before you repeat it.
   public func skipSagaStep(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.order(.skip), of: id, options)
   }
 
-  /// Ends a stuck saga as it is: what it did stands.
+  /// Ends a stuck saga without running or compensating any more steps. The saga's effects so far
+  /// remain in place.
+  ///
+  /// - Parameters:
+  ///   - id: The ID of the stuck saga.
+  ///   - options: Options for the call. The keyspace is ignored.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended or is not stuck, or a
+  ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
+  ///   check with `saga(_:options:)`.
   public func resolveSaga(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.order(.resolve), of: id, options)
   }
 
-  /// Gives a saga up: what it did is undone, unless its pivot is on its way and is done after all.
-  /// Throws `aborted` where it is decided already how it ends.
+  /// Aborts a saga, so that its completed steps are compensated. If the pivot step is already in
+  /// flight and succeeds, the saga is not compensated and continues instead.
+  ///
+  /// - Parameters:
+  ///   - id: The saga ID.
+  ///   - options: Options for the call. The keyspace is ignored.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended or is stuck, or if its
+  ///   result is already decided (it is past its pivot or is being compensated); or a common error
+  ///   (see `Client`). If the outcome is `unknown`, the request may have taken effect; check with
+  ///   `saga(_:options:)`.
   public func abortSaga(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.order(.abort), of: id, options)
   }
@@ -189,7 +278,7 @@ extension Client {
     guard case .applied(.written, _) = outcome else { throw KVError(outcome) }
   }
 
-  /// Whatever keyspace the options name, sagas are in their own.
+  /// Converts `options` and replaces the keyspace with the system keyspace that stores sagas.
   private static func core(_ options: Options) -> CallOptions {
     var core = options.core()
     core.keyspace = KeyspaceDescriptor.sagas.name
@@ -197,21 +286,24 @@ extension Client {
   }
 }
 
-/// Ids of sagas that nobody has chosen: they have the time in them at which they were made. So a
-/// home that has forgotten the saga can tell that it is an old one.
+/// Generates and parses the IDs of sagas for which the caller chose none. A generated ID contains
+/// its creation time, so the coordinator partition can reject an old ID even after it has removed
+/// the saga's record.
 enum SagaName {
   private static let timeDigits = 8
   private static let digits = 16
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
 
-  /// The name, and then time, chance, and a digit that is right by chance in one of 36 others.
+  /// Returns `title`, a hyphen, and 16 base-36 digits: the creation time, a random part and a check
+  /// digit. An arbitrary ID matches the check digit with a probability of 1 in 36.
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
     return "\(title.prefix(40))-\(time)\(chance)\(checkDigit(of: time + chance))"
   }
 
-  /// `nil`: somebody has chosen the id.
+  /// Returns the creation time contained in a generated ID, or `nil` if the ID was chosen by the
+  /// caller.
   static func createdMilliseconds(of id: String) -> UInt64? {
     let last = String(id.split(separator: "-", omittingEmptySubsequences: false).last ?? "")
     guard last.utf8.count == digits, last.last == checkDigit(of: String(last.dropLast())),
@@ -220,7 +312,7 @@ enum SagaName {
     return time
   }
 
-  /// The last digits, to the base of 36.
+  /// Returns the last `digits` base-36 digits of `number`, padded with leading zeros.
   private static func text(_ number: UInt64, digits: Int) -> String {
     let text = String(number, radix: 36)
     return String(repeating: "0", count: max(0, digits - text.count)) + text.suffix(digits)

@@ -2,21 +2,29 @@ internal import KVBase
 internal import KVClientCore
 internal import KVWire
 
-/// What a scan goes over.
+/// The range of keys that a scan covers.
 public struct ScanRange: Hashable, Sendable {
   package var from: [UInt8]
   package var to: [UInt8]?
 
-  /// All records of the keyspace.
+  /// The range of all keys in the keyspace.
   public static var all: ScanRange { ScanRange(from: [], to: nil) }
 
-  /// The records whose keys begin with `prefix`.
+  /// Creates the range of all keys that start with a prefix.
+  ///
+  /// - Parameter prefix: The prefix. An empty prefix matches every key.
+  /// - Returns: A range to pass to `Client.scan`.
   public static func prefix(_ prefix: some KeyConvertible) -> ScanRange {
     let bytes = Bytes(prefix.keyBytes)
     return ScanRange(from: bytes.array, to: KeyOrder.end(ofPrefix: bytes)?.array)
   }
 
-  /// The records with `from` ≤ key < `to`; without `to`, up to the last.
+  /// Creates the range `from` ≤ key < `to`. Keys are compared bytewise.
+  ///
+  /// - Parameters:
+  ///   - from: The inclusive lower bound.
+  ///   - to: The exclusive upper bound, or `nil` for no upper bound.
+  /// - Returns: A range to pass to `Client.scan`.
   public static func keys(
     from: some KeyConvertible, to: (some KeyConvertible)? = String?.none
   ) -> ScanRange {
@@ -24,23 +32,26 @@ public struct ScanRange: Hashable, Sendable {
   }
 }
 
-/// The records of a scan in the order of their keys, fetched page by page. Each page is read when
-/// it is asked for, so a record that changes meanwhile may be seen before or after the change; none
-/// is seen twice.
+/// An asynchronous sequence of the records in a key range, in key order.
+///
+/// Pages are fetched on demand, so a scan is not a snapshot. A record that changes during the scan
+/// may be returned with its old or its new value. No key is returned twice.
 public struct Scan: AsyncSequence, Sendable {
-  /// A record.
+  /// A key and its value.
   public typealias Element = Entry
-  /// What a page may fail with.
+  /// The error thrown when a page cannot be fetched.
   public typealias Failure = KVError
 
   let client: Client
   let query: ScanQuery
   let options: CallOptions
 
-  /// Begins from the first record.
+  /// Creates an iterator. No request is sent until `next()` is called.
+  ///
+  /// - Returns: An iterator positioned before the first record.
   public func makeAsyncIterator() -> Iterator { Iterator(scan: self) }
 
-  /// Where a scan stands.
+  /// An iterator that fetches the pages of a scan as they are needed.
   public struct Iterator: AsyncIteratorProtocol {
     let scan: Scan
     private var page: [Entry] = []
@@ -53,7 +64,12 @@ public struct Scan: AsyncSequence, Sendable {
       token = scan.query.token
     }
 
-    /// The next record; `nil` after the last.
+    /// Advances to the next record, fetching a page if necessary.
+    ///
+    /// - Returns: The next record, or `nil` after the last record.
+    /// - Throws: `KVError`: `invalidArgument` if the page size, a bound or the consistency level is
+    ///   invalid, or a common error (see `Client`). After an error the iterator keeps its position,
+    ///   so calling this method again retries the page.
     public mutating func next() async throws(KVError) -> Entry? {
       while position == page.count {
         if isLast { return nil }
@@ -63,7 +79,11 @@ public struct Scan: AsyncSequence, Sendable {
       return page[position - 1]
     }
 
-    /// The next record; `nil` after the last.
+    /// Advances to the next record, like `next()`.
+    ///
+    /// - Parameter actor: The actor to which the caller is isolated, if any.
+    /// - Returns: The next record, or `nil` after the last record.
+    /// - Throws: The same errors as `next()`.
     public mutating func next(
       isolation actor: isolated (any Actor)?
     ) async throws(KVError) -> Entry? {
@@ -90,12 +110,19 @@ public struct Scan: AsyncSequence, Sendable {
 }
 
 extension Client {
-  /// The records of `range`, in the order of their keys or the reverse. In an ap keyspace there are
-  /// no scans at level `session`.
+  /// Scans a range of keys across all partitions.
   ///
   ///     for try await entry in client.scan(.prefix("user/")) { … }
   ///
-  /// - Parameter pageSize: records fetched at a time, 1 to 1,024.
+  /// - Parameters:
+  ///   - range: The keys to scan.
+  ///   - descending: Whether to return the records in descending key order.
+  ///   - keysOnly: Whether to omit the values.
+  ///   - pageSize: The number of records to fetch at a time, 1 to 1,024.
+  ///   - consistency: The consistency level, or `nil` for the keyspace's default. An ap keyspace
+  ///     does not support scans at level `session`.
+  ///   - options: The keyspace and other options. The timeout applies to each page.
+  /// - Returns: A lazy sequence of the records. Errors are thrown during iteration.
   public func scan(
     _ range: ScanRange = .all, descending: Bool = false, keysOnly: Bool = false,
     pageSize: Int = 256, consistency: Consistency? = nil, options: Options = Options()

@@ -2,27 +2,50 @@ internal import KVBase
 package import KVClientCore
 package import KVLoop
 
-/// A client of a cluster: one connection a node, many calls at once, safe from any task.
+/// A client for a kvstore cluster. A client keeps one connection per node, runs many calls
+/// concurrently, and is safe to use from any task.
 ///
 ///     let client = try Client(endpoints: ["127.0.0.1:7401", "127.0.0.1:7402"])
 ///     try await client.put("greeting", "hello")
 ///     let value = try await client.get("greeting")
 ///
-/// It finds the nodes and the leaders of the partitions by itself, and retries what is safe. Every
-/// mutation takes effect at most once, however often it was sent. A call that fails throws a
-/// `KVError`, whose `outcome` says whether it may have taken effect.
+/// The client discovers the nodes and the partition leaders, and retries requests when that is
+/// safe. A write takes effect at most once, even if the client sends it several times.
+///
+/// ## Errors
+///
+/// A failed call throws a `KVError`. Check `KVError.outcome` before you repeat a write. `rejected`
+/// means that the write had no effect. `unknown` means that the write may have taken effect or may
+/// still do so. Reads are always safe to repeat.
+///
+/// Every call that contacts the cluster can throw these common errors:
+///
+/// - `invalidArgument`: an argument is invalid, such as an empty key or a timeout of zero.
+/// - `notFound`: the call accesses a keyspace that does not exist.
+/// - `unavailable`: no node, leader or quorum could serve the call, or a connection was lost.
+/// - `resourceExhausted`: the client or the cluster is overloaded.
+/// - `deadlineExceeded`: a request was sent, but no response arrived within `Options.timeout`. The
+///   outcome is `unknown`.
+/// - `cancelled`: the task was cancelled or the client was closed.
+/// - `internal`: a node failed internally or violated the protocol.
 public final class Client: Sendable {
   let loop: EventLoop
   let front: ClientFront
 
-  /// A client that starts from `endpoints`: `host:port`, or `id=host:port` where that address is to
-  /// be used for the node instead of the one in the cluster map. Connects when first used. Throws
-  /// `invalidArgument` where one is neither, or there are none.
+  /// Creates a client. No connection is opened until the first call.
+  ///
+  /// - Parameter endpoints: 1 to 64 addresses from which the client discovers the cluster, each as
+  ///   `host:port` or `id=host:port`. The form with a node ID overrides that node's address in the
+  ///   cluster map.
+  /// - Throws: A `KVError` with outcome `rejected`. The kind is `invalidArgument` if an endpoint is
+  ///   malformed or the number of endpoints is out of range, and `resourceExhausted` if the
+  ///   client's event loop cannot be started.
   public convenience init(endpoints: [String]) throws(KVError) {
     try self.init(endpoints: endpoints, loop: nil, seed: nil)
   }
 
-  /// A client on a loop of the caller's, or on the one that all clients of the process share.
+  /// Creates a client that runs on `loop`. If `loop` is `nil`, the client uses the event loop that
+  /// all clients of the process share.
   package init(endpoints: [String], loop: EventLoop?, seed: UInt64?) throws(KVError) {
     let settings = try Self.settings(endpoints)
     if let loop { self.loop = loop } else { self.loop = try SharedLoop.get() }
@@ -35,7 +58,7 @@ public final class Client: Sendable {
     _ = loop.post { front.close() }
   }
 
-  /// What a core is started with.
+  /// Parses `endpoints` and returns the settings for a `ClientCore`.
   package static func settings(_ endpoints: [String]) throws(KVError) -> ClientSettings {
     var parsed: [Endpoint] = []
     for text in endpoints {
@@ -56,9 +79,11 @@ public final class Client: Sendable {
     return settings
   }
 
-  /// Ends all calls as cancelled, tells the partitions that this client has left, and closes the
-  /// connections. Calls made later fail. A partition that can't be told within half a second keeps
-  /// the client's session until others need its place.
+  /// Closes the client. Calls in progress and all later calls fail with `cancelled`.
+  ///
+  /// Before closing its connections, the client ends its client sessions (the state that partitions
+  /// keep to deduplicate retries). A partition that cannot be reached within 0.5 s keeps the
+  /// session until it needs the space for other clients.
   public func close() async {
     let front = self.front
     await withCheckedContinuation { continuation in
@@ -69,7 +94,8 @@ public final class Client: Sendable {
     }
   }
 
-  /// One call of the core: what the methods with friendlier types are made of.
+  /// Runs one `ClientCore` call and returns its outcome. The public methods are typed wrappers
+  /// around this method.
   package func perform(_ operation: ClientOperation, _ options: CallOptions) async -> Outcome {
     let id = front.nextID()
     return await withTaskCancellationHandler {
@@ -79,7 +105,7 @@ public final class Client: Sendable {
         if !posted {
           continuation.resume(returning: ClientFront.overloaded)
         } else if Task.isCancelled {
-          // The handler below may have been called before the call had begun.
+          // The `onCancel` handler may have run before the call started, so cancel again.
           _ = loop.post { front.cancel(id) }
         }
       }
@@ -90,7 +116,7 @@ public final class Client: Sendable {
   }
 }
 
-/// The loop that the clients of a process share; it runs as long as the process.
+/// The event loop that all clients of a process share. It runs until the process exits.
 enum SharedLoop {
   private static let shared = Locked<EventLoop?>(nil)
 

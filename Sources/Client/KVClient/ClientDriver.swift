@@ -3,11 +3,12 @@ package import KVClientCore
 package import KVLoop
 package import KVWire
 
-/// Carries out what a `ClientCore` asks for, on one event loop: the real interpreter of the client.
+/// The production driver of `ClientCore`. It executes the core's outputs with real connections and
+/// timers on one event loop, and feeds network events back into the core.
 ///
-/// Everything but `init` is for the loop's thread only. The hook is called on that thread and may
-/// begin new calls; a program that needs no task per call (such as a load generator) uses this
-/// instead of `Client`.
+/// All methods except `init` must be called on the event loop's thread. `onCompletion` is called on
+/// that thread and may start new calls. Programs that do not need a Swift task per call, such as
+/// load generators, use this class directly instead of `Client`.
 package final class ClientDriver: @unchecked Sendable {
   package typealias CompletionHook = (CallID, Outcome) -> Void
 
@@ -18,17 +19,17 @@ package final class ClientDriver: @unchecked Sendable {
   private var isDraining = false
   private var timer: LoopTimer?
   private var timerDue = Instant.distantFuture
-  /// By peer.
+  /// The current connection to each peer, indexed by `PeerID`.
   private var connections: [PeerConnection?] = []
   private var isShutDown = false
-  /// What `close` is to call.
+  /// The callback passed to `close`. It is non-`nil` while the client is ending its sessions.
   private var whenLeft: (() -> Void)?
-  /// The call of `close`: no caller has this id.
+  /// The ID of the internal `endSessions` call that `close` starts. No caller uses this ID.
   private static let leaving = CallID(.max)
-  /// Called with each call's outcome, once.
+  /// Called exactly once for each call, with the call's outcome.
   package var onCompletion: CompletionHook
 
-  /// On the loop's thread, where the loop runs.
+  /// Must be called on the event loop's thread if the loop is already running.
   package init(
     loop: EventLoop, settings: ClientSettings, seed: UInt64,
     onCompletion: @escaping CompletionHook
@@ -39,7 +40,7 @@ package final class ClientDriver: @unchecked Sendable {
     self.onCompletion = onCompletion
   }
 
-  /// The newest map that was seen.
+  /// The newest cluster map that the client has received.
   package var map: ClusterView? { core.map }
 
   // MARK: Calls
@@ -59,8 +60,8 @@ package final class ClientDriver: @unchecked Sendable {
     carryOut()
   }
 
-  /// Completes all calls as cancelled, and tells the partitions that this client has left: for
-  /// `Limits.sessionEndTimeout` at most. Then closes everything, and calls `done`.
+  /// Cancels all calls and ends the client's sessions in the partitions, waiting at most
+  /// `Limits.sessionEndTimeout`. Then closes all connections and calls `done`.
   package func close(_ done: @escaping () -> Void) {
     guard !isShutDown, whenLeft == nil else { return done() }
     core.cancelAll(now: SystemClock.now(), into: &outputs)
@@ -77,7 +78,8 @@ package final class ClientDriver: @unchecked Sendable {
     whenLeft = nil
   }
 
-  /// Completes all calls and closes everything. The driver is of no use afterwards.
+  /// Cancels all calls and closes all connections and the timer. The driver cannot be used
+  /// afterwards.
   package func shutDown() {
     guard !isShutDown else { return }
     isShutDown = true
@@ -89,7 +91,8 @@ package final class ClientDriver: @unchecked Sendable {
 
   // MARK: Outputs
 
-  /// Calls that a hook begins are carried out in the same go.
+  /// Executes the core's outputs until none are left. If `onCompletion` starts a new call, the loop
+  /// that is already running executes that call's outputs too.
   private func carryOut() {
     guard !isDraining else { return }
     isDraining = true
@@ -134,7 +137,7 @@ package final class ClientDriver: @unchecked Sendable {
     connections[index] = PeerConnection(driver: self, peer: peer, target: target)
   }
 
-  /// The peer's connection, which is its present one no more.
+  /// Removes the peer's current connection from `connections` and returns it.
   private func release(_ peer: PeerID) -> PeerConnection? {
     let index = Int(peer.rawValue)
     guard index < connections.count, let connection = connections[index] else { return nil }
@@ -142,13 +145,15 @@ package final class ClientDriver: @unchecked Sendable {
     return connection
   }
 
-  /// The timer is moved forward only: one that fires too early costs little.
+  /// Sets the timer for the core's next deadline. The timer is only ever moved to an earlier time,
+  /// because a timer that fires too early is cheap.
   private func armTimer() {
     guard !isShutDown, let next = core.nextDeadline, next < timerDue else { return }
     let timer = self.timer ?? LoopTimer(loop: loop) { [weak self] in self?.timerFired() }
     self.timer = timer
     timerDue = next
-    // Timers count whole milliseconds: rounded up, so as not to fire just before it is due.
+    // Timers have millisecond resolution. Add 1 ms so that the timer does not fire just before the
+    // deadline.
     timer.start(after: (next - SystemClock.instant()) + .milliseconds(1))
   }
 
@@ -161,7 +166,8 @@ package final class ClientDriver: @unchecked Sendable {
 
   // MARK: Inputs
 
-  /// Whether this is the peer's present connection: what an earlier one still brings is ignored.
+  /// Whether `connection` is its peer's current connection. Events from older connections are
+  /// ignored.
   private func isCurrent(_ connection: PeerConnection) -> Bool {
     connections[Int(connection.peer.rawValue)] === connection
   }

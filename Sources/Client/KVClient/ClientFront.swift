@@ -4,8 +4,8 @@ internal import KVLoop
 internal import KVWire
 internal import Synchronization
 
-/// Stands between tasks and the loop's thread: it keeps the continuation of each call. Everything
-/// but `init` and `nextID` is for the loop's thread.
+/// Bridges Swift tasks to the `ClientDriver` on the event loop by storing the continuation of each
+/// call. All methods except `init` and `nextID` must be called on the event loop's thread.
 final class ClientFront: @unchecked Sendable {
   private let lastID = Atomic<UInt64>(0)
   private let loop: EventLoop
@@ -48,12 +48,12 @@ final class ClientFront: @unchecked Sendable {
     if waiting[id] != nil { driver?.cancel(CallID(id)) }
   }
 
-  /// `done` is called when everything is closed.
+  /// Closes the driver and calls `done` once all connections are closed.
   func close(_ done: @escaping () -> Void = {}) {
     isClosed = true
     guard let driver else { return done() }
     self.driver = nil
-    // Kept until then by what it waits for.
+    // The callback captures `driver` to keep it alive until it has finished closing.
     driver.close {
       _ = driver; done()
     }

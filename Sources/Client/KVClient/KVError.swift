@@ -2,55 +2,60 @@ internal import KVBase
 internal import KVCommand
 package import KVWire
 
-/// Why a call did not do what was asked.
+/// The error thrown by a failed client call. `kind` identifies the cause, and `outcome` tells you
+/// whether the call may have taken effect.
 public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// What may be concluded of the call's effect.
+  /// Whether a failed call may have taken effect.
   public enum Outcome: String, Hashable, Sendable {
-    /// It had no effect and will have none.
+    /// The call had no effect and never will.
     case rejected
-    /// It may have taken effect, or may yet, at most once; or it did not. Read to find out.
+    /// The call may have taken effect, may take effect later, or may never do so. It takes effect
+    /// at most once. Read the record to find out.
     case unknown
   }
 
-  /// What went wrong, by what a program would do about it.
+  /// The cause of an error, classified by how a program should react.
   public enum Kind: String, Hashable, Sendable {
-    /// The request can't be served by anyone: a bad key, value, name, level or address.
+    /// The request is invalid, for example because of its key, value, name, consistency level or
+    /// address. No node would accept it.
     case invalidArgument
-    /// There is no such keyspace or node.
+    /// The keyspace, node or saga does not exist.
     case notFound
-    /// The keyspace exists already.
+    /// A keyspace with this name already exists.
     case alreadyExists
-    /// The condition of a write did not hold; `currentVersion` says what was there.
+    /// The condition of a write did not hold. `currentVersion` has the record's version.
     case conditionFailed
-    /// The record that is there does not admit the write: a counter that is no integer, or that
-    /// would leave its bounds.
+    /// The write cannot be applied to the current value. For example, a counter is not an integer
+    /// or would leave its bounds, or an append would make the value too long.
     case outOfRange
-    /// A saga stands in the way, or does not admit what was asked of it.
+    /// A saga blocks the write, or a request about a saga was refused.
     case aborted
-    /// No node or no quorum can be reached.
+    /// No node or no quorum is reachable.
     case unavailable
-    /// A limit was reached: wait, then retry.
+    /// A limit was reached. If the cause is overload, wait and then retry.
     case resourceExhausted
-    /// No answer came in time.
+    /// No response arrived before the timeout.
     case deadlineExceeded
-    /// The caller or `close` ended it.
+    /// The calling task was cancelled or the client was closed.
     case cancelled
+    /// The node does not accept this request from a client.
     case permissionDenied
-    /// This cluster does not have that feature.
+    /// The cluster does not support the requested feature.
     case unimplemented
-    /// A fault of a node.
+    /// A node failed internally or sent an invalid response.
     case `internal`
   }
 
-  /// What may be concluded of the call's effect.
+  /// Whether the call may have taken effect.
   public var outcome: Outcome
-  /// What went wrong.
+  /// The cause of the error.
   public var kind: Kind
-  /// What failed, why, and what to do.
+  /// A human-readable description of the failure and how to remedy it.
   public var message: String
-  /// With `conditionFailed`: the version of the record that was there, 0 where there was none.
+  /// For `conditionFailed`, the version of the record at that time, or 0 if the record did not
+  /// exist.
   public var currentVersion: UInt64?
-  /// No majority of a partition's replicas can be reached.
+  /// Whether the call failed because no majority of a partition's replicas was reachable.
   public var isNoQuorum: Bool
 
   package init(
@@ -84,6 +89,6 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     self.init(outcome, kind, failure.message, isNoQuorum: failure.reason == .noQuorum)
   }
 
-  /// The message.
+  /// The same text as `message`.
   public var description: String { message }
 }

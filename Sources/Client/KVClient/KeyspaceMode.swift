@@ -1,22 +1,25 @@
 internal import KVBase
 internal import KVCommand
 
-/// Which answer to the CAP question a keyspace gives. Fixed when it is created.
+/// Whether a keyspace favours consistency (cp) or availability (ap) during a network partition. The
+/// mode is fixed when the keyspace is created.
 ///
 ///     try await client.createKeyspace("accounts")
 ///     try await client.createKeyspace("carts", mode: .ap(conflict: .siblings))
 public enum KeyspaceMode: Hashable, Sendable {
-  /// Linearizable; a minority of the nodes refuses.
+  /// Linearizable, replicated with Raft. Nodes that are cut off from the majority refuse writes and
+  /// linearizable reads.
   case cp
-  /// Quorums of replicas: it goes on wherever as many are reached as the level of a call asks for,
-  /// and the replicas converge. `level` is that of calls that name none.
+  /// Leaderless, Dynamo-style replication. A call succeeds if it reaches as many replicas as its
+  /// consistency level requires, and the replicas converge eventually. `level` is the default for
+  /// calls that do not specify a level.
   case ap(
     conflict: ConflictPolicy = .lastWriteWins, level: QuorumLevel = .quorum,
     durability: Durability = .synced)
 
   var core: KVCommand.KeyspaceMode { self == .cp ? .cp : .ap }
 
-  /// Of a keyspace in mode `ap`.
+  /// The settings of an ap keyspace. For a cp keyspace, the default settings.
   var quorum: QuorumSettings {
     guard case .ap(let conflict, let level, let durability) = self else { return QuorumSettings() }
     return QuorumSettings(
@@ -41,21 +44,22 @@ public enum KeyspaceMode: Hashable, Sendable {
   }
 }
 
-/// What becomes of concurrent writes of a key in an ap keyspace.
+/// How an ap keyspace resolves concurrent writes to the same key.
 public enum ConflictPolicy: Hashable, Sendable {
-  /// The one with the latest version stays. The default.
+  /// The write with the latest version wins. This is the default.
   case lastWriteWins
-  /// All stay, as siblings, until a write has the `ReadContext` of a read that saw them.
+  /// All concurrent values are kept as siblings until a write supersedes them by passing the
+  /// `ReadContext` of a read that returned them.
   case siblings
 }
 
-/// How many replicas of a key take part in a call to an ap keyspace.
+/// The number of replicas that must respond to a call in an ap keyspace.
 public enum QuorumLevel: Hashable, Sendable {
-  /// Whichever one is reached.
+  /// Any one replica.
   case one
-  /// A majority.
+  /// A majority of the replicas.
   case quorum
-  /// All: refused where one is down.
+  /// All replicas. The call fails if any replica is down.
   case all
 
   var core: KVBase.QuorumLevel {
@@ -67,11 +71,12 @@ public enum QuorumLevel: Hashable, Sendable {
   }
 }
 
-/// When a write to an ap keyspace is acknowledged.
+/// Whether a write to an ap keyspace is synced to disk before it is acknowledged.
 public enum Durability: Hashable, Sendable {
-  /// Once it is on the disks of as many replicas as its level asks for. The default.
+  /// The write is acknowledged once it is on disk on as many replicas as its consistency level
+  /// requires. This is the default.
   case synced
-  /// Before that: disks are synced every 10 ms, and a loss of power may take what came since. For
-  /// `lastWriteWins` only.
+  /// The write is acknowledged before it is synced. Replicas sync every 10 ms, so a power failure
+  /// can lose the writes since the last sync. Requires `lastWriteWins`.
   case periodic
 }

@@ -3,12 +3,14 @@ internal import KVClientCore
 internal import KVLoop
 internal import KVWire
 
-/// One connection to one node: frames out, frames in.
+/// A TCP connection to one node. It encodes outgoing frames and passes incoming bytes and
+/// connection events to the `ClientDriver`.
 final class PeerConnection: ConnectionHandler {
   let peer: PeerID
   private unowned let driver: ClientDriver
   private var decoder = FrameDecoder()
-  /// `nil` once this side has closed it: nobody is told what becomes of it.
+  /// `nil` once the connection is closed. After the client has closed the connection, its events
+  /// are no longer reported to the driver.
   private var connection: Connection?
 
   init(driver: ClientDriver, peer: PeerID, target: HostPort) {
@@ -19,7 +21,8 @@ final class PeerConnection: ConnectionHandler {
 
   func send(_ type: FrameType, stream: UInt32, bytes: [UInt8], from start: Int, to end: Int) {
     guard let connection else { return }
-    // It has been silent; perhaps a large request is still on its way.
+    // A PING means that the peer has been silent, possibly because it is still receiving a large
+    // request. If the peer has accepted more bytes, report that as progress.
     if type == .ping, connection.hasDrained() { driver.hasDrained(self) }
     let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
     unsafe bytes.withUnsafeBytes {

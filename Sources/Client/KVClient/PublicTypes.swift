@@ -3,41 +3,55 @@ package import KVClientCore
 package import KVCommand
 internal import KVWire
 
-/// Which answer a read may give, and, in an ap keyspace, how many replicas a write waits for. A
-/// level that a keyspace does not have is refused as `invalidArgument`, with those that it has.
+/// The consistency level of a call. The level determines how fresh a read is and, in an ap
+/// keyspace, how many replicas must acknowledge a write.
+///
+/// A level that the keyspace does not support fails with `invalidArgument`. The error message lists
+/// the supported levels.
 public enum Consistency: Hashable, Sendable {
-  /// The newest value, confirmed by a majority as the node is set up to. The default of cp
-  /// keyspaces, which alone have it.
+  /// Reads the newest value. The leader confirms its leadership by ReadIndex or by a lease,
+  /// depending on the node's configuration. For cp keyspaces only, and their default.
   case linearizable
-  /// By a majority of the replicas. In a cp keyspace the newest value, always by asking them. In an
-  /// ap keyspace the same, where all writes and reads of the key are at `quorum` or `all`.
+  /// Involves a majority of the replicas. In a cp keyspace, a read always contacts a majority and
+  /// returns the newest value. In an ap keyspace, a read returns the newest value if all writes and
+  /// reads of the key use `quorum` or `all`.
   case quorum
-  /// From any replica that has at least what the session has seen.
+  /// Reads from any replica that is at least as up to date as the session token.
   case session(SessionToken)
-  /// Whatever any replica has; with `maximumAge`, not further behind than that. In cp keyspaces
-  /// only.
+  /// Reads from any replica, which may return an old value. With `maximumAge`, the replica may lag
+  /// by at most that duration. For cp keyspaces only.
   case stale(maximumAge: Duration? = nil)
-  /// By whichever replica is reached: always on, and perhaps old. In ap keyspaces only.
+  /// Uses any one reachable replica. This is the most available level, but a read may return an old
+  /// value. For ap keyspaces only.
   case one
-  /// By all replicas: refused where one is down. In ap keyspaces only.
+  /// Uses all replicas, and fails if any replica is down. For ap keyspaces only.
   case all
 
-  /// From any replica that has at least what this receipt speaks of: a client that reads after its
-  /// own write sees it. Of a key of another partition, or in an ap keyspace of another key, the
-  /// receipt says nothing, and any replica answers.
+  /// Creates a session consistency level from a single receipt, so that a client can read its own
+  /// write.
+  ///
+  /// A receipt covers only its own partition in a cp keyspace, and only its own key in an ap
+  /// keyspace. For other keys, any replica may serve the read.
+  ///
+  /// - Parameter receipt: The receipt of an earlier write or read.
+  /// - Returns: A level that reads from any replica that is at least as up to date as `receipt`.
   public static func session(after receipt: Receipt) -> Consistency {
     .session(SessionToken(receipt))
   }
 }
 
-/// When a write takes effect; judged where it is applied, so nothing comes in between.
+/// A precondition for a write. The condition is evaluated when the write is applied, so the check
+/// and the write are atomic.
 public enum Condition: Hashable, Sendable {
+  /// The write is unconditional.
   case always
+  /// The record must not exist.
   case absent
+  /// The record must exist.
   case present
-  /// The record's version is this.
+  /// The record must have this version.
   case version(UInt64)
-  /// The record's value is this.
+  /// The record must have this value.
   case value([UInt8])
 
   package var core: KVCommand.Condition {
@@ -53,11 +67,11 @@ public enum Condition: Hashable, Sendable {
 
 /// A named set of keys.
 public struct Keyspace: Hashable, Sendable {
-  /// Never reused, not even after a drop.
+  /// The keyspace ID. IDs are never reused, even after a keyspace is dropped.
   public var id: UInt32
-  /// Unique among the keyspaces that exist.
+  /// The name, which is unique among the existing keyspaces.
   public var name: String
-  /// Fixed when it was created.
+  /// The consistency mode, which was fixed when the keyspace was created.
   public var mode: KeyspaceMode
 
   package init(_ descriptor: KeyspaceDescriptor) {
@@ -67,33 +81,39 @@ public struct Keyspace: Hashable, Sendable {
   }
 }
 
-/// Whether a node can serve.
+/// A node's report on whether it is ready to serve requests.
 public struct NodeHealth: Hashable, Sendable {
-  /// The node's id.
+  /// The node ID.
   public var node: UInt32
-  /// Groups of the node that know a leader.
+  /// The number of the node's Raft groups that have a known leader.
   public var groupsWithLeader: Int
-  /// All groups of the node.
+  /// The number of Raft groups in which the node has a replica.
   public var groups: Int
-  /// Every group knows a leader, and the node is not shutting down.
+  /// Whether the node has Raft groups, each has a known leader, and the node is not shutting down.
   public var isReady: Bool
 }
 
-/// What can be said with a call.
+/// Options for a single call.
 public struct Options: Hashable, Sendable {
-  /// The keyspace's name.
+  /// The name of the keyspace to access.
   public var keyspace: String
-  /// How long the call may take, retries included. Where its partition has no quorum it fails
-  /// sooner: after a twentieth of this, and at least 0.6 s (ap keyspaces: 0.25 s).
+  /// The time limit for the call, including retries. If the partition has no quorum, the call fails
+  /// early: after 1/20 of the timeout, but no sooner than 0.6 s (0.25 s in an ap keyspace).
   public var timeout: Duration
-  /// A write to an ap keyspace is given a later version than all that this session has seen, also
-  /// by another client. What the same client has seen, it heeds without.
+  /// If set, a write to an ap keyspace gets a later version than everything recorded in this token,
+  /// even if another client recorded it. Writes are always ordered after everything that the same
+  /// `Client` has seen, with or without a token.
   public var session: SessionToken?
-  /// Reads in cp keyspaces find what sagas have written under their locks, too. It may yet be
-  /// undone.
+  /// Whether reads in cp keyspaces return values that unfinished sagas have written under a lock.
+  /// Such values may still be rolled back.
   public var includesPending = false
 
-  /// The keyspace `default` and 5 seconds, unless told otherwise.
+  /// Creates options for a call.
+  ///
+  /// - Parameters:
+  ///   - keyspace: The name of the keyspace to access.
+  ///   - timeout: The time limit for the call, including retries. Must be greater than zero.
+  ///   - session: A session token after which writes to ap keyspaces are ordered, or `nil`.
   public init(
     keyspace: String = "default", timeout: Duration = .seconds(5), session: SessionToken? = nil
   ) {
@@ -124,7 +144,8 @@ public struct Options: Hashable, Sendable {
 }
 
 extension TimeAmount {
-  /// A negative one is zero; one beyond a century is a century.
+  /// Converts a `Duration`. Negative durations become zero, and whole seconds are capped at 100
+  /// years.
   package init(_ duration: Duration) {
     let (seconds, attoseconds) = duration.components
     guard seconds >= 0, attoseconds >= 0 else {

@@ -1,15 +1,19 @@
 internal import KVBase
 
-/// What a read of an ap keyspace saw of a key, for the write that follows it: that write supersedes
-/// what is in it, and nothing else. Opaque; it may be stored, and used by another process.
+/// The causal context of a read in an ap keyspace. A write that passes the context supersedes
+/// exactly the values that the read saw. The context is opaque; you can store it and use it in
+/// another process.
 ///
 ///     let cart = try await client.find("cart/7", options: carts)
 ///     try await client.put("cart/7", merge(cart.siblings), context: cart.context, options: carts)
 public struct ReadContext: Hashable, Sendable, Codable {
-  /// For storing it in a form of one's own; up to 16 KiB.
+  /// The serialized context, at most 16 KiB.
   public let bytes: [UInt8]
 
-  /// One that was stored. What is none is refused by the write that has it, as `invalidArgument`.
+  /// Restores a context from its serialized form.
+  ///
+  /// - Parameter bytes: The `bytes` of an earlier context. They are not validated until a write
+  ///   uses the context; invalid bytes make that write fail with `invalidArgument`.
   public init(bytes: [UInt8]) { self.bytes = bytes }
 
   init(_ bytes: Bytes) { self.bytes = bytes.array }

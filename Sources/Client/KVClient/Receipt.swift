@@ -2,38 +2,40 @@ internal import KVBase
 internal import KVClientCore
 package import KVWire
 
-/// How a call came to be answered.
+/// Details of how a call was served: by which node, by which method, and at which position in the
+/// log. Add receipts to a `SessionToken` for session consistency.
 public struct Receipt: Hashable, Sendable {
-  /// How it was served: `commit`, `read-index`, `lease`, `session` or `stale`; in an ap keyspace
-  /// its level: `one`, `quorum`, `all` or `session`.
+  /// The method by which the call was served: `commit`, `read-index`, `lease`, `session` or
+  /// `stale`. In an ap keyspace, the consistency level: `one`, `quorum`, `all` or `session`.
   public var served: String
-  /// The node that answered.
+  /// The ID of the node that responded.
   public var node: UInt32
-  /// The Raft group; 0 is the meta group, partition p is group p + 1.
+  /// The Raft group. Group 0 is the meta group, and partition p is group p + 1.
   public var group: UInt32
-  /// The term of the group's leader; 0 in an ap keyspace.
+  /// The Raft term of the group's leader, or 0 in an ap keyspace.
   public var term: UInt64
-  /// A write: the index of its log entry. A read: what was applied when it was served. 0 in an ap
-  /// keyspace.
+  /// For a write, the index of its log entry. For a read, the replica's applied index when it
+  /// served the read. Always 0 in an ap keyspace.
   public var index: UInt64
-  /// Replicas that confirmed it; 1 where nobody was asked.
+  /// The number of replicas that confirmed the call; 1 if no other replica was contacted.
   public var replicas: Int
-  /// What only an ap keyspace says; `nil` in a cp one.
+  /// Additional details for an ap keyspace, or `nil` in a cp keyspace.
   public var quorum: Quorum?
 
-  /// How the replicas of an ap keyspace answered.
+  /// The details of a receipt that apply only to ap keyspaces.
   public struct Quorum: Hashable, Sendable {
-    /// A write: the version that it was given. A read: the latest version of the key; where there
-    /// is none, the time before which no write is missing. As `Value.version`.
+    /// For a write, the version assigned to it. For a read, the latest version of the key or, if
+    /// the key has none, the time up to which the replica has all writes. See `Value.version`.
     public var version: UInt64
-    /// The nodes that answered, the one that coordinated the call first.
+    /// The IDs of the nodes that responded, starting with the coordinator.
     public var answered: [UInt32]
-    /// The nodes that a read brought up to date before it was answered.
+    /// The IDs of the nodes that read repair updated before the read returned.
     public var repaired: [UInt32]
-    /// Whether it is on the disks of those that answered; false with `Durability.periodic`.
+    /// Whether the write is on disk on the nodes that responded. `false` with
+    /// `Durability.periodic`.
     public var isSynced: Bool
 
-    /// For session tokens.
+    /// The wire receipt, keyspace and key are kept so that `SessionToken` can record them.
     fileprivate let receipt: QuorumReceipt
     fileprivate let keyspace: String
     fileprivate let key: Bytes
@@ -48,7 +50,7 @@ public struct Receipt: Hashable, Sendable {
     replicas = Int(receipt.replicas)
   }
 
-  /// Of a call about `key`.
+  /// Creates the receipt for a call that accessed `key` in an ap keyspace.
   init(_ receipt: QuorumReceipt, keyspace: String, key: Bytes) {
     served = receipt.level.name
     node = receipt.node.rawValue

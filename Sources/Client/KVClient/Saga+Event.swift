@@ -2,41 +2,43 @@ internal import KVBase
 internal import KVSaga
 
 extension Saga {
-  /// Something that has happened to a saga.
+  /// An entry in a saga's history.
   public struct Event: Hashable, Sendable {
-    /// What.
+    /// The type of an event.
     public enum Kind: String, Hashable, Sendable {
-      /// The step has taken effect.
+      /// The step took effect.
       case done
-      /// It was refused, and what came before it is undone.
+      /// The step was refused, so the earlier steps are compensated.
       case refused
-      /// Another saga had its record: this one is undone, and begins anew.
+      /// The step conflicted with another saga over its record. This saga is compensated and
+      /// restarted.
       case displaced
-      /// It was not answered in time.
+      /// The step received no response within its timeout.
       case timedOut = "timed_out"
-      /// Somebody has given the saga up.
+      /// The saga was aborted on request.
       case aborted
-      /// The step has no effect any more.
+      /// The step was compensated.
       case undone
-      /// It was refused where that may not be: a person has to decide.
+      /// A step or compensation that must succeed was refused. The saga needs an operator.
       case stuck
-      /// It was refused, and is tried again.
+      /// The step was refused and is being retried automatically.
       case retried
-      /// A person has had it tried once more.
+      /// An operator requested a retry.
       case ordered
-      /// A person has left it out, or has let it stand.
+      /// An operator skipped the step or its compensation.
       case skipped
-      /// A person has ended the saga as it is.
+      /// An operator ended the saga and left its effects in place.
       case resolved
-      /// The saga has begun anew.
+      /// The saga started a new attempt.
       case begunAnew = "begun_anew"
     }
 
-    /// What has happened.
+    /// The type of the event.
     public var kind: Kind
-    /// To which step; `nil`: to the saga as a whole.
+    /// The name of the affected step, or `nil` if the event concerns the whole saga.
     public var step: String?
-    /// When, by the clock of the saga's home, in milliseconds since 1970.
+    /// The time of the event in milliseconds since 1970, by the clock of the saga's coordinator
+    /// partition.
     public var milliseconds: UInt64
 
     init(_ event: SagaEvent, _ names: [String]) {
@@ -63,7 +65,7 @@ extension Saga {
 }
 
 extension Saga.Event.Kind {
-  /// What a step has come to by it.
+  /// The state that a step is in after an event of this kind.
   var stepState: Saga.Step.State {
     switch self {
     case .done: .done

@@ -2,87 +2,90 @@ internal import KVBase
 internal import KVCommand
 package import KVSaga
 
-/// A workflow over records of any partitions: it takes effect as a whole, or what it did is undone.
-/// As its home had it when it was read.
+/// The state of a saga, as read from its coordinator partition.
+///
+/// A saga is a workflow that changes records in any partitions. Either all its steps take effect,
+/// or the completed steps are compensated (rolled back).
 public struct Saga: Hashable, Sendable {
-  /// Where it stands.
+  /// The lifecycle state of a saga.
   public enum State: String, Hashable, Sendable {
-    /// Its steps are being carried out.
+    /// The saga is executing its steps.
     case running
-    /// What was done is being undone.
+    /// The saga is compensating its completed steps.
     case compensating
-    /// All is decided, and its locks are being released.
+    /// The result is decided, and the saga is releasing its locks.
     case ending
-    /// It needs a person: see `retrySaga`, `skipSagaStep` and `resolveSaga`.
+    /// The saga needs an operator; see `retrySaga`, `skipSagaStep` and `resolveSaga`.
     case stuck
-    /// All of its steps have taken effect.
+    /// All steps have taken effect.
     case completed
-    /// None of its steps has an effect any more.
+    /// The saga was rolled back, so none of its steps has any remaining effect.
     case compensated
-    /// A person has ended it: some effects may stand.
+    /// The saga ended through an operator's intervention. Some of its effects may remain.
     case resolved
 
-    /// It does not change any more.
+    /// Whether the state is final.
     public var isEnd: Bool { self == .completed || self == .compensated || self == .resolved }
   }
 
-  /// What a step has answered.
+  /// The result of a step that has taken effect.
   public enum Answer: Hashable, Sendable {
-    /// A put, and a delete in an ap keyspace: the record's version.
+    /// The result of a put, or of a delete in an ap keyspace: the record's version.
     case written(version: UInt64)
-    /// An addition: the sum.
+    /// The result of an add: the new value of the counter.
     case added(sum: Int64, version: UInt64)
-    /// An append: bytes of the value.
+    /// The result of an append: the new length of the value, in bytes.
     case appended(length: Int, version: UInt64)
-    /// A delete: whether there was a record.
+    /// The result of a delete: whether the record existed.
     case deleted(existed: Bool, version: UInt64)
   }
 
-  /// One of its steps.
+  /// The state of one step of a saga.
   public struct Step: Hashable, Sendable {
-    /// What has come of it.
+    /// The progress of a step.
     public enum State: String, Hashable, Sendable {
-      /// It has not taken effect yet, or never will.
+      /// The step has not taken effect. It is pending or will never run.
       case open
-      /// It has taken effect.
+      /// The step has taken effect.
       case done
-      /// It had, and has no longer; or somebody else has replaced what it wrote.
+      /// The step was compensated, or another writer has since replaced its value.
       case undone
-      /// It was refused, or given up before it took effect.
+      /// The step was refused, or was cancelled before it took effect.
       case refused
-      /// It was refused where that may not be, or can't be undone.
+      /// The step was refused although it must succeed, or it cannot be compensated.
       case stuck
-      /// A person has left it as it was.
+      /// An operator skipped the step or its compensation.
       case skipped
     }
 
-    /// As the definition names it.
+    /// The name of the step in the saga's definition.
     public var name: String
-    /// The record that it changes.
+    /// The key of the record that the step changes.
     public var key: [UInt8]
-    /// What has come of it, in the present run or in the last one.
+    /// The state of the step in the saga's current or last attempt.
     public var state: State
-    /// What it has answered; `nil`: it has not taken effect.
+    /// The result of the step, or `nil` if the step has not taken effect.
     public var answer: Answer?
   }
 
-  /// Under which it was started.
+  /// The ID under which the saga was started.
   public var id: String
-  /// The definition's.
+  /// The name from the saga's definition.
   public var name: String
-  /// Where it stands.
+  /// The lifecycle state.
   public var state: State
-  /// In their order.
+  /// The steps, in execution order.
   public var steps: [Step]
-  /// Why it was undone, or is stuck; `nil`: there is no reason to.
+  /// Why the saga was compensated or is stuck, or `nil` if nothing went wrong.
   public var reason: String?
-  /// How often it has begun anew, since another saga had one of its records, and once more.
+  /// The number of attempts, starting at 1. A saga restarts when it conflicts with another saga
+  /// over a record.
   public var runs: Int
-  /// When it was started, by the clock of its home, in milliseconds since 1970.
+  /// The start time in milliseconds since 1970, by the clock of the coordinator partition.
   public var startedMilliseconds: UInt64
-  /// When it ended; `nil`: it has not.
+  /// The end time in milliseconds since 1970, or `nil` if the saga has not ended.
   public var endedMilliseconds: UInt64?
-  /// What has happened, the first of it first. Of more than 64 events the last ones.
+  /// The saga's history, oldest event first. Only the last 64 events are kept.
   public var events: [Event]
 
   package init(_ record: SagaRecord) {
@@ -131,7 +134,7 @@ extension Saga.Answer {
   }
 }
 
-/// Why a saga does not go on, or was undone.
+/// Builds the message that explains why a saga is stuck or was compensated.
 private struct SagaReason {
   private let record: SagaRecord
 

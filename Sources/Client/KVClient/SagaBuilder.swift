@@ -1,7 +1,7 @@
 internal import KVBase
 package import KVSaga
 
-/// A saga that is put together in code, where a definition in JSON would be read:
+/// Builds a saga in code, as an alternative to a JSON definition.
 ///
 ///     var order = SagaBuilder("order")
 ///     let reserve = order.add("stock/tea", -1, within: 0...Int64.max)
@@ -9,15 +9,25 @@ package import KVSaga
 ///     order.add("account/al", -30, within: 0...Int64.max, as: SagaStepOptions(pivot: true))
 ///     let saga = try await client.runSaga(order)
 ///
-/// The steps are carried out in the order in which they are added. What is wrong with them is said
-/// when the saga is started.
+/// Steps run in the order in which they are added. The builder does not validate them; invalid
+/// steps are reported when the saga is started.
 public struct SagaBuilder: Sendable {
   package private(set) var definition: SagaDefinition
 
-  /// A saga without steps. `name`: for people, and for its id.
+  /// Creates a builder with no steps.
+  ///
+  /// - Parameter name: A descriptive name for the saga. It is also the prefix of a generated saga
+  ///   ID.
   public init(_ name: String) { definition = SagaDefinition(name: name) }
 
-  /// Sets a record; where `ifAbsent` is true only if there is none.
+  /// Adds a step that sets the value of a key.
+  ///
+  /// - Parameters:
+  ///   - key: The key to write.
+  ///   - value: The value, which may interpolate the results of earlier steps.
+  ///   - ifAbsent: Whether the step is refused if the key already exists.
+  ///   - options: The step's keyspace, lock, retry and compensation settings.
+  /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func put(
     _ key: String, _ value: SagaText, ifAbsent: Bool = false,
@@ -26,7 +36,14 @@ public struct SagaBuilder: Sendable {
     append("put", key, .put(value: SagaTemplate(parts: value.parts), ifAbsent: ifAbsent), options)
   }
 
-  /// Sets a record that has the value `expected`.
+  /// Adds a step that sets the value of a key if the key currently has an expected value.
+  ///
+  /// - Parameters:
+  ///   - key: The key to write.
+  ///   - expected: The value that the key must have. Otherwise the step is refused.
+  ///   - value: The new value, which may interpolate the results of earlier steps.
+  ///   - options: The step's keyspace, lock, retry and compensation settings.
+  /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func compareAndSet(
     _ key: String, expected: String, _ value: SagaText,
@@ -37,7 +54,14 @@ public struct SagaBuilder: Sendable {
       "cas", key, .cas(expected: expected, value: SagaTemplate(parts: value.parts)), options)
   }
 
-  /// Adds to a counter that stays within `bounds`.
+  /// Adds a step that increments or decrements a counter.
+  ///
+  /// - Parameters:
+  ///   - key: The key of the counter.
+  ///   - delta: The amount to add, which may be negative.
+  ///   - bounds: The range in which the sum must lie. Otherwise the step is refused.
+  ///   - options: The step's keyspace, lock, retry and compensation settings.
+  /// - Returns: A reference through which later steps can use this step's `sum` and `version`.
   @discardableResult
   public mutating func add(
     _ key: String, _ delta: Int64, within bounds: ClosedRange<Int64> = Int64.min...Int64.max,
@@ -49,7 +73,13 @@ public struct SagaBuilder: Sendable {
       options)
   }
 
-  /// Puts something after the end of a record.
+  /// Adds a step that appends to the value of a key.
+  ///
+  /// - Parameters:
+  ///   - key: The key to append to.
+  ///   - suffix: The text to append, which may interpolate the results of earlier steps.
+  ///   - options: The step's keyspace, lock, retry and compensation settings.
+  /// - Returns: A reference through which later steps can use this step's `length` and `version`.
   @discardableResult
   public mutating func append(
     _ key: String, _ suffix: SagaText, as options: SagaStepOptions = SagaStepOptions()
@@ -57,7 +87,12 @@ public struct SagaBuilder: Sendable {
     append("append", key, .append(SagaTemplate(parts: suffix.parts)), options)
   }
 
-  /// Deletes a record. Before the pivot that takes a lock.
+  /// Adds a step that deletes a key.
+  ///
+  /// - Parameters:
+  ///   - key: The key to delete.
+  ///   - options: The step's settings. A delete that comes before the pivot must set `lock: true`.
+  /// - Returns: A reference through which later steps can use this step's `existed` and `version`.
   @discardableResult
   public mutating func delete(
     _ key: String, as options: SagaStepOptions = SagaStepOptions()
@@ -87,18 +122,18 @@ public struct SagaBuilder: Sendable {
   }
 }
 
-/// What can be said of a step beside what it does.
+/// The settings of a saga step.
 public struct SagaStepOptions: Hashable, Sendable {
-  /// Instead of the value before the step, or of the addition that takes it back: on the same
-  /// record.
+  /// A custom compensation, applied to the same record as the step. It replaces the default, which
+  /// restores the previous value or subtracts the amount that was added.
   public enum Compensation: Hashable, Sendable {
-    /// Sets the record.
+    /// Sets the record to this value.
     case put(String)
-    /// Deletes it.
+    /// Deletes the record.
     case delete
-    /// Adds to it.
+    /// Adds this amount to the counter.
     case add(Int64)
-    /// Puts something after its end.
+    /// Appends this text to the value.
     case append(String)
 
     fileprivate var action: SagaDefinition.Action {
@@ -112,24 +147,37 @@ public struct SagaStepOptions: Hashable, Sendable {
     }
   }
 
-  /// The keyspace's name.
+  /// The name of the keyspace that contains the step's key.
   public var keyspace: String
-  /// For people; `nil`: what it does, with its number.
+  /// A descriptive name for the step. If `nil`, the name is the step's number and operation, such
+  /// as `2-put`.
   public var name: String?
-  /// Until the saga has ended others find the record as it was, and can't write it.
+  /// Whether the step locks its record. Until the saga ends, other clients read the previous value
+  /// and cannot write the record.
   public var takesLock: Bool
-  /// From this step on there is no way back.
+  /// Whether the step is the pivot. Once the pivot has taken effect, the saga can no longer be
+  /// compensated.
   public var isPivot: Bool
-  /// How long it may be without an answer; `nil`: 10 seconds.
+  /// How long the saga waits for a response to the step. `nil` means 10 seconds.
   public var timeout: Duration?
-  /// How often it is tried again where it is refused.
+  /// The number of times that the step is retried if it is refused.
   public var retries: Int
-  /// Before the first of these tries, then twice as long each time; `nil`: 100 milliseconds.
+  /// The delay before the first retry; it doubles with each retry. `nil` means 100 milliseconds.
   public var retryPause: Duration?
-  /// What undoes it; `nil`: the inverse.
+  /// How to compensate the step. `nil` means the inverse of the step.
   public var compensation: Compensation?
 
-  /// A step in the keyspace `default`, with nothing special to it, unless told otherwise.
+  /// Creates the settings of a saga step.
+  ///
+  /// - Parameters:
+  ///   - keyspace: The name of the keyspace that contains the step's key.
+  ///   - name: A descriptive name, or `nil` for the step's number and operation.
+  ///   - lock: Whether the step locks its record until the saga ends.
+  ///   - pivot: Whether the step is the saga's point of no return.
+  ///   - timeout: How long the saga waits for a response to the step. `nil` means 10 seconds.
+  ///   - retries: The number of times that the step is retried if it is refused.
+  ///   - retryPause: The delay before the first retry. `nil` means 100 milliseconds.
+  ///   - compensation: A custom compensation, or `nil` for the inverse of the step.
   public init(
     keyspace: String = "default", name: String? = nil, lock: Bool = false, pivot: Bool = false,
     timeout: Duration? = nil, retries: Int = 0, retryPause: Duration? = nil,
@@ -146,22 +194,23 @@ public struct SagaStepOptions: Hashable, Sendable {
   }
 }
 
-/// A step of a saga that is being put together: later ones can have in them what it answers.
+/// A reference to a step in a `SagaBuilder`. Later steps can interpolate the step's results into
+/// their values.
 public struct SagaStepReference: Hashable, Sendable {
-  /// Something that is known when the step has taken effect.
+  /// A placeholder for a result that is known only after the step has taken effect.
   public struct Answer: Hashable, Sendable {
     fileprivate let part: SagaTemplate.Part
   }
 
   let name: String
 
-  /// The record's version.
+  /// The version of the record after the step.
   public var version: Answer { answer(.version) }
-  /// Of an addition.
+  /// The value of the counter after an `add` step.
   public var sum: Answer { answer(.sum) }
-  /// Of an append: bytes of the value.
+  /// The length of the value after an `append` step, in bytes.
   public var length: Answer { answer(.length) }
-  /// Of a delete: `true` or `false`.
+  /// Whether the record existed before a `delete` step, as `true` or `false`.
   public var existed: Answer { answer(.existed) }
 
   private func answer(_ field: SagaValue.Field) -> Answer {
@@ -169,23 +218,34 @@ public struct SagaStepReference: Hashable, Sendable {
   }
 }
 
-/// A text that may have in it what earlier steps answer: `"left: \(reserve.sum)"`.
+/// A string that can interpolate the results of earlier saga steps, such as `"left:
+/// \(reserve.sum)"`.
 public struct SagaText: Hashable, Sendable, ExpressibleByStringInterpolation {
-  /// Gathers the parts of a literal.
+  /// Collects the parts of an interpolated string literal. The compiler calls these methods.
   public struct StringInterpolation: StringInterpolationProtocol {
     fileprivate var parts: [SagaTemplate.Part] = []
 
-    /// Nothing yet.
+    /// Creates an empty interpolation.
+    ///
+    /// - Parameters:
+    ///   - literalCapacity: The combined size of the literal segments. Ignored.
+    ///   - interpolationCount: The number of interpolations. Ignored.
     public init(literalCapacity: Int, interpolationCount: Int) {}
-    /// A part as it stands there.
+    /// Appends literal text.
+    ///
+    /// - Parameter literal: The text, which is used unchanged.
     public mutating func appendLiteral(_ literal: String) {
       if !literal.isEmpty { parts.append(.text(literal)) }
     }
-    /// What a step answers.
+    /// Appends a placeholder that is filled in when the saga runs.
+    ///
+    /// - Parameter answer: A result of an earlier step.
     public mutating func appendInterpolation(_ answer: SagaStepReference.Answer) {
       parts.append(answer.part)
     }
-    /// Anything that is known already.
+    /// Appends the description of a value as literal text.
+    ///
+    /// - Parameter value: A value that is known when the saga is built.
     public mutating func appendInterpolation(_ value: some CustomStringConvertible) {
       appendLiteral("\(value)")
     }
@@ -193,10 +253,16 @@ public struct SagaText: Hashable, Sendable, ExpressibleByStringInterpolation {
 
   let parts: [SagaTemplate.Part]
 
-  /// A text without answers.
+  /// Creates a text without placeholders.
+  ///
+  /// - Parameter text: The text, which is used unchanged.
   public init(_ text: String) { parts = text.isEmpty ? [] : [.text(text)] }
-  /// A literal without answers.
+  /// Creates a text without placeholders from a string literal.
+  ///
+  /// - Parameter value: The literal, which is used unchanged.
   public init(stringLiteral value: String) { self.init(value) }
-  /// A literal with answers in it.
+  /// Creates a text from an interpolated string literal.
+  ///
+  /// - Parameter stringInterpolation: The literal segments and placeholders.
   public init(stringInterpolation: StringInterpolation) { parts = stringInterpolation.parts }
 }

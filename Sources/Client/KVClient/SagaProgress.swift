@@ -1,10 +1,11 @@
-/// A saga each time that it has changed, until it has ended or needs a person.
+/// An asynchronous sequence of a saga's states. It yields the saga whenever polling finds a change,
+/// and finishes when the saga ends or is stuck.
 ///
 ///     for try await saga in client.progress(ofSaga: id) { print(saga.state) }
 public struct SagaProgress: AsyncSequence, Sendable {
-  /// The saga as it was read.
+  /// The state of the saga at the time it was read.
   public typealias Element = Saga
-  /// What reading it may fail with.
+  /// The error thrown when the saga cannot be read.
   public typealias Failure = KVError
 
   private static let firstPause = Duration.milliseconds(2)
@@ -14,7 +15,8 @@ public struct SagaProgress: AsyncSequence, Sendable {
   fileprivate let id: String
   fileprivate let options: Options
 
-  /// Asks for the saga again and again, less often while it does not change.
+  /// An iterator that polls the saga. The polling interval doubles from 2 ms to 500 ms while the
+  /// saga does not change.
   public struct AsyncIterator: AsyncIteratorProtocol {
     fileprivate let progress: SagaProgress
     private var last: Saga?
@@ -22,9 +24,14 @@ public struct SagaProgress: AsyncSequence, Sendable {
 
     fileprivate init(_ progress: SagaProgress) { self.progress = progress }
 
-    /// The saga as it is now, once it differs from the last one; `nil`: there was an end. Throws
-    /// `notFound` where there is no such saga, or it is forgotten, and `cancelled` where the task
-    /// is.
+    /// Waits until the saga differs from the previous element. The first call does not wait for a
+    /// change.
+    ///
+    /// - Returns: The saga's current state, or `nil` if the previous element had ended or was
+    ///   stuck.
+    /// - Throws: `KVError`: `notFound` if the saga does not exist or is no longer retained,
+    ///   `cancelled` if the task is cancelled, or a common error (see `Client`). An error does not
+    ///   affect the saga itself.
     public mutating func next() async throws(KVError) -> Saga? {
       if let last, last.state.isEnd || last.state == .stuck { return nil }
       while true {
@@ -47,7 +54,12 @@ public struct SagaProgress: AsyncSequence, Sendable {
       }
     }
 
-    /// The same, for a caller's actor.
+    /// Waits for the next change of the saga, like `next()`.
+    ///
+    /// - Parameter actor: The actor to which the caller is isolated, if any.
+    /// - Returns: The saga's current state, or `nil` if the previous element had ended or was
+    ///   stuck.
+    /// - Throws: The same errors as `next()`.
     public mutating func next(
       isolation actor: isolated (any Actor)?
     ) async throws(KVError) -> Saga? {
@@ -55,12 +67,20 @@ public struct SagaProgress: AsyncSequence, Sendable {
     }
   }
 
-  /// Begins with the saga as it is now.
+  /// Creates an iterator. No request is sent until `next()` is called.
+  ///
+  /// - Returns: An iterator whose first element is the saga's current state.
   public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(self) }
 }
 
 extension Client {
-  /// The saga of that id each time that it has changed, as it is now first.
+  /// Follows a saga until it ends or is stuck.
+  ///
+  /// - Parameters:
+  ///   - id: The saga ID.
+  ///   - options: Options for the call. The timeout applies to each poll; the keyspace is ignored.
+  /// - Returns: A sequence that yields the saga's current state and then each change that polling
+  ///   finds. Errors are thrown during iteration.
   public func progress(ofSaga id: String, options: Options = Options()) -> SagaProgress {
     SagaProgress(client: self, id: id, options: options)
   }

@@ -1,35 +1,45 @@
 internal import KVBase
 package import KVClientCore
 
-/// What a session has written and read. A read at level `session` with it is answered by any
-/// replica that has at least that: the session reads its own writes, and never goes back in time.
+/// A record of a session's writes and reads, used for session consistency. A read at level
+/// `session` is served by any replica that is at least as up to date as the token. This gives
+/// read-your-writes and monotonic reads.
 ///
 ///     var session = SessionToken()
 ///     session.add(try await client.put("color", "blue").receipt)
 ///     let found = try await client.find("color", consistency: .session(session))
 ///     session.add(found.receipt)
 ///
-/// It serves keyspaces of both modes, may be stored (`Codable`, or `bytes`), and go to another
-/// process. Of ap keyspaces it remembers the 256 keys used last.
+/// One token works for both cp and ap keyspaces. You can serialize a token (with `Codable` or
+/// `bytes`) and use it in another process. For ap keyspaces, the token tracks only the 256 most
+/// recently used keys.
 public struct SessionToken: Hashable, Sendable, Codable {
   package var memory: SessionMemory
 
-  /// Of a session that has seen nothing.
+  /// Creates an empty token for a new session.
   public init() { memory = SessionMemory() }
 
-  /// Of a session that has seen what `receipt` speaks of.
+  /// Creates a token that contains one write or read.
+  ///
+  /// - Parameter receipt: The receipt of the write or read.
   public init(_ receipt: Receipt) {
     self.init()
     add(receipt)
   }
 
-  /// The session has written or read this.
+  /// Records a write or read, so that later session reads are at least as up to date.
+  ///
+  /// - Parameter receipt: The receipt of the write or read.
   public mutating func add(_ receipt: Receipt) { receipt.remember(in: &memory) }
 
-  /// For storing it in a form of one's own; up to 8 KiB, and 12 bytes for each partition used.
+  /// The serialized token. Its size is at most 8 KiB plus 12 bytes for each partition used.
   public var bytes: [UInt8] { memory.encoded.array }
 
-  /// One that was stored. Throws `invalidArgument` where the bytes are none.
+  /// Restores a token from its serialized form.
+  ///
+  /// - Parameter bytes: The `bytes` of an earlier token.
+  /// - Throws: A `KVError` of kind `invalidArgument` and outcome `rejected` if `bytes` is not a
+  ///   valid token.
   public init(bytes: [UInt8]) throws(KVError) {
     do throws(WireError) {
       memory = try SessionMemory(decoding: Bytes(bytes))
@@ -38,7 +48,10 @@ public struct SessionToken: Hashable, Sendable, Codable {
     }
   }
 
-  /// The bytes, as one value.
+  /// Decodes a token from a single value that contains its `bytes`.
+  ///
+  /// - Parameter decoder: The decoder to read from.
+  /// - Throws: `DecodingError` if the value is not a byte array or not a valid token.
   public init(from decoder: any Decoder) throws {
     let container = try decoder.singleValueContainer()
     do {
@@ -48,7 +61,10 @@ public struct SessionToken: Hashable, Sendable, Codable {
     }
   }
 
-  /// The bytes, as one value.
+  /// Encodes the token's `bytes` as a single value.
+  ///
+  /// - Parameter encoder: The encoder to write to.
+  /// - Throws: Any error that the encoder throws.
   public func encode(to encoder: any Encoder) throws {
     var container = encoder.singleValueContainer()
     try container.encode(bytes)

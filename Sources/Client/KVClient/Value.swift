@@ -3,21 +3,24 @@ package import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// A value as it is stored.
+/// A stored value and its metadata.
 public struct Value: Hashable, Sendable {
-  /// What was put, unchanged.
+  /// The bytes of the value, exactly as they were written.
   public var bytes: [UInt8]
-  /// Rises with every change of the record; for `Condition.version`. In an ap keyspace it is the
-  /// time of the write by the clocks of the replicas, milliseconds since 1970 × 65,536 and a
-  /// counter.
+  /// The version of the record, which increases with every change. Pass it to `Condition.version`
+  /// for a conditional write.
+  ///
+  /// In an ap keyspace, the version is the hybrid timestamp that a replica assigned to the write:
+  /// milliseconds since 1970 × 65,536, plus a counter.
   public var version: UInt64
-  /// In an ap keyspace the replica that gave the version: siblings of one time differ in it. Else
-  /// 0.
+  /// In an ap keyspace, the ID of the replica that assigned the version. It distinguishes siblings
+  /// that have the same timestamp. Always 0 in a cp keyspace.
   public var replica: UInt64 = 0
-  /// In an ap keyspace, when a value with a time to live goes: milliseconds since 1970.
+  /// In an ap keyspace, the time at which the value expires, in milliseconds since 1970. `nil` if
+  /// the value has no time to live.
   public var expiry: UInt64?
 
-  /// The bytes as text, where they are valid UTF-8.
+  /// The value as a string, or `nil` if it is not valid UTF-8.
   public var text: String? { String(validating: bytes, as: UTF8.self) }
 
   package init(_ record: KVCommand.Record) {
@@ -33,16 +36,17 @@ public struct Value: Hashable, Sendable {
   }
 }
 
-/// A key and its value, as a scan gives them.
+/// A key and its value, as returned by a scan.
 public struct Entry: Hashable, Sendable {
-  /// The key's bytes.
+  /// The bytes of the key.
   public var key: [UInt8]
-  /// Empty bytes in a scan of keys only. Of siblings, the one with the latest version.
+  /// The value. Its bytes are empty in a keys-only scan. With siblings, the latest version.
   public var value: Value
-  /// All values of the key by version: several only in an ap keyspace that keeps siblings.
+  /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can return
+  /// more than one.
   public var siblings: [Value]
 
-  /// The key as text, where it is valid UTF-8.
+  /// The key as a string, or `nil` if it is not valid UTF-8.
   public var keyText: String? { String(validating: key, as: UTF8.self) }
 
   package init(_ scanned: ScannedRecord) {
@@ -51,7 +55,7 @@ public struct Entry: Hashable, Sendable {
     siblings = [value]
   }
 
-  /// `nil` where the key has no value.
+  /// Returns `nil` if the key has no value.
   init?(_ found: FoundKey) {
     siblings = found.found.values.map { Value($0) }
     guard let latest = siblings.last else { return nil }

@@ -3,10 +3,9 @@ internal import KVCommand
 internal import KVLink
 internal import KVWire
 
-/// How a call gets to a node: what it needs first, whom it is sent to, and when the next round over
-/// the replicas begins.
+/// Sending calls: resolving the route, choosing a node, and scheduling retry rounds.
 extension ClientCore {
-  /// Takes a call as far as it can go now.
+  /// Advances a call until it has to wait or finishes.
   mutating func proceed(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     guard now.instant < calls[slot].deadline else {
       expire(slot, now, &outputs)
@@ -21,7 +20,7 @@ extension ClientCore {
     dispatch(slot, now, &outputs)
   }
 
-  /// What a call waits for has not come in time, or its time is over.
+  /// Handles a call whose current wait has timed out or whose deadline has passed.
   mutating func waitIsOver(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     guard now.instant < calls[slot].deadline else {
       expire(slot, now, &outputs)
@@ -33,7 +32,7 @@ extension ClientCore {
       markBlocked(slot, peer)
       calls.makeReady(slot)
     case .sent(let peer, let stream):
-      // The answer may yet come, and counts then.
+      // The stream stays open, so a late response can still complete the call.
       if calls[slot].mayResend {
         if calls[slot].work.isMutation { calls[slot].attempts.overdue[peer] = stream }
         markBlocked(slot, peer)
@@ -52,7 +51,8 @@ extension ClientCore {
 
   // MARK: Resolving
 
-  /// Finds keyspace and group. False: the call waits, has ended, or runs as parts.
+  /// Resolves the call's keyspace and route. Returns `false` if the call is waiting for the cluster
+  /// map, has finished, or was split into parts.
   private mutating func resolve(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -135,7 +135,7 @@ extension ClientCore {
       calls[slot].keyspace = keyspace.id
       calls[slot].mode = keyspace.mode
       guard var problem = calls[slot].problemWithMode else { return true }
-      // The name of another keyspace was forgotten, as likely as not.
+      // The caller may simply have forgotten to name a keyspace, so add a hint.
       if keyspace.name == "default" {
         problem +=
           "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (kvctl: -k NAME"
@@ -146,7 +146,8 @@ extension ClientCore {
       return false
     }
     calls[slot].keyspaceMisses += 1
-    // The map of one node may lag a little: more than one look before it is said.
+    // A node's cluster map may lag, so refetch it up to three times before reporting that the
+    // keyspace does not exist.
     if calls[slot].keyspaceMisses <= 3 { return waitForMap(slot, now) }
     let name = calls[slot].options.keyspace
     let failure = Failure(
@@ -157,7 +158,8 @@ extension ClientCore {
     return false
   }
 
-  /// Gives a mutation its number in the session. False: it waits for one, or was refused.
+  /// Assigns a sequence number to a mutation. Returns `false` if the mutation has to wait for room
+  /// in the session window or was refused.
   private mutating func admit(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -183,7 +185,7 @@ extension ClientCore {
 
   // MARK: Sending
 
-  /// Sends the call to the best candidate that it has not tried in this round.
+  /// Sends the call to the best candidate that it has not yet tried in this retry round.
   private mutating func dispatch(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -216,7 +218,7 @@ extension ClientCore {
     endRound(slot, candidates, now, &outputs)
   }
 
-  /// Another one can be asked at once.
+  /// Whether a candidate that the call has not tried in this round is connected and responsive.
   private func hasReadyCandidate(_ slot: Int32, _ candidates: [Int32], _ now: Now) -> Bool {
     candidates.indices.contains { position in
       calls[slot].round.tried >> UInt64(position) & 1 == 0
@@ -229,7 +231,7 @@ extension ClientCore {
     _ slot: Int32, to peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     var timeout = settings.connectionWait
-    // There is nobody else to ask.
+    // The call can only go to this peer, so wait for the full connect timeout.
     if case .peer = calls[slot].route { timeout = settings.link.connectTimeout }
     calls.wait(slot, .waitingForConnection(peer: peer), until: now.instant + timeout)
     peers.connect(peer, for: calls.ref(slot), now.instant, &outputs)
@@ -241,7 +243,8 @@ extension ClientCore {
     let base =
       calls[slot].work.isLong ? settings.longAttemptTimeout : settings.attemptTimeout
     let answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
-    // It has the mutation and will answer: a second copy would only make its log longer.
+    // This peer already has the mutation and still has to respond. Sending a second copy would only
+    // lengthen its log.
     if let stream = calls[slot].attempts.overdue[peer] {
       return calls.wait(slot, .sent(peer: peer, stream: stream), until: answerBy)
     }
@@ -278,7 +281,7 @@ extension ClientCore {
     calls.makeReady(call.slot)
   }
 
-  /// There will be no answer to an attempt.
+  /// Handles an attempt that will never get a response because its connection has failed.
   mutating func attemptLost(
     _ call: CallRef, _ stream: UInt32, _ peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -298,14 +301,14 @@ extension ClientCore {
     }
   }
 
-  // MARK: Rounds
+  // MARK: Retry rounds
 
-  /// The bit of a peer in the masks of the call's round.
+  /// Returns the bit that represents `peer` in the bit masks of the call's retry round.
   func mask(of peer: Int, for slot: Int32) -> UInt64 {
     routes.mask(of: peer, calls[slot].route, calls[slot].round)
   }
 
-  /// In this round the peer was of no use.
+  /// Records that `peer` could not serve the call in this retry round.
   mutating func markBlocked(_ slot: Int32, _ peer: Int) {
     calls[slot].round.blocked |= mask(of: peer, for: slot)
   }
@@ -333,14 +336,14 @@ extension ClientCore {
 
   private func mayGiveUp(_ slot: Int32, _ now: Now) -> Bool {
     if case .peer = calls[slot].route { return true }
-    // Without a leader there is no election to be waited for.
+    // An ap keyspace has no leader, so there is no election to wait for.
     let patience =
       calls[slot].mode == .ap ? settings.connectionWait : settings.noQuorumTimeout
     return calls[slot].mayGiveUp(after: patience, now.instant)
   }
 
-  /// Waits before the next round: longer with each, with jitter, so that clients that failed
-  /// together do not come back together.
+  /// Schedules the next retry round with exponential back-off. Jitter keeps clients that failed
+  /// together from retrying together.
   mutating func backOff(_ slot: Int32, atLeast floor: TimeAmount, _ now: Now) {
     let doubled = settings.shortestBackoff * (1 << UInt64(min(calls[slot].round.number, 10)))
     let longest = max(min(doubled, settings.longestBackoff), floor)

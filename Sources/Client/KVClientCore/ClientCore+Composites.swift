@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Calls over several groups: multi-gets, scans, and the end of the client's sessions.
+/// Composite calls, which are split into parts for several groups: multi-gets, scans, and ending
+/// the client's sessions.
 extension ClientCore {
   private mutating func addPart(_ slot: Int32, _ work: Work) {
     var part = Call()
@@ -24,7 +25,8 @@ extension ClientCore {
     for (group, client) in left { addPart(slot, .endSession(client, group: group)) }
   }
 
-  /// A partition has been told, or could not be: the session goes in time either way.
+  /// Handles a finished `endSession` part. A failure is ignored because the partition eventually
+  /// evicts the session anyway.
   mutating func sessionEnded(
     _ part: CallRef, of parent: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -45,7 +47,8 @@ extension ClientCore {
       return
     }
     calls.waitForParts(slot)
-    // In an ap keyspace a session knows one version of each key.
+    // A session read in an ap keyspace carries the version last seen for its key, so each key needs
+    // its own request.
     let isByKey = mode == .ap && calls[slot].options.consistency == .session
     let limit = isByKey ? 1 : Limits.multiGetKeys
     var byGroup: [[Int32]] = Array(repeating: [], count: routes.partitions + 1)
@@ -63,7 +66,8 @@ extension ClientCore {
     }
   }
 
-  /// The answer to a part would be too long: asks for each half. False: it can't be split.
+  /// Splits a multi-get part in half because its response would be too large. Returns `false` if
+  /// the part cannot be split.
   mutating func splitMultiGet(_ slot: Int32) -> Bool {
     guard case .gets(let keys, let positions) = calls[slot].work, keys.count > 1,
       let parent = calls[slot].parent, calls.isLive(parent)
@@ -109,7 +113,8 @@ extension ClientCore {
     continueScan(slot, now, &outputs)
   }
 
-  /// Completes the page, or asks for what it needs next.
+  /// Finishes the call if the merged page is complete. Otherwise requests more records from the
+  /// partitions.
   private mutating func continueScan(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -122,7 +127,7 @@ extension ClientCore {
     }
   }
 
-  /// A page of one partition.
+  /// Merges a page from one partition into the parent scan.
   mutating func pageArrived(
     _ slot: Int32, _ partition: Int, _ page: PartitionPage, more: Bool, by peer: Int,
     _ now: Now, _ outputs: inout ClientOutputs

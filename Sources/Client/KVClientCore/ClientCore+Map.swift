@@ -2,9 +2,11 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// The cluster map: fetched when a call needs it and when an answer shows that it has changed.
+/// Fetching the cluster map. The map is fetched when a call needs it or a response shows that it
+/// has changed.
 extension ClientCore {
-  /// The call goes on when the next map has come. Always false.
+  /// Suspends the call until the next cluster map arrives. Always returns `false`, so that the
+  /// `resolve` methods can return the result directly.
   mutating func waitForMap(_ slot: Int32, _ now: Now) -> Bool {
     calls.wait(slot, .waitingForMap)
     mapFetch.wait(calls.ref(slot))
@@ -12,7 +14,7 @@ extension ClientCore {
     return false
   }
 
-  /// Fetches the map, unless a fetch runs already.
+  /// Starts fetching the cluster map unless a fetch is already in progress.
   mutating func fetchMap(_ now: Now) {
     guard !mapFetch.isRunning(calls) else { return }
     var call = Call()
@@ -23,7 +25,9 @@ extension ClientCore {
     if now.instant < earliest { calls.wait(fetch.slot, .backingOff, until: earliest) }
   }
 
-  /// The fetch found nobody in this round. False: nobody waits for it any more, and it has ended.
+  /// Handles a retry round in which no node returned the cluster map. If all nodes were
+  /// unreachable, fails the calls that have waited long enough. Returns `false` if no call is
+  /// waiting any more, in which case the fetch is abandoned.
   mutating func endFetchRound(
     _ slot: Int32, isBlocked: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -46,14 +50,15 @@ extension ClientCore {
     return isWanted
   }
 
-  /// What a node last answered instead of a map.
+  /// The last error that a node returned to the cluster map fetch in progress.
   var mapRefusal: Failure? {
     guard let fetch = mapFetch.running, calls.isLive(fetch) else { return nil }
     return calls[fetch.slot].lastFailure
   }
 
-  /// A map has come, by the call in `slot`. A sentence where it can't be of this cluster; the call
-  /// is not finished then.
+  /// Installs a cluster map received by the call in `slot`, finishes that call, and resumes the
+  /// calls waiting for a map. If the map is unacceptable, returns the reason and leaves the call
+  /// unfinished.
   mutating func mapArrived(
     _ slot: Int32, _ new: ClusterView, _ now: Now, _ outputs: inout ClientOutputs
   ) -> String? {
@@ -71,7 +76,7 @@ extension ClientCore {
     return nil
   }
 
-  /// Adopts what is newer in `new`.
+  /// Adopts `new` unless it is older than the current map. Leader hints are taken in either case.
   private mutating func install(_ new: ClusterView) {
     if routes.adopt(new) {
       for member in new.map.members { peers.learn(member.node, member.address) }

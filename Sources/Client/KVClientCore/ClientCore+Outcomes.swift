@@ -2,9 +2,9 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// How calls end.
+/// Finishing calls and building their error messages.
 extension ClientCore {
-  /// Ends a call. Nothing of it is kept; late answers find nobody.
+  /// Finishes a call and releases its state. Responses that arrive later are ignored.
   mutating func finish(
     _ slot: Int32, _ outcome: Outcome, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -26,7 +26,8 @@ extension ClientCore {
     }
   }
 
-  /// A mutation has ended: the next in the queue of its group are admitted.
+  /// Releases a finished mutation's slot in the session window and admits mutations that are queued
+  /// for the same group.
   private mutating func release(_ ticket: SessionTicket) {
     sessions.release(ticket)
     while let call = sessions.nextWaiting(for: ticket.group) {
@@ -38,7 +39,8 @@ extension ClientCore {
     }
   }
 
-  /// A part has ended; a failure of one is the failure of the whole.
+  /// Passes a part's outcome to its parent call. A failed part fails the parent, except when ending
+  /// sessions.
   private mutating func partFinished(
     _ part: CallRef, of parent: Int32, _ work: Work, _ outcome: Outcome, _ now: Now,
     _ outputs: inout ClientOutputs
@@ -55,8 +57,9 @@ extension ClientCore {
     if let whole = composites.outcome(composite) { finish(parent, whole, now, &outputs) }
   }
 
-  /// Ends a call that no answer confirmed: rejected where every attempt is known to have done
-  /// nothing, else unknown. What a retry was told does not speak for the attempts before it.
+  /// Fails a call that no response has confirmed. The outcome is `rejected` if every attempt is
+  /// known to have had no effect, and `unknown` otherwise. A refused retry proves nothing about
+  /// earlier attempts.
   mutating func finishUndone(
     _ slot: Int32, _ failure: Failure, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -74,7 +77,7 @@ extension ClientCore {
     }
   }
 
-  /// The call's time is over.
+  /// Fails a call whose deadline has passed.
   mutating func expire(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     let call = calls[slot]
     let target = name(of: call)
@@ -106,12 +109,14 @@ extension ClientCore {
       now, &outputs)
   }
 
-  /// Every replica was unreachable, or had no quorum, for long enough.
+  /// Fails a call before its deadline because every replica has been unreachable or without a
+  /// quorum for long enough.
   mutating func giveUp(
     _ slot: Int32, _ candidates: [Int32], _ now: Now, _ outputs: inout ClientOutputs
   ) {
     let call = calls[slot]
-    // In an ap keyspace who refuses knows which replicas it lacks.
+    // Prefer the node's own error if it is more specific. In an ap keyspace, the coordinator knows
+    // which replicas it could not reach.
     if let failure = call.lastFailure,
       failure.reason == .tooOld || failure.reason == .clock
         || failure.reason == .noQuorum && call.mode == .ap
@@ -136,7 +141,7 @@ extension ClientCore {
       let advice =
         !call.work.isMutation
         ? ": retry, or read with --consistency stale"
-        // What else to do of one that may have been done, is said below.
+        // If the outcome is unknown, `fail` appends the advice instead.
         : call.attempts.uncertain == 0 ? ": retry when more nodes are up" : ""
       message =
         "no quorum for \(name(ofGroup: group)) (\(answered) of \(candidates.count) replicas"
@@ -151,10 +156,10 @@ extension ClientCore {
       slot, Failure(.unavailable, .noQuorum, notStarted: true, message), now, &outputs)
   }
 
-  // MARK: Sentences
+  // MARK: Error messages
 
-  /// What to do after a mutation whose outcome is unknown. The session that would make a retry safe
-  /// ends with the call.
+  /// Returns the advice for a mutation whose outcome is unknown. Retries are deduplicated only
+  /// within one call, so repeating the call could apply the mutation twice.
   private static func readFirst(_ work: Work) -> String {
     guard case .mutate = work else { return "look at the keyspaces before sending it again" }
     return "read the key before sending it again, since that is a new request and may do it twice"
@@ -172,9 +177,9 @@ extension ClientCore {
     }
   }
 
-  /// What to do about those that the call would have gone to.
+  /// Returns the remedy for a failed call, based on the state of its candidate nodes.
   private func advice(for call: Call) -> String {
-    // A node that answered has said itself what stands in the way.
+    // A node responded, and its error message already explains the problem.
     if call.lastFailure != nil { return "retry" }
     switch call.state {
     case .waitingForSession: return "retry"
@@ -187,7 +192,7 @@ extension ClientCore {
     peers.advice(on: candidates).map { "\($0), then retry" } ?? "retry"
   }
 
-  /// What stood in the way, in brackets.
+  /// Returns the reason why the call could not be served, in parentheses, or an empty string.
   private func whyNot(_ call: Call, _ now: Now) -> String {
     if let failure = call.lastFailure { return " (\(failure.message))" }
     switch call.state {

@@ -2,8 +2,9 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// What answers from ap keyspaces mean. Such a call goes to the first replica of the partition that
-/// can be reached, which coordinates it; one that refuses it unstarted is followed by the next.
+/// Handling responses from ap keyspaces. A call goes to the first reachable replica of the
+/// partition, which acts as the coordinator. If that replica refuses the call without starting it,
+/// the client tries the next replica.
 extension ClientCore {
   mutating func quorumAnswered(
     _ slot: Int32, _ reply: Reply, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs

@@ -2,10 +2,10 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// What an answer means for the call that it belongs to.
+/// Handling responses from nodes.
 extension ClientCore {
-  /// The payload of a RESPONSE frame. Late ones, and ones that nobody asked for, change nothing. An
-  /// answer that can't be read closes its connection.
+  /// Handles the payload of a RESPONSE frame. Responses to finished calls and unsolicited responses
+  /// are ignored. A response that cannot be decoded closes the connection.
   mutating func response(
     _ stream: UInt32, _ payload: Bytes, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -34,7 +34,7 @@ extension ClientCore {
     peers.answerHandled(peer, now.instant, &outputs)
   }
 
-  // MARK: Answers
+  // MARK: Successful responses
 
   private mutating func answered(
     _ slot: Int32, _ reply: Reply, by peer: Int, isCurrent: Bool, _ now: Now,
@@ -75,7 +75,8 @@ extension ClientCore {
     }
   }
 
-  /// A reply that breaks the protocol: nothing on this connection can be believed.
+  /// Handles a response that violates the protocol. The connection can no longer be trusted, so it
+  /// is closed and the attempt counts as uncertain.
   mutating func protocolViolation(
     _ slot: Int32, _ what: String, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -118,8 +119,8 @@ extension ClientCore {
         .aborted, .none, notStarted: true, "the group had answered this before")
       sessionRefused(slot, failure, isCurrent: isCurrent, now, &outputs)
     case .sequenceReused:
-      // The group holds another command's result under this number: no attempt of this one can
-      // have had an effect, or will.
+      // The group has stored a different command's result under this sequence number. No attempt of
+      // this call can have taken effect, and none will.
       let failure = Failure(
         .invalidArgument, .none, notStarted: true,
         "another command was sent under this one's client id and number before: nothing was done;"
@@ -134,7 +135,7 @@ extension ClientCore {
     case .keyspaceDropped:
       keyspaceDropped(slot, now, &outputs)
     case .keyspace(let descriptor):
-      // A drop answers what is now gone.
+      // The response to a drop contains the descriptor of the keyspace that was removed.
       if case .meta(.dropKeyspace) = calls[slot].work {
         routes.forget(descriptor.name)
       } else {
@@ -151,15 +152,15 @@ extension ClientCore {
         fetchMap(now)
       }
       finish(slot, .applied(result, receipt), now, &outputs)
-    // What a mutation of a key answers, and the refusals of the meta group.
+    // Results of key mutations and refusals by the meta group go to the caller unchanged.
     default:
       finish(slot, .applied(result, receipt), now, &outputs)
     }
   }
 
-  /// The group does not admit this client. This attempt did nothing; of an earlier one nobody can
-  /// tell any more. Where there is none the call goes on under another id, if the group says which
-  /// creation time it admits.
+  /// Handles a group's refusal of this client's session. This attempt had no effect, but the group
+  /// can no longer tell whether an earlier attempt did. If no earlier attempt is uncertain and the
+  /// group named an acceptable creation time, the call is retried under a new client ID.
   private mutating func sessionRefused(
     _ slot: Int32, _ failure: Failure, isCurrent: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -174,7 +175,8 @@ extension ClientCore {
     calls[slot].ticket = sessions.renewed(ticket, createdAt: failure.renewAt)
     calls[slot].renewals += 1
     calls[slot].round.begin()
-    // Once is what a correct client needs; more, where many clients come at one time.
+    // One renewal normally suffices, so retry immediately. Further renewals happen when many
+    // clients arrive at once, so back off.
     if calls[slot].renewals == 1 {
       calls.makeReady(slot)
     } else {
@@ -224,7 +226,8 @@ extension ClientCore {
     case .overloaded:
       backOff(slot, atLeast: min(failure.retryAfter, .seconds(1)), now)
     case .unknownKeyspace:
-      // The node's map may lag, or ours: look at both again.
+      // Either the node's cluster map or the client's may be stale. Refetch the map and resolve the
+      // keyspace again.
       fetchMap(now)
       calls[slot].route = .unresolved
       backOff(slot, atLeast: .zero, now)
@@ -237,8 +240,8 @@ extension ClientCore {
     }
   }
 
-  /// The call went where the group is not. What the answer says of the group suffices to turn
-  /// right; the rest of the map follows.
+  /// Reroutes after a request reached a node that has no replica of the group. The replica set in
+  /// the response is enough to retry; the full cluster map is fetched in the background.
   private mutating func follow(_ route: GroupRoute?, _ now: Now) {
     if let route, peers.count + route.replicas.count <= Limits.clientPeers {
       for replica in route.replicas where !replica.address.isEmpty {
@@ -258,7 +261,7 @@ extension ClientCore {
     case .resourceExhausted:
       if splitMultiGet(slot) { return }
       if calls[slot].mode == .ap {
-        // The key has too many siblings, or too large ones: time does not change that.
+        // The key has too many siblings or they are too large. Retrying would not help.
         finishUndone(slot, failure, now, &outputs)
         return
       }
@@ -269,7 +272,7 @@ extension ClientCore {
     }
   }
 
-  /// Corrects what is believed of the group's leader.
+  /// Updates the presumed leader of the call's group from a refusal.
   private mutating func followHint(_ slot: Int32, _ failure: Failure, by peer: Int) {
     guard case .group(let group) = calls[slot].route, calls[slot].mode == .cp else { return }
     switch failure.reason {

@@ -2,20 +2,26 @@ package import KVBase
 internal import KVCommand
 package import KVWire
 
-/// The client as a value: it routes calls to the right nodes, retries what is safe, keeps its
-/// session, and says of every call how it ended. The real client and the simulator run this code.
+/// The client as a pure state machine. It routes calls to nodes, retries them when that is safe,
+/// maintains the client sessions that deduplicate retries, and reports the outcome of every call.
+/// The real client and the simulator both run this code.
 ///
-/// The interpreter gives inputs, each with `now`, then carries out and empties the outputs. It
+/// The driver passes in each input together with `now`, then executes and clears the outputs. It
 /// calls `tick` at `nextDeadline` or soon after.
 ///
-/// **Parts.** `RouteTable` knows the map and who is believed to lead; `PeerTable` has a `Link` to
-/// each node and the requests on it; `Sessions` numbers mutations; `CallTable` holds the calls and
-/// when they are due; `Composites` holds what the parts of multi-gets and scans have answered;
-/// `MapFetch` fetches the map. This type routes between them: an input changes a part, then `run`
-/// empties the queues of connections' events and of calls that are ready.
+/// **Components.**
+/// - `RouteTable` holds the cluster map and the presumed leader of each group.
+/// - `PeerTable` holds a `Link` to each node and the requests in flight on it.
+/// - `Sessions` assigns sequence numbers to mutations.
+/// - `CallTable` holds the calls and their deadlines.
+/// - `Composites` collects the results of the parts (sub-calls) of multi-gets and scans.
+/// - `MapFetch` tracks the fetch of the cluster map.
 ///
-/// **A call** goes through these states (`CallState`), and to `finish` from any of them at its
-/// deadline:
+/// This type connects the components. An input updates one component, and then `run` drains the
+/// queue of connection events and the queue of ready calls.
+///
+/// **Call states.** A call moves through the following states (`CallState`). At its deadline it
+/// moves from any state to `finish`.
 ///
 ///     ready ── resolve ──▶ waitingForMap, waitingForParts
 ///       │ admit (a mutation) ──▶ waitingForSession
@@ -24,19 +30,20 @@ package import KVWire
 ///       │◀── the next candidate of this round ───┘
 ///       └ no candidate left ──▶ backingOff ──▶ ready, in the next round
 ///
-/// **Routing.** Each round tries every candidate of the call's route once: for what needs a leader
-/// the hinted one first. A refusal that names a leader is followed at once. Rounds are apart by
-/// back-off with jitter. A call is given up early only where every replica was unreachable or said
-/// that it has no quorum.
+/// **Routing.** A retry round tries each candidate node of the call's route once. A call that needs
+/// the leader tries the presumed leader first. If a refusal names the leader, the call goes to that
+/// node immediately. Rounds are separated by back-off with jitter. A call fails before its deadline
+/// for lack of a quorum only if every replica was unreachable or reported that it has no quorum.
 ///
-/// **Outcomes.** An attempt is *uncertain* from when it is sent until an answer says what it did. A
-/// call ends as `rejected` only while no attempt of it is uncertain; else as `unknown`. A retry
-/// carries the same number in the session, so that it takes effect once, and its answer speaks for
-/// all attempts before it, but a refusal of a retry does not.
+/// **Outcomes.** An attempt is *uncertain* from the time it is sent until a response reveals its
+/// effect. A failed call is `rejected` only if none of its attempts is uncertain; otherwise it is
+/// `unknown`. A retry carries the same sequence number, so the mutation takes effect at most once.
+/// The applied result of a retry therefore also resolves all earlier attempts, but a refusal of the
+/// retry does not.
 ///
-/// **What waits for what.** A mutation waits for an entry in the window of its group before it is
-/// sent; entries are released in any order, and the lowest unanswered one goes out with each. A
-/// keyspace that the map lacks makes the call wait for a newer map, three times.
+/// **Ordering.** A mutation needs a slot in its group's `SessionWindow` before it is sent. Slots
+/// are released in any order, and every mutation carries the lowest unacknowledged sequence number.
+/// If the cluster map lacks a call's keyspace, the call waits for a new map up to three times.
 package struct ClientCore: Sendable {
   let settings: ClientSettings
   var peers: PeerTable
@@ -45,10 +52,10 @@ package struct ClientCore: Sendable {
   var calls = CallTable()
   var composites = Composites()
   var mapFetch: MapFetch
-  /// The latest that an ap keyspace has answered: goes out with the next request to one, so that
-  /// what this client writes is later than all that it has seen.
+  /// The latest hybrid timestamp received from an ap keyspace. It is sent with each ap request, so
+  /// that this client's writes are ordered after everything that the client has seen.
   var clock = HybridTime.zero
-  /// For back-off between rounds.
+  /// The source of jitter for the back-off between retry rounds.
   var random: SeededRandom
 
   package init(settings: ClientSettings, random: SeededRandom, now: Now) {
@@ -64,22 +71,22 @@ package struct ClientCore: Sendable {
     routes.rebuild(peers)
   }
 
-  /// The newest map that was seen.
+  /// The newest cluster map that the client has received.
   package var map: ClusterView? { routes.view }
 
-  /// Calls that are not completed, the core's own and parts of others included. For tests: none is
-  /// left behind.
+  /// The number of unfinished calls, including internal calls and parts of composite calls. For
+  /// tests, which check that no call is leaked.
   package var callsInProgress: Int { calls.count }
 
-  /// The node that a peer turned out to be; `nil` where that is not known yet.
+  /// Returns the ID of the node behind `peer`, or `nil` if it is not known yet.
   package func node(of peer: PeerID) -> NodeID? { peers.node(of: peer.index) }
 
-  /// Where a peer is to be connected to, `host:port`.
+  /// Returns the `host:port` address at which to connect to `peer`.
   package func address(of peer: PeerID) -> String { peers.address(of: peer.index) }
 
   // MARK: Calls
 
-  /// Begins a call. It ends with exactly one completion, at its deadline at the latest.
+  /// Starts a call. The call produces exactly one completion, no later than its deadline.
   package mutating func call(
     _ id: CallID, _ operation: ClientOperation, options: CallOptions, now: Now,
     into outputs: inout ClientOutputs
@@ -106,7 +113,7 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// Completes a call that the application no longer waits for. Nothing where it has completed.
+  /// Completes a call as cancelled. Does nothing if the call has already completed.
   package mutating func cancel(_ id: CallID, now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id == id {
       finishUndone(
@@ -116,14 +123,14 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// Completes all calls and closes all connections.
+  /// Cancels all calls and closes all connections.
   package mutating func shutDown(now: Now, into outputs: inout ClientOutputs) {
     cancelAll(now: now, into: &outputs)
     if let fetch = mapFetch.abandon(), calls.isLive(fetch) { calls.remove(fetch.slot) }
     peers.shutDown(now.instant, &outputs)
   }
 
-  /// Completes all calls: the client is about to be closed.
+  /// Cancels all application calls because the client is about to close.
   package mutating func cancelAll(now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id != nil {
       finishUndone(
@@ -134,21 +141,21 @@ package struct ClientCore: Sendable {
 
   // MARK: Connections
 
-  /// What the client says first on every connection.
+  /// The HELLO message that the client sends first on every connection.
   private var hello: Hello {
     Hello(
       role: .client, clusterID: routes.clusterID, creationDigest: 0, node: NodeID(0),
       incarnation: 0, isBlank: false, software: settings.software)
   }
 
-  /// A connection that was asked for is open.
+  /// Called by the driver when a connection requested by a `connect` step has opened.
   package mutating func opened(
     _ peer: PeerID, now: Now, into outputs: inout ClientOutputs
   ) {
     peers.opened(peer.index, hello, now.instant, &outputs)
   }
 
-  /// A frame came on a peer's connection.
+  /// Called by the driver when a frame arrives from `peer`.
   package mutating func received(
     _ type: FrameType, stream: UInt32, _ payload: Bytes, from peer: PeerID, now: Now,
     into outputs: inout ClientOutputs
@@ -159,12 +166,13 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// Part of a frame came, or the peer has taken part of what it was sent.
+  /// Called by the driver when part of a frame has arrived or the peer has accepted more of the
+  /// outgoing bytes.
   package mutating func progressed(_ peer: PeerID, now: Now) {
     peers.progressed(peer.index, now.instant)
   }
 
-  /// What a peer's connection brought is no frame.
+  /// Called by the driver when the bytes from `peer` cannot be decoded as a frame.
   package mutating func receivedGarbage(
     _ error: WireError, from peer: PeerID, now: Now, into outputs: inout ClientOutputs
   ) {
@@ -172,8 +180,11 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// A connection is gone, or could not be opened. `refused`: nobody listens there. `because`: what
-  /// a person should know of it.
+  /// Called by the driver when a connection has closed or could not be opened.
+  ///
+  /// - Parameters:
+  ///   - refused: Whether the connection was refused because no process listens at the address.
+  ///   - because: An explanation to include in error messages.
   package mutating func closed(
     _ peer: PeerID, refused: Bool, because: String? = nil, now: Now,
     into outputs: inout ClientOutputs
@@ -182,7 +193,8 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// Someone answered on a connection: is it who it should be?
+  /// Accepts a peer's HELLO if it comes from the expected node and cluster. Otherwise refuses the
+  /// connection with GOAWAY.
   private mutating func judge(
     _ peer: Int, _ hello: Hello, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -227,14 +239,16 @@ package struct ClientCore: Sendable {
 
   // MARK: Time
 
-  /// What does not hold in one of its links; `nil` where all does. For simulations.
+  /// Describes a violated invariant of one of the links, or returns `nil` if all invariants hold.
+  /// Used by the simulator.
   package mutating func brokenLinkInvariant(now: Now, isAfterTick: Bool = false) -> String? {
     peers.brokenLinkInvariant(now: now.instant, isAfterTick: isAfterTick)
   }
 
-  /// When `tick` is to be called next; `nil` where nothing waits.
+  /// The time at which the driver must call `tick`, or `nil` if no timer is pending.
   package var nextDeadline: Instant? {
-    // Changes nothing, but what is not `mutating` is asked of a copy where a class holds the core.
+    // The getter changes nothing. It is `mutating` because Swift would otherwise copy the core when
+    // the core is a property of a class.
     mutating get {
       guard let link = peers.nextDeadline else { return calls.nextDeadline }
       return calls.nextDeadline.map { min($0, link) } ?? link
@@ -247,7 +261,7 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
-  /// Empties the queues of the parts.
+  /// Handles connection events and advances ready calls until both queues are empty.
   private mutating func run(_ now: Now, _ outputs: inout ClientOutputs) {
     while true {
       while let event = peers.popEvent() { handle(event, now, &outputs) }

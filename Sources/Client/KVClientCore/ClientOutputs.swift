@@ -1,10 +1,10 @@
 package import KVBase
 package import KVWire
 
-/// What a `ClientCore` asks its interpreter for; a reused buffer. The steps are carried out in
-/// their order, then the completions.
+/// The actions that `ClientCore` asks its driver to execute. The driver executes the steps in order
+/// and then delivers the completions. The buffer is reused.
 package struct ClientOutputs: Sendable {
-  /// A frame on the present connection to a peer. Its payload is `sendBytes[start..<end]`.
+  /// A frame to send on the current connection to a peer. The payload is `sendBytes[start..<end]`.
   package struct Send: Sendable {
     package var peer: PeerID
     package var type: FrameType
@@ -14,12 +14,13 @@ package struct ClientOutputs: Sendable {
   }
 
   package enum Step: Sendable {
-    /// Open a connection to `ClientCore.address(of:)`, and answer with `opened` or `closed`.
+    /// Open a connection to `ClientCore.address(of:)`, then call `opened` or `closed`.
     case connect(PeerID)
     case send(Send)
-    /// Close the connection, or give up opening it. No further input may come from it.
+    /// Close the connection or cancel the connection attempt. The driver must not report any
+    /// further input from this connection.
     case close(PeerID)
-    /// The same, once what was sent on it has left, or soon after.
+    /// Like `close`, but first try to flush the queued frames, waiting only briefly.
     case closeAfterSending(PeerID)
   }
 
@@ -42,7 +43,8 @@ package struct ClientOutputs: Sendable {
     completions.empty()
   }
 
-  /// A frame whose payload is what was appended to `sendBytes` from `start` on.
+  /// Adds a step that sends a frame. The payload is the contents of `sendBytes` from `start` to the
+  /// current end.
   mutating func send(_ type: FrameType, to peer: Int, stream: UInt32 = 0, from start: Int) {
     steps.append(
       .send(

@@ -1,28 +1,30 @@
 package import KVBase
 package import KVLink
 
-/// What a client is started with.
+/// The configuration of a `ClientCore`.
 package struct ClientSettings: Sendable {
   package var endpoints: [Endpoint]
   package var software: String = ""
 
-  /// Of the connections. The bounds of its back-off are also those of how long a peer that leaves
-  /// requests unanswered is suspected.
+  /// The connection settings. Their back-off bounds also limit how long a peer that leaves requests
+  /// unanswered stays suspected.
   package var link: LinkSettings = .toServer
-  /// How long an attempt may stay unanswered before another replica is tried; doubled with each
-  /// retry of the same call.
+  /// How long to wait for a response before trying another replica. The timeout doubles with each
+  /// retry of the same call, up to 8 times this value.
   package var attemptTimeout: TimeAmount = .milliseconds(800)
-  /// The same for scans and multi-gets.
+  /// Replaces `attemptTimeout` for scans, multi-gets and repairs.
   package var longAttemptTimeout: TimeAmount = .seconds(3)
-  /// How long a call waits for a connection before it looks elsewhere; connecting goes on.
+  /// How long a call waits for a connection before trying another node. The connection attempt
+  /// continues in the background.
   package var connectionWait: TimeAmount = .milliseconds(250)
-  /// Between rounds over all replicas: doubled with each round, with jitter.
+  /// The initial back-off between retry rounds. It doubles with each round up to `longestBackoff`,
+  /// with jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(5)
   package var longestBackoff: TimeAmount = .milliseconds(200)
-  /// A group without a quorum is given up on no sooner than this after the call began: about two
-  /// election time-outs.
+  /// The minimum time from the start of a call until it may fail because its group has no quorum.
+  /// This is about two election timeouts.
   package var noQuorumTimeout: TimeAmount = .milliseconds(600)
-  /// Between two fetches of the map.
+  /// The minimum interval between two fetches of the cluster map.
   package var mapInterval: TimeAmount = .milliseconds(20)
 
   package init(endpoints: [Endpoint]) {

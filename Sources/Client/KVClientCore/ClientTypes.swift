@@ -2,14 +2,15 @@ package import KVBase
 package import KVCommand
 package import KVWire
 
-/// A call of the application, named by the interpreter; unique among the calls in progress.
+/// Identifies an application call. The driver chooses the ID, which must be unique among the calls
+/// in progress.
 package struct CallID: Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Something that the client may connect to: an endpoint that it was given, or a node of the map.
+/// Identifies a peer: a configured endpoint or a node from the cluster map.
 package struct PeerID: Hashable, Comparable, Sendable {
   package var rawValue: UInt32
   package init(_ rawValue: UInt32) { self.rawValue = rawValue }
@@ -18,10 +19,11 @@ package struct PeerID: Hashable, Comparable, Sendable {
   var index: Int { Int(rawValue) }
 }
 
-/// An address to start from. With an id it also overrides what the map says of that node.
+/// An address from which the client discovers the cluster. If `node` is set, the address also
+/// overrides that node's address in the cluster map.
 package struct Endpoint: Hashable, Sendable {
   package var node: NodeID?
-  /// `host:port`.
+  /// The address as `host:port`.
   package var address: String
 
   package init(node: NodeID? = nil, address: String) {
@@ -29,7 +31,8 @@ package struct Endpoint: Hashable, Sendable {
     self.address = address
   }
 
-  /// `host:port` or `id=host:port`, an IPv6 address in brackets; `nil` where the text is neither.
+  /// Parses `host:port` or `id=host:port`. An IPv6 host must be in brackets. Returns `nil` if
+  /// `text` is malformed.
   package init?(_ text: String) {
     var remaining = Substring(text)
     if let equals = remaining.firstIndex(of: "=") {
@@ -47,59 +50,62 @@ package struct Endpoint: Hashable, Sendable {
   }
 }
 
-/// What the application asks for. The keyspace stands in the options.
+/// An operation that the application requests. The keyspace is given in `CallOptions`.
 package enum ClientOperation: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case get(key: Bytes)
-  /// Keys of any partitions: one snapshot for each partition, not over all of them.
+  /// Reads keys from any partitions. Each partition is read from its own snapshot; there is no
+  /// snapshot across partitions.
   case multiGet(keys: [Bytes])
-  /// One page over all partitions, in order of the keys.
+  /// Reads one page of a scan across all partitions, in key order.
   case scan(ScanQuery)
-  /// `quorum` is for mode `ap`.
+  /// `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings())
   case dropKeyspace(name: String)
-  /// That a node joins, leaves, or is replaced.
+  /// Sends a membership command to the meta group, such as adding, removing or replacing a node.
   case changeMembers(MetaCommand)
-  /// Tells every partition where nothing is in flight that this client has left, so that its
-  /// session there is the first to go. The client may go on: under other ids.
+  /// Ends the client session in every partition that has no mutation of this client in flight, so
+  /// that the partition evicts that session first. The client can continue under new client IDs.
   case endSessions
-  /// A fresh map.
+  /// Fetches the cluster map from a node.
   case map
-  /// What one node says of itself: from that node and no other.
+  /// Requests a node's status report. The request goes only to that node.
   case status(NodeID)
   case health(NodeID)
-  /// The same from whatever node is at an endpoint: also before there is a map.
+  /// Requests the status report of whichever node listens at `endpoint`. This works without a
+  /// cluster map.
   case statusAt(endpoint: String)
-  /// The next step of comparing what the replicas of a partition hold of an ap keyspace; `after`:
-  /// where the last one ended.
+  /// Runs the next step of comparing a partition's replicas of an ap keyspace. `after` is the
+  /// position at which the previous step ended.
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
 }
 
 package struct CallOptions: Sendable {
   package var keyspace: String = "default"
-  /// How long the call may take.
+  /// The time limit for the call, including retries.
   package var timeout: TimeAmount = .seconds(5)
-  /// `nil`: the default of the keyspace's mode.
+  /// The consistency level, or `nil` for the keyspace's default.
   package var consistency: Consistency?
-  /// Session reads: what must be applied first.
+  /// For session reads, the log index that the replica must have applied.
   package var after: LogIndex?
-  /// The group that `after` speaks of; to others it is not sent. `nil`: to all.
+  /// The group to which `after` applies. Requests to other groups omit `after`. If `nil`, `after`
+  /// is sent to every group.
   package var afterGroup: GroupID?
-  /// Stale reads: how far behind the answer may be.
+  /// For stale reads, the maximum time by which the replica may lag.
   package var maximumAge: TimeAmount?
-  /// Reads in cp keyspaces: what sagas have written under their locks is found, too.
+  /// Whether reads in cp keyspaces return values that sagas have written under a lock.
   package var includesPending = false
-  /// Session reads: what the session has written and read, in keyspaces of either mode. Writes to
-  /// ap keyspaces get versions after all of it.
+  /// The session's earlier writes and reads in keyspaces of either mode. Session reads are at least
+  /// this up to date, and writes to ap keyspaces get later versions.
   package var session: SessionMemory?
-  /// Puts and deletes in ap keyspaces: what they supersede, as a read gave it.
+  /// For puts and deletes in ap keyspaces, the read context of the values to supersede.
   package var context: Bytes?
-  /// Puts in ap keyspaces: how long the value lives.
+  /// For puts in ap keyspaces, the time until the value expires.
   package var timeToLive: TimeAmount?
-  /// Whether a mutation is tried again after an attempt whose outcome is unknown. The session makes
-  /// that safe; without it the call ends as `unknown`, as it always does in ap keyspaces, where a
-  /// retry would be another write.
+  /// Whether to retry a mutation after an attempt whose outcome is unknown. The client session
+  /// deduplicates such retries. If `false`, the call ends as `unknown` instead. Writes to ap
+  /// keyspaces are never retried in this case, because the retry would be a separate write.
   package var retriesUnknown = true
 
   package init(
@@ -114,36 +120,40 @@ package struct CallOptions: Sendable {
   }
 }
 
-/// How a call ended.
+/// The result of a call.
 package enum Outcome: Sendable {
-  /// The state machine answered: the mutation took effect, or its condition did not hold.
+  /// The state machine processed the mutation. The mutation may have taken effect or been refused,
+  /// for example because its condition did not hold.
   case applied(CommandResult, Receipt)
   case record(Record?, Receipt)
-  /// In the order of the keys; a receipt for each group that answered.
+  /// The records in the order of the requested keys, with the receipts of the groups that
+  /// responded.
   case records([Record?], [Receipt])
   case page(ScanPage<ScannedRecord>)
-  /// A put or a delete in an ap keyspace has met its level.
+  /// A put or delete in an ap keyspace was acknowledged by enough replicas for its consistency
+  /// level.
   case stored(QuorumReceipt)
-  /// What `get`, `multiGet` and `scan` answer in an ap keyspace.
+  /// This case and the next two are the results of `get`, `multiGet` and `scan` in an ap keyspace.
   case values(FoundValues, QuorumReceipt)
   case valuesOfKeys([FoundValues], [QuorumReceipt])
   case keyPage(ScanPage<FoundKey>)
-  /// Every partition that was told has answered, or could not be reached.
+  /// Every partition asked to end the client's session has responded or was unreachable.
   case sessionsEnded
   case map(ClusterView)
   case status(NodeReport)
   case health(HealthReport)
   case repair(RepairStep)
-  /// Nothing was done and nothing will be.
+  /// The call had no effect and never will.
   case rejected(Failure)
-  /// It may have been done, or may yet be done, at most once; or it was not.
+  /// The call may have taken effect, may take effect later, or may never do so. It takes effect at
+  /// most once.
   case unknown(Failure)
 }
 
 /// One page of a scan.
 package struct ScanPage<Element: Sendable>: Sendable {
   package var records: [Element]
-  /// Where the next page begins; `nil` after the last.
+  /// The token for the next page, or `nil` if this is the last page.
   package var next: Bytes?
 
   package init(records: [Element], next: Bytes?) {

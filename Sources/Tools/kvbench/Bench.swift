@@ -4,7 +4,8 @@ internal import KVClientCore
 internal import KVCommandLine
 internal import KVWire
 
-/// The tool: settings, threads, phases, and the line at the end.
+/// The `kvbench` tool. It parses the settings, runs the phases on the load threads, and prints the
+/// result as JSON.
 enum Bench {
   static let environmentPrefix = "KVBENCH_"
 
@@ -141,12 +142,12 @@ enum Bench {
 }
 
 enum Phase: Sendable {
-  /// An ap keyspace is created, one for a cp load is looked at.
+  /// Creates the ap keyspace, or checks that the keyspace of a cp workload is not an ap keyspace.
   case prepare
   case load, measure
 }
 
-/// What one thread, or all, did.
+/// The latencies and failures measured by one thread, or merged from all threads.
 struct LoadResult: Sendable {
   var histogram = Histogram()
   var failed = 0

@@ -6,9 +6,10 @@ internal import KVCommandLine
 internal import KVLoop
 internal import KVWire
 
-/// One thread of the generator: an event loop, some connections, and the clients on them. Each
-/// client has one call in progress and begins the next in the completion of the last: no task, no
-/// lock and no allocation of its own per call.
+/// One thread of the load generator, with an event loop, its connections and its simulated clients.
+///
+/// Each client has one call in flight and starts the next from the completion callback. The
+/// generator itself therefore needs no task, lock or allocation per call.
 final class LoadThread: @unchecked Sendable {
   private let loop: EventLoop
   private let thread: NamedThread
@@ -19,9 +20,9 @@ final class LoadThread: @unchecked Sendable {
   private let zipfian: Zipfian?
   private let finished = Mailbox()
 
-  // For the loop's thread only.
+  // The following properties are accessed only on the event loop's thread.
   private var drivers: [ClientDriver] = []
-  /// When each client's call began, by client.
+  /// The start time of each client's current call.
   private var began: [Instant] = []
   private var isPut: [Bool] = []
   private var random: SeededRandom
@@ -30,7 +31,8 @@ final class LoadThread: @unchecked Sendable {
   private var measureUntil = Instant.zero
   private var nextToLoad = 0
   private var running = 0
-  /// With `--rate`: and the clients that have no call.
+  /// With `--rate`, the schedule of calls. `idle` then lists the clients that have no call in
+  /// flight.
   private var pace: Pace?
   private var paceTimer: LoopTimer?
   private var idle: [Int] = []
@@ -54,7 +56,7 @@ final class LoadThread: @unchecked Sendable {
     if !posted { finished.put(LoadResult()) }
   }
 
-  /// Blocks until the phase is over.
+  /// Blocks until the current phase ends and returns its result.
   func wait() -> LoadResult { finished.receive() }
 
   func stop() {
@@ -66,12 +68,12 @@ final class LoadThread: @unchecked Sendable {
     thread.join()
   }
 
-  /// Things from `total` that fall to this thread.
+  /// Returns this thread's part of `total` when `total` is divided evenly among the threads.
   private func share(of total: Int) -> Int {
     total / plan.threads + (index < total % plan.threads ? 1 : 0)
   }
 
-  // MARK: On the loop's thread
+  // MARK: On the event loop's thread
 
   private func start(_ phase: Phase) {
     self.phase = phase
@@ -83,7 +85,7 @@ final class LoadThread: @unchecked Sendable {
       clients = 1
       nextToLoad = 0
     case .load:
-      // More than the measured load has, where values are small: filling is not what is measured.
+      // Loading is not measured, so speed it up with extra clients if the values are small.
       clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize)))
       nextToLoad = index
     case .measure:
@@ -125,7 +127,8 @@ final class LoadThread: @unchecked Sendable {
     while pace?.isPast(measureUntil) ?? false, idle.popLast() != nil { end() }
     while let client = idle.last, let since = pace?.next(now: now) {
       idle.removeLast()
-      // What was due in time is begun however late, unless calls fail.
+      // A call that was due before the end of the run is started even if it is late. Once a call
+      // has failed, no call is started after the end.
       measureNext(client, at: result.failed == 0 ? since : now)
       began[client] = since
     }
@@ -163,7 +166,7 @@ final class LoadThread: @unchecked Sendable {
     case .put: call(client, .mutate(key: key, .put(value: value)))
     case .get: call(client, .get(key: key))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: 100)))
-    // `SagaLoad` has them.
+    // `SagaLoad` runs these operations.
     case .saga, .steps: end()
     case .mixed:
       isPut[client] = random.next() & 1 == 0
@@ -181,10 +184,11 @@ final class LoadThread: @unchecked Sendable {
 
   private func completed(_ client: Int, _ outcome: Outcome) {
     let now = SystemClock.instant()
-    // At a fixed rate also what ends after the time is up: a stall at the end is not left out.
+    // With a fixed rate, also measure calls that finish after the end of the run, so that a stall
+    // at the end is not missed.
     let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)
     if let problem = problem(outcome) {
-      // Nor is a call that hangs until it fails.
+      // Count every failure after the warm-up, including a call that hung past the end of the run.
       if isMeasured || now >= measureFrom {
         result.failed += 1
         if result.firstProblem == nil { result.firstProblem = problem }
@@ -195,7 +199,7 @@ final class LoadThread: @unchecked Sendable {
     next(client)
   }
 
-  /// `nil` where it did what was asked.
+  /// Returns an error message, or `nil` if the call succeeded.
   private func problem(_ outcome: Outcome) -> String? {
     switch outcome {
     case .applied(.written, _), .applied(.keyspace, _), .stored, .page, .keyPage: nil
@@ -203,7 +207,8 @@ final class LoadThread: @unchecked Sendable {
     case .values(let found, _): found.values.isEmpty ? "a key is not there" : nil
     case .applied(.keyspaceExists(let keyspace), _): plan.problem(withExisting: keyspace)
     case .map(let view): plan.problem(in: view.map)
-    // Where the map of a cp load is not to be had the load says so, as of any call.
+    // Ignore a failure to fetch the cluster map for a cp workload. The workload's own calls will
+    // report the problem.
     case .rejected where phase == .prepare && plan.quorum == nil: nil
     case .unknown where phase == .prepare && plan.quorum == nil: nil
     case .rejected(let failure): failure.message
@@ -213,7 +218,7 @@ final class LoadThread: @unchecked Sendable {
   }
 }
 
-/// One result, handed from a loop's thread to one that waits for it.
+/// Passes one result from a worker to the thread that waits for it.
 final class Mailbox: Sendable {
   private let slot = Locked<LoadResult?>(nil)
   private let ready = Semaphore()

@@ -1,11 +1,12 @@
 internal import KVBase
 
-/// When the calls of a load at a fixed rate are due.
+/// The schedule of a fixed-rate workload.
 ///
-/// The latency of a call that begins late counts from when it was due: else a stall would hide
-/// itself by holding back the calls that it delays (coordinated omission).
+/// If a call starts late, its latency is measured from the time it was due. Otherwise a stall would
+/// hide itself by delaying the calls that would have measured it (coordinated omission).
 struct Pace {
-  /// Of the timer that begins calls: so much lateness is the generator's own.
+  /// The period of the timer that starts calls. Lateness up to this amount is caused by the
+  /// generator and does not count as latency.
   static let resolution = TimeAmount.milliseconds(1)
 
   private let interval: TimeAmount
@@ -16,10 +17,11 @@ struct Pace {
     due = start
   }
 
-  /// All calls that were due before this time have been begun.
+  /// Whether all calls due before `time` have been started.
   func isPast(_ time: Instant) -> Bool { due >= time }
 
-  /// From when the next call's latency counts; `nil`: none is due.
+  /// Takes the next call that is due and returns the time from which its latency is measured.
+  /// Returns `nil` if no call is due.
   mutating func next(now: Instant) -> Instant? {
     guard due <= now else { return nil }
     defer { due = due + interval }

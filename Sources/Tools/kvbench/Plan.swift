@@ -5,11 +5,11 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// What to do, as the flags say.
+/// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
     case put, get, mixed, scan, saga, steps
-    /// Several records are changed by each call.
+    /// Whether each operation changes several records.
     var hasSteps: Bool { self == .saga || self == .steps }
     var name: String { rawValue }
   }
@@ -18,7 +18,8 @@ struct Plan: Sendable {
 
   var op: Operation
   var clients: Int
-  /// Calls a second; `nil`: each client begins its next call when the last one has ended.
+  /// The target rate in calls per second. If `nil`, each client starts its next call as soon as the
+  /// previous one finishes.
   var rate: Int?
   var conns: Int
   var threads: Int
@@ -29,15 +30,15 @@ struct Plan: Sendable {
   var distribution: Distribution
   var seed: UInt64
   var loads: Bool
-  /// Of the ap keyspace that the load goes to, which is created where it is not there; `nil`: the
-  /// keyspace is used as it is.
+  /// The settings of the ap keyspace, which is created if it does not exist. `nil` in cp mode,
+  /// which uses an existing keyspace.
   var quorum: QuorumSettings?
-  /// Of one saga, or of as many plain writes.
+  /// The number of counters that each saga, or each sequence of plain writes, increments.
   var steps: Int
   var locks: Bool
   var endpoints: [String]
   var options: CallOptions
-  /// Of puts: a level that only reads have is left out.
+  /// The options for puts. They omit a consistency level that applies only to reads.
   var writeOptions: CallOptions
   var core: ClientSettings
 
@@ -95,13 +96,13 @@ struct Plan: Sendable {
     core.software = "kvbench"
   }
 
-  /// Why the load can't go to the ap keyspace of its name that is there: a sentence, or `nil`.
+  /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
   func problem(withExisting keyspace: KeyspaceDescriptor) -> String? {
     guard keyspace.mode == .ap, keyspace.quorum.isPeriodic == quorum?.isPeriodic else {
       return "the keyspace '\(keyspace.name)' exists, of another mode or durability: name another"
         + " with -k"
     }
-    // Puts without a context: soon each key has as many as it may have.
+    // The workload's puts carry no context, so every key would soon reach the sibling limit.
     guard keyspace.quorum.conflict == .lastWriteWins else {
       return "the keyspace '\(keyspace.name)' keeps siblings, which the puts of a load would only"
         + " add to: name another with -k"
@@ -109,8 +110,8 @@ struct Plan: Sendable {
     return nil
   }
 
-  /// Why the load can't go to the keyspace as it is; `nil` also where there is none of its name,
-  /// which the load itself finds.
+  /// Returns an error message if a cp workload targets an ap keyspace, and `nil` otherwise. A
+  /// missing keyspace is reported later by the workload's own calls.
   func problem(in map: ClusterMap) -> String? {
     let name = options.keyspace
     guard quorum == nil, map.keyspaces.contains(where: { $0.name == name && $0.mode == .ap }) else {
@@ -127,7 +128,8 @@ struct Plan: Sendable {
   }
 }
 
-/// The keys, made once: a call costs no new one.
+/// The keys of the workload. The first 2,000,000 are precomputed so that calls do not allocate
+/// them.
 final class KeyTable: Sendable {
   private let made: [Bytes]
   let count: Int
@@ -140,7 +142,7 @@ final class KeyTable: Sendable {
 
   subscript(index: Int) -> Bytes { index < made.count ? made[index] : Self.key(index) }
 
-  /// `key-%012d`
+  /// Returns the key `key-%012d` for `index`.
   static func key(_ index: Int) -> Bytes {
     var bytes = Array("key-000000000000".utf8)
     var remaining = index

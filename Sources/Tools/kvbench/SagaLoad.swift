@@ -3,8 +3,9 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
 
-/// Sagas, or what they do as plain additions: each client is a task that waits for the end of one
-/// and begins the next, as an application would.
+/// The `saga` and `steps` workloads, which increment counters in a saga or with plain writes. As in
+/// an application, each client is a task that waits for one operation to finish before starting the
+/// next.
 final class SagaLoad: Sendable {
   private let plan: Plan
   private let connections: [Client]
@@ -14,7 +15,7 @@ final class SagaLoad: Sendable {
     connections = try (0..<plan.conns).map { _ in try Client(endpoints: plan.endpoints) }
   }
 
-  /// Blocks until the load is over.
+  /// Runs the workload and blocks until it has finished.
   func run() -> LoadResult {
     let finished = Mailbox()
     Task.detached { finished.put(await self.runAll()) }

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// A POSIX semaphore: lets the main thread sleep while loops work.
+/// A POSIX semaphore, on which the main thread sleeps while the event loops run.
 @safe
 final class Semaphore: @unchecked Sendable {
   private let raw: UnsafeMutablePointer<sem_t>

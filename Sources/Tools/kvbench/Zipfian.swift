@@ -1,9 +1,9 @@
 internal import Glibc
 internal import KVBase
 
-/// Ranks by Zipf's law with exponent 0.99, by the method of Gray et al., "Quickly Generating
-/// Billion-Record Synthetic Databases" (1994), spread over the keys so that hot ones are not
-/// neighbours.
+/// Generates key indexes from a Zipfian distribution with exponent 0.99, using the method of Gray
+/// et al., "Quickly Generating Billion-Record Synthetic Databases" (1994). Ranks are scattered over
+/// the key range so that hot keys are not adjacent.
 struct Zipfian: Sendable {
   private let count: Double
   private let zeta: Double

@@ -5,7 +5,7 @@ internal import KVCommandLine
 internal import KVQuorum
 internal import KVWire
 
-/// What a command runs with.
+/// The state that every `kvctl` command receives: its settings, a client and the output format.
 struct Context: Sendable {
   enum Form: Sendable { case simple, json, table }
 
@@ -27,14 +27,15 @@ struct Context: Sendable {
     index < settings.positionals.count ? settings.positionals[index] : nil
   }
 
-  /// The options of a call, with the levels of a read where the command has them.
+  /// Builds the call options from the flags that the command declares, including the consistency
+  /// level.
   func options() throws(UsageError) -> CallOptions {
     var options = CallOptions(timeout: TimeAmount(timeout))
     if has("keyspace"), let name = settings.text("keyspace") { options.keyspace = name }
     options.session = try sessionFile?.read()
     options.includesPending = has("pending") && settings.isOn("pending")
     guard has("consistency") else { return options }
-    // Writes have no more than the level.
+    // Only read commands have `--after` and `--max-age`. Write commands have just the level.
     let reads = has("after")
     options.consistency = try settings.choice("consistency", reads ? Levels.reads : Levels.writes)
     guard reads else { return options }
@@ -47,7 +48,8 @@ struct Context: Sendable {
     if options.after != nil, options.consistency != .session {
       throw UsageError("--after goes with --consistency session")
     }
-    // Without it the level promises no more than one replica's state.
+    // Without a session token or an index, a session read would guarantee no more than a stale
+    // read.
     if options.consistency == .session, options.session == nil, options.after == nil {
       let file = has("session") ? "--session FILE, or " : ""
       throw UsageError(
@@ -60,7 +62,7 @@ struct Context: Sendable {
     return options
   }
 
-  /// Of the keyspace that the command is about; false where there is none of its name.
+  /// Whether the command's keyspace keeps siblings. Returns `false` if the keyspace does not exist.
   func keepsSiblings() async throws -> Bool {
     let name = try options().keyspace
     let keyspaces = try await client.keyspaces(options: Options(timeout: timeout))
@@ -95,7 +97,7 @@ struct Context: Sendable {
     }
   }
 
-  // MARK: Data
+  // MARK: Input and output
 
   var isHexadecimal: Bool {
     settings.all.contains { $0.name == "hex" } && settings.isOn("hex")
@@ -103,7 +105,7 @@ struct Context: Sendable {
 
   var showsMeta: Bool { settings.all.contains { $0.name == "meta" } && settings.isOn("meta") }
 
-  /// The bytes of a key or value as it was typed.
+  /// Converts a key or value from the command line to bytes, decoding it if `--hex` is set.
   func bytes(_ text: String, _ what: String) throws(UsageError) -> Bytes {
     guard isHexadecimal else { return Bytes(text) }
     guard let bytes = Encodings.bytes(hexadecimal: text) else {
@@ -112,18 +114,19 @@ struct Context: Sendable {
     return Bytes(bytes)
   }
 
-  /// Bytes as data for standard output.
+  /// Returns `bytes` for standard output, in hexadecimal if `--hex` is set.
   func shown(_ bytes: Bytes) -> [UInt8] {
     isHexadecimal ? Array(bytes.hexadecimal.utf8) : bytes.array
   }
 
-  /// Bytes as a cell of a table: what is not text in hexadecimal.
+  /// Formats `bytes` for a table cell. Bytes that are not text are shown in hexadecimal.
   func cell(_ bytes: Bytes) -> String {
     if isHexadecimal { return bytes.hexadecimal }
     return bytes.text ?? "0x" + bytes.hexadecimal
   }
 
-  /// Members of a JSON object for bytes: as text where they are text, else in base64 and marked.
+  /// Returns the JSON members for `bytes`. Bytes that are not text are encoded in base64 and
+  /// flagged with a `NAME_base64` member.
   func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
     if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
     if let text = bytes.text { return [.init(name, .text(text))] }
@@ -143,7 +146,8 @@ struct Context: Sendable {
     ]
   }
 
-  /// What `--meta` says where the answer itself is not JSON.
+  /// Prints the receipt to standard error if `--meta` is set. JSON output includes the receipt
+  /// instead.
   func say(_ receipt: KVWire.Receipt, version: LogIndex?) {
     guard showsMeta, form != .json else { return }
     let version = version.map { "version \($0), " } ?? ""

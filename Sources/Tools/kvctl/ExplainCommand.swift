@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `explain consistency`.
+/// The `kvctl explain consistency` command.
 enum ExplainCommand {
   static let explain = Kvctl.command(
     "explain consistency", "say what a level of consistency promises and costs",

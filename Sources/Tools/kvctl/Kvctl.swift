@@ -2,16 +2,16 @@ internal import KVBase
 internal import KVClient
 internal import KVCommandLine
 
-/// One command of the tool.
+/// A `kvctl` subcommand.
 struct Subcommand: Sendable {
   var name: String
-  /// For the list of commands.
+  /// The one-line description shown in the list of commands.
   var summary: String
   var spec: CommandSpec
   var run: @Sendable (Context) async throws -> ExitCode
 }
 
-/// The whole tool.
+/// The `kvctl` tool: its command table, shared flags and dispatch.
 enum Kvctl {
   static let environmentPrefix = "KVCTL_"
 
@@ -22,7 +22,7 @@ enum Kvctl {
       ExplainCommand.explain
     ]
 
-  /// Flags of every command.
+  /// The flags that every command accepts.
   static let commonFlags: [Flag] = [
     Flag(
       "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
@@ -42,7 +42,7 @@ enum Kvctl {
     "keyspace", short: "k", value: "NAME", default: "default", "the keyspace")
   static let hexFlag = Flag("hex", "keys and values are written in hexadecimal, in and out")
   static let metaFlag = Flag("meta", "also say who answered, how, and at which version")
-  /// Of a command for keyspaces of both modes, and of one that only one mode has.
+  /// The `--consistency` flags for commands that support both keyspace modes, only cp, and only ap.
   static let writeLevelFlag = levelFlag("in cp keyspaces \(cpWrites); in ap keyspaces \(apLevels)")
   static let cpWriteLevelFlag = levelFlag(cpWrites)
   static let apLevelFlag = levelFlag(apLevels)
@@ -73,7 +73,7 @@ enum Kvctl {
     "keep in FILE what was written and read; a read with it is at level session and not older,"
       + " unless --consistency says otherwise. It is no --context: a put still adds a sibling")
 
-  /// A command whose name and common flags are added to what it says of itself.
+  /// Creates a subcommand, adding the `kvctl` prefix to its name and the common flags to its own.
   static func command(
     _ name: String, _ summary: String, examples: [(line: String, meaning: String)],
     positionals: [Positional] = [], flags: [Flag] = [], notes: [String] = [],
@@ -86,7 +86,7 @@ enum Kvctl {
         flags: flags + commonFlags, notes: notes), run: run)
   }
 
-  /// What a command that may take effect twice says below its help.
+  /// The help note for commands that are not idempotent.
   static let unknownNote =
     "Where it exits with 6 it is not known whether it was done, and it may yet be: read the key"
     + " first. To run kvctl again is a new request, which may do it a second time."
@@ -98,7 +98,8 @@ enum Kvctl {
       Console.complain("kvctl", "\(error)")
       return .usage
     } catch let error as KVError {
-      // A read has no effect that could be in doubt.
+      // A read has no effect, so its outcome is never reported as unknown. Only read commands have
+      // an `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
       Console.complain("kvctl", "\(prefix)\(error.message)")
@@ -163,13 +164,14 @@ enum Kvctl {
       await context.client.close()
       throw error
     }
-    // What it was to the partitions ends with it: thousands of runs leave no sessions in use.
+    // Close the client to end its sessions in the partitions. Otherwise thousands of runs would
+    // leave as many sessions in use.
     await context.client.close()
     return ending
   }
 
-  /// Without the words that name the command. One with others below it, such as `moves`, lists
-  /// things, and may be followed by `ls`.
+  /// Returns the arguments without the words that name the command. A listing command that has
+  /// subcommands, such as `moves`, also accepts a trailing `ls` or `list`.
   private static func arguments(of command: Subcommand, in all: [String]) throws(UsageError)
     -> [String]
   {
@@ -188,7 +190,8 @@ enum Kvctl {
     return own
   }
 
-  /// Of the commands with this first word; `nil`: there are none, or a second word was given.
+  /// Lists the subcommands that start with `words[0]`. Returns `nil` if there are none or `words`
+  /// has more than one element.
   static func overview(of words: [String]) -> String? {
     let parts = commands.filter { $0.name.hasPrefix(words[0] + " ") }
     guard words.count == 1, !parts.isEmpty else { return nil }
@@ -199,13 +202,14 @@ enum Kvctl {
     }.joined(separator: "\n") + "\n"
   }
 
-  /// What to say of a command that there is not: `words` has at least one.
+  /// Returns the error for an unknown command, with a suggestion if possible. `words` must not be
+  /// empty.
   static func unknown(_ words: [String]) -> UsageError {
     let first = words[0]
     let parts = commands.map(\.name).filter { $0.hasPrefix(first + " ") }
     if !parts.isEmpty, let second = words.dropFirst().first {
       let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
-      // As other tools call it.
+      // Map verbs that other tools use to the `kvctl` equivalents.
       let drop = first == "members" ? "remove" : "drop"
       let aliases = ["list": "ls", "delete": drop, "rm": drop, "del": drop, "add": "create"]
       let nearest =
@@ -216,7 +220,7 @@ enum Kvctl {
     }
     let known = commands.map(\.name) + ["help"]
     let typed = words.prefix(2).joined(separator: " ")
-    // As other tools call it.
+    // Map command names that other tools use to the `kvctl` equivalents.
     let aliases = ["set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls"]
     let nearest =
       aliases[first] ?? Suggestion.nearest(to: first, among: known)
@@ -225,7 +229,8 @@ enum Kvctl {
     return UsageError("there is no command '\(first)'\(hint) 'kvctl help' lists the commands")
   }
 
-  /// The words that are no flags and no values of common flags, and all arguments as they are.
+  /// Returns the arguments that are neither flags nor values of common flags, along with the
+  /// unchanged argument list.
   private static func split(_ arguments: [String]) -> (words: [String], all: [String]) {
     var words: [String] = []
     var all = arguments[...]
@@ -236,7 +241,7 @@ enum Kvctl {
     return (words, arguments)
   }
 
-  /// Where the first argument stands that is neither a flag nor the value of a common one.
+  /// Returns the index of the first argument that is neither a flag nor the value of a common flag.
   private static func firstWord(in arguments: [String]) -> Int? {
     var index = 0
     while index < arguments.count {
@@ -252,7 +257,7 @@ enum Kvctl {
     return nil
   }
 
-  /// The command whose name the words begin with: the longest.
+  /// Returns the command with the longest name that is a prefix of `words`.
   private static func find(_ words: [String]) -> Subcommand? {
     commands.filter { words.starts(with: $0.name.split(separator: " ").map(String.init)) }
       .max { $0.name.count < $1.name.count }

@@ -1,4 +1,4 @@
 import KVCommandLine
 
-// Nothing but a call: closures formed here would belong to the main actor.
+// Keep this file to a single call, because closures created in main.swift are main-actor isolated.
 await Kvctl.run(Array(CommandLine.arguments.dropFirst())).exit()

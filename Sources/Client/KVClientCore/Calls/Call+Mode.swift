@@ -3,7 +3,8 @@ internal import KVCommand
 internal import KVWire
 
 extension Call {
-  /// Why no node would do it in a keyspace of this mode: a sentence that says what works, or `nil`.
+  /// An error message if the keyspace's mode does not support this call, or `nil` if it does. The
+  /// message suggests an alternative.
   var problemWithMode: String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus

@@ -2,26 +2,28 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Names a call in the table for as long as it lives: a reused slot has another generation.
+/// A reference to a call in the `CallTable`. A reused slot has a new generation, so a reference to
+/// a finished call never matches a later call.
 struct CallRef: Hashable, Sendable {
   var slot: Int32
   var generation: UInt32
 }
 
-/// What a call sends. Keys only: the keyspace's id is resolved when a map is there.
+/// The operation that a call performs. It does not include the keyspace ID, which is resolved once
+/// the cluster map is available.
 enum Work: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case meta(MetaCommand)
   case get(key: Bytes)
-  /// Part of a multi-get: `positions` are those of its keys in the whole.
+  /// One part of a multi-get. `positions` holds the index of each key in the original key list.
   case gets(keys: [Bytes], positions: [Int32])
-  /// Part of a scan.
+  /// One part of a scan: a page from a single partition.
   case page(ScanCommand, partition: Int)
-  /// Waits for its parts.
+  /// This case and the next two are composite calls, which send nothing and wait for their parts.
   case multiGet([Bytes])
   case scan(ScanQuery)
   case endSessions
-  /// Part of the last.
+  /// One part of `endSessions`.
   case endSession(ClientID, group: Int)
   case map
   case status(NodeID)
@@ -38,7 +40,7 @@ enum Work: Sendable {
     }
   }
 
-  /// It may take long for reasons other than a node in trouble.
+  /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {
     case .gets, .page, .repair: true
@@ -46,7 +48,7 @@ enum Work: Sendable {
     }
   }
 
-  /// For sentences.
+  /// The name of the operation in error messages.
   var name: String {
     switch self {
     case .mutate(_, let mutation): mutation.name
@@ -65,46 +67,47 @@ enum Work: Sendable {
   }
 }
 
-/// Whom a call may be sent to.
+/// The set of peers to which a call may be sent.
 enum Route: Hashable, Sendable {
-  /// Not known before the map is.
+  /// The route has not been determined yet. Most routes need the cluster map.
   case unresolved
   case group(Int)
-  /// Every peer: for the map.
+  /// Any peer. Used to fetch the cluster map.
   case anyone
   case peer(Int)
 }
 
-/// Where a call stands.
+/// The state of a call. `ClientCore` documents the transitions.
 enum CallState: Hashable, Sendable {
   case free
-  /// In the queue of the table, to go on before the input ends.
+  /// The call is in the `CallTable`'s ready queue and advances before the current input returns.
   case ready
   case waitingForMap
-  /// Its group has too many mutations in flight.
+  /// The mutation is queued because the session window of its group is full.
   case waitingForSession
   case waitingForConnection(peer: Int)
   case sent(peer: Int, stream: UInt32)
   case backingOff
-  /// A call whose parts run.
+  /// A composite call whose parts are in progress.
   case waitingForParts
 }
 
-/// One round over the candidates of a call: whom it has tried. The masks have a bit for each
-/// candidate, in the order of the route.
+/// One pass of a call over its candidate peers. Each bit mask has one bit per candidate, in route
+/// order.
 struct Round: Sendable {
   private(set) var number: UInt32 = 0
-  /// The version of the routes that the masks are of.
+  /// The `RouteTable.version` to which the bit masks refer.
   private(set) var routesVersion: UInt32 = 0
   private(set) var tried: UInt64 = 0
-  /// Those tried that were unreachable or without a quorum.
+  /// The candidates that were tried and were unreachable or had no quorum.
   var blocked: UInt64 = 0
-  /// Those that said that they have no quorum.
+  /// The candidates that reported that they have no quorum.
   var withoutQuorum: UInt64 = 0
-  /// Hints followed to a candidate that was tried before.
+  /// The number of leader hints in this round that led back to a candidate already tried.
   private var hops: UInt8 = 0
 
-  /// Masks of other routes mean nothing.
+  /// Clears the bit masks if the routes have changed, because the bit positions are then
+  /// meaningless.
   mutating func adopt(routesVersion version: UInt32) {
     guard routesVersion != version else { return }
     routesVersion = version
@@ -123,8 +126,9 @@ struct Round: Sendable {
 
   mutating func markTried(_ position: Int) { tried |= 1 << UInt64(position) }
 
-  /// A candidate that answered earlier in this round is said to lead: it may be asked again, but
-  /// not for ever, since two nodes may point at each other.
+  /// Allows another attempt at a candidate that already responded in this round and has since been
+  /// named as the leader. At most three such redirects are followed, because two nodes may name
+  /// each other.
   mutating func retry(_ mask: UInt64) {
     guard tried & mask != 0, blocked & mask == 0, hops < 3 else { return }
     hops += 1
@@ -132,16 +136,17 @@ struct Round: Sendable {
   }
 }
 
-/// The attempts of a call. The outcome is `unknown` as long as one of them is uncertain.
+/// Counts the attempts (requests sent) of a call. While any attempt is uncertain, a failure of the
+/// call has the outcome `unknown`.
 struct Attempts: Sendable {
   private(set) var count: UInt32 = 0
-  /// Those on connections that live and have no answer.
+  /// The number of attempts that await a response on an open connection.
   private(set) var outstanding: UInt32 = 0
-  /// Those of which it is not known what they did.
+  /// The number of attempts whose effect is not known.
   private(set) var uncertain: UInt32 = 0
   private(set) var lastSentAt: Instant = .zero
-  /// The streams of a mutation's outstanding attempts that were not answered in time, by peer. For
-  /// look-up only.
+  /// For a mutation, the stream of each outstanding attempt that has timed out, keyed by peer.
+  /// Never iterated, because dictionary order is not deterministic.
   var overdue: [Int: UInt32] = [:]
 
   mutating func begin(_ now: Instant) {
@@ -151,21 +156,23 @@ struct Attempts: Sendable {
     lastSentAt = now
   }
 
-  /// An answer came, or the connection of the attempt is gone.
+  /// Ends an attempt because its response arrived or its connection closed. `isCertain` is `true`
+  /// if the attempt's effect is now known.
   mutating func end(at peer: Int, stream: UInt32, isCertain: Bool) {
     if overdue[peer] == stream { overdue[peer] = nil }
     outstanding -= 1
     if isCertain { uncertain -= 1 }
   }
 
-  /// The answer that made one certain can't be believed.
+  /// Makes an attempt uncertain again because its response turned out to be invalid.
   mutating func doubtAnswer() { uncertain += 1 }
 }
 
+/// The state of one call in progress: an application call, a part of one, or a map fetch.
 struct Call: Sendable {
   var generation: UInt32 = 0
   var state: CallState = .free
-  /// `nil`: the core's own, or a part of another.
+  /// The application's ID for the call. `nil` for an internal call or a part of a composite call.
   var id: CallID?
   var parent: CallRef?
   var work: Work = .map
@@ -173,18 +180,18 @@ struct Call: Sendable {
   var began: Instant = .zero
   var deadline: Instant = .distantFuture
   var keyspace: KeyspaceID = .system
-  /// Of the keyspace.
+  /// The mode of the call's keyspace.
   var mode = KeyspaceMode.cp
   var keyspaceMisses: UInt8 = 0
   var route: Route = .unresolved
   var round = Round()
   var attempts = Attempts()
-  /// Of a mutation: its number in the session.
+  /// For a mutation, its sequence number and slot in the session window.
   var ticket: SessionTicket?
   var renewals: UInt8 = 0
-  /// The answer to the last attempt, where there was one.
+  /// The most recent error that a node returned for this call.
   var lastFailure: Failure?
-  /// Of a call with parts: what they have answered so far.
+  /// For a composite call, its slot in `Composites`; otherwise -1.
   var composite: Int32 = -1
 
   var preference: Preference {
@@ -195,13 +202,14 @@ struct Call: Sendable {
     }
   }
 
-  /// Where nobody can serve it. A node may only be stalled, and a caller with a long time-out is
-  /// ready to wait for that.
+  /// Whether a call that no node can serve has waited long enough to fail before its deadline. The
+  /// wait is at least 1/20 of the call's timeout, because a node may only be stalled and a caller
+  /// with a long timeout is willing to wait.
   func mayGiveUp(after patience: TimeAmount, _ now: Instant) -> Bool {
     now - began >= max(patience, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }
 
-  /// Whether it may be sent again while an attempt is uncertain. In an ap keyspace no session
-  /// recognises a retry: it would be another write, with a later version.
+  /// Whether the call may be resent while an earlier attempt is uncertain. An ap keyspace does not
+  /// deduplicate retries, so a resent write would be a separate write with a later version.
   var mayResend: Bool { !work.isMutation || mode == .cp && options.retriesUnknown }
 }

@@ -1,9 +1,10 @@
 internal import KVBase
 
-/// The calls in progress, in reused slots: when each is next due, and which go on now.
+/// Stores the calls in progress in reusable slots and schedules them.
 ///
-/// A call is either *ready*, in a queue that is emptied before the input ends, or waits for
-/// something with a time at which that wait, or the call, is over.
+/// A call is either ready or waiting. Ready calls are in a queue that `ClientCore` drains before it
+/// returns from an input. A waiting call has a timer for the end of its wait or its deadline,
+/// whichever is earlier.
 struct CallTable: Sendable {
   private var slots: [Call] = []
   private var free: [Int32] = []
@@ -13,8 +14,8 @@ struct CallTable: Sendable {
   private(set) var count = 0
 
   subscript(slot: Int32) -> Call {
-    // Not `_read`: unoptimised, Swift 6.3 copies a large field out of the accessor's frame after it
-    // has freed that frame.
+    // Do not use `_read`. In unoptimized builds, Swift 6.3 copies a large field out of the
+    // accessor's frame after freeing that frame.
     @inline(__always) get { slots[Int(slot)] }
     _modify { yield &slots[Int(slot)] }
   }
@@ -29,9 +30,9 @@ struct CallTable: Sendable {
     slots[Int(ref.slot)].generation == ref.generation && slots[Int(ref.slot)].state != .free
   }
 
-  // MARK: Begin and end
+  // MARK: Inserting and removing
 
-  /// Takes in a call, which is ready.
+  /// Adds a call and marks it as ready.
   mutating func insert(_ call: Call) -> CallRef {
     count += 1
     let slot: Int32
@@ -59,13 +60,13 @@ struct CallTable: Sendable {
 
   // MARK: States
 
-  /// What the call waited for is there, or will not come: it goes on.
+  /// Queues the call to be advanced, because its wait has succeeded or failed.
   mutating func makeReady(_ slot: Int32) {
     slots[Int(slot)].state = .ready
     ready.append(ref(slot))
   }
 
-  /// The next call that is ready; `nil` where there is none left.
+  /// Removes the next call from the ready queue and returns its slot, or `nil` if no call is ready.
   mutating func popReady() -> Int32? {
     while nextReady < ready.count {
       let ref = ready[nextReady]
@@ -77,13 +78,15 @@ struct CallTable: Sendable {
     return nil
   }
 
-  /// The call waits, at most until its own deadline.
+  /// Puts the call into a waiting state and sets its timer to `until` or the call's deadline,
+  /// whichever is earlier.
   mutating func wait(_ slot: Int32, _ state: CallState, until: Instant = .distantFuture) {
     slots[Int(slot)].state = state
     deadlines.set(slot, due: min(until, slots[Int(slot)].deadline))
   }
 
-  /// The call waits for its parts, which have the same deadline and say more of what went wrong.
+  /// Makes a composite call wait without a timer. Its parts have the same deadline and produce more
+  /// specific errors when they expire.
   mutating func waitForParts(_ slot: Int32) {
     slots[Int(slot)].state = .waitingForParts
     deadlines.remove(slot)
@@ -93,6 +96,6 @@ struct CallTable: Sendable {
 
   var nextDeadline: Instant? { deadlines.first }
 
-  /// A call whose wait is over at `now`.
+  /// Returns the slot of a call whose timer has expired by `now`, and removes that timer.
   mutating func popDue(_ now: Instant) -> Int32? { deadlines.popDue(now) }
 }

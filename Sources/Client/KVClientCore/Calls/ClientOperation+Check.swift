@@ -23,7 +23,8 @@ extension ClientOperation {
     }
   }
 
-  /// Why no node would accept it: a sentence, or `nil`.
+  /// Validates the operation on the client. Returns an error message, or `nil` if the operation is
+  /// valid.
   func problem(with options: CallOptions) -> String? {
     if options.timeout == .zero { return "a time-out of 0: give it some time" }
     switch self {

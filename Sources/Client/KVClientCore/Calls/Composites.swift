@@ -2,13 +2,14 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// What the parts of multi-gets, scans and ends of sessions have answered so far, in reused slots.
+/// Collects the partial results of composite calls, in reusable slots. A composite call is split
+/// into parts, each of which is a request to one group.
 ///
-/// A multi-get has a part for each group, and more where an answer would be too long; it is done
-/// when none is left. A scan merges pages of all partitions, and asks for more parts as it goes. Of
-/// ends of sessions there is nothing to gather.
+/// A multi-get has one part per group, or more if a response would be too large. It is complete
+/// when no part is left. A scan merges pages from all partitions and adds parts as it needs more
+/// records. Ending sessions has no results to collect.
 struct Composites: Sendable {
-  /// Answers to a multi-get, in the order of its keys.
+  /// The results of a multi-get, in the order of its keys.
   private struct Answers<Answer: Sendable, Receipt: Sendable>: Sendable {
     var answers: [Answer]
     var receipts: [Receipt] = []
@@ -24,21 +25,21 @@ struct Composites: Sendable {
     case gets(Answers<Record?, Receipt>)
     case scan(ScanMerge<ScannedRecord>)
     case ends
-    /// In ap keyspaces.
+    /// The equivalents of `gets` and `scan` for ap keyspaces.
     case quorumGets(Answers<FoundValues, QuorumReceipt>)
     case quorumScan(ScanMerge<FoundKey>)
   }
 
   private struct Composite: Sendable {
     var progress: Progress
-    /// Parts that run; those that have ended are taken out.
+    /// The parts that are still in progress.
     var parts: [CallRef] = []
   }
 
   private var slots: [Composite] = []
   private var free: [Int32] = []
 
-  // MARK: Begin and end
+  // MARK: Starting and ending
 
   mutating func beginMultiGet(keys: Int, mode: KeyspaceMode) -> Int32 {
     switch mode {
@@ -51,7 +52,7 @@ struct Composites: Sendable {
     }
   }
 
-  /// `after`: the last key of the page before.
+  /// Starts merging one page of a scan. `after` is the last key of the previous page.
   mutating func beginScan(
     keyspace: KeyspaceID, mode: KeyspaceMode, _ query: ScanQuery, partitions: Int, after: Bytes?
   ) -> Int32 {
@@ -78,7 +79,8 @@ struct Composites: Sendable {
     return Int32(slots.count - 1)
   }
 
-  /// The whole has ended. Returns the parts that still run, which nobody wants any more.
+  /// Frees the slot of a finished composite call. Returns the parts that are still in progress,
+  /// which the caller discards.
   mutating func end(_ slot: Int32) -> [CallRef] {
     let parts = slots[Int(slot)].parts
     slots[Int(slot)] = Composite(progress: .free)
@@ -94,9 +96,9 @@ struct Composites: Sendable {
     slots[Int(slot)].parts.removeAll { $0 == part }
   }
 
-  // MARK: Answers
+  // MARK: Results
 
-  /// What the whole is answered; `nil` where that is not complete.
+  /// Returns the outcome of the composite call, or `nil` if it is not complete yet.
   func outcome(_ slot: Int32) -> Outcome? {
     let composite = slots[Int(slot)]
     switch composite.progress {
@@ -110,14 +112,16 @@ struct Composites: Sendable {
     }
   }
 
-  /// Taken out while it changes, so that the arrays in it are not copied.
+  /// Moves the progress out of its slot, so that mutating its arrays does not trigger
+  /// copy-on-write.
   private mutating func take(_ slot: Int32) -> Progress {
     let progress = slots[Int(slot)].progress
     slots[Int(slot)].progress = .free
     return progress
   }
 
-  /// The outcome of one part of a multi-get. False: it is no answer to one.
+  /// Records the results of one part of a multi-get. Returns `false` if `outcome` is not a
+  /// successful multi-get result.
   mutating func receive(_ outcome: Outcome, at positions: [Int32], for slot: Int32) -> Bool {
     switch (take(slot), outcome) {
     case (.gets(var all), .records(let answers, let receipts)):
@@ -133,7 +137,8 @@ struct Composites: Sendable {
     return true
   }
 
-  /// What the scan needs next; `nil` where it needs nothing now, or has enough in flight.
+  /// Returns the scan's next request, or `nil` if it needs none now or already has
+  /// `Limits.scanFanOut` requests in flight.
   mutating func nextRequest(_ slot: Int32) -> (partition: Int, command: ScanCommand)? {
     guard slots[Int(slot)].parts.count < Limits.scanFanOut else { return nil }
     switch take(slot) {
@@ -147,7 +152,8 @@ struct Composites: Sendable {
     }
   }
 
-  /// A page of one partition. False: it is out of order or out of bounds.
+  /// Merges a page from one partition. Returns `false` if its keys are out of order or out of
+  /// bounds.
   mutating func receive(
     _ page: PartitionPage, more: Bool, of partition: Int, for slot: Int32
   ) -> Bool {
@@ -163,9 +169,9 @@ struct Composites: Sendable {
   }
 }
 
-/// What one partition answered to a scan.
+/// One partition's response to a scan request.
 enum PartitionPage: Sendable {
   case records([ScannedRecord])
-  /// In an ap keyspace.
+  /// A page from an ap keyspace.
   case keys([FoundKey])
 }

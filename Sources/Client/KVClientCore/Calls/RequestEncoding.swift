@@ -3,8 +3,12 @@ internal import KVCommand
 internal import KVWire
 
 extension Call {
-  /// Appends the payload of the call's REQUEST. `epoch`: of the replica set that it was routed by.
-  /// `stamp`: of a mutation in a cp keyspace. `clock`: the latest that this client was told.
+  /// Appends the payload of the call's REQUEST frame to `writer`.
+  ///
+  /// - Parameters:
+  ///   - epoch: The epoch of the replica set that was used to route the call.
+  ///   - stamp: The session stamp, for a mutation in a cp keyspace.
+  ///   - clock: The latest hybrid timestamp that this client has received.
   func encodeRequest(
     epoch: Epoch?, stamp: SessionStamp?, clock: HybridTime, now: Instant,
     into writer: inout ByteWriter
@@ -90,7 +94,8 @@ extension Call {
     }
     let command = Command(session: stamp, body: body)
     request.consistency = options.consistency
-    // The command's bytes are the last of the request: written in place, not copied.
+    // The command comes last in the request. Encode the request with an empty body and write the
+    // command directly after it, to avoid a copy.
     request.body = .mutate(command, encoded: Bytes())
     request.encode(into: &writer)
     command.encode(into: &writer)

@@ -1,11 +1,13 @@
 internal import KVBase
 
-/// The requests on one connection, by stream. A stream is not used again before its answer came,
-/// and the next connection has other numbers, so that a late answer is never taken for another's.
+/// Maps the stream IDs of one connection to the calls that await a response.
+///
+/// A stream ID is not reused until its response has arrived, and the next connection uses different
+/// IDs. A late response is therefore never attributed to the wrong call.
 struct StreamTable: Sendable {
   private var slots: [CallRef?] = []
   private var free: [UInt32] = []
-  /// The high bits of this connection's streams.
+  /// The high bits of every stream ID on the current connection.
   private var base: UInt32 = 0
   private static let slotBits: UInt32 = 20
 
@@ -21,7 +23,7 @@ struct StreamTable: Sendable {
     return base | UInt32(slots.count - 1)
   }
 
-  /// Whose answer it is; `nil` where nothing was asked on that stream.
+  /// Closes a stream and returns its call, or `nil` if no request is pending on that stream.
   mutating func close(_ stream: UInt32) -> CallRef? {
     let slot = stream & (1 << Self.slotBits - 1)
     guard stream ^ slot == base, Int(slot) < slots.count, let call = slots[Int(slot)] else {
@@ -32,7 +34,7 @@ struct StreamTable: Sendable {
     return call
   }
 
-  /// Closes every open one, in order of the streams: the connection has ended.
+  /// Closes all streams after the connection has ended. Returns the open streams in ID order.
   mutating func closeAll() -> [(stream: UInt32, call: CallRef)] {
     var open: [(stream: UInt32, call: CallRef)] = []
     for (slot, call) in slots.enumerated() {

@@ -1,7 +1,8 @@
 internal import KVBase
 
-/// The core's own fetch of the cluster map, and the calls that wait for it. At most one fetch runs,
-/// and not more often than every `interval`.
+/// Tracks the client's internal fetch of the cluster map and the calls that wait for it. At most
+/// one fetch runs at a time, and a fetch is sent no sooner than `interval` after the last
+/// successful one.
 struct MapFetch: Sendable {
   private let interval: TimeAmount
   private(set) var running: CallRef?
@@ -14,29 +15,29 @@ struct MapFetch: Sendable {
 
   func isFetch(_ call: CallRef) -> Bool { running == call }
 
-  /// A fetch begins; it is to wait until the result.
+  /// Registers `call` as the fetch in progress. Returns the earliest time at which it may be sent.
   mutating func begin(_ call: CallRef) -> Instant {
     running = call
     return earliestNext
   }
 
-  /// A map has come.
+  /// Ends the fetch if `call`, which has received a cluster map, is the fetch in progress.
   mutating func arrived(by call: CallRef, _ now: Instant) {
     guard running == call else { return }
     earliestNext = now + interval
     running = nil
   }
 
-  /// The fetch is given up. Returns it, where there was one.
+  /// Abandons the fetch in progress and returns its call, if there is one.
   mutating func abandon() -> CallRef? {
     defer { running = nil }
     return running
   }
 
-  /// The call goes on when a map has come.
+  /// Adds `call` to the calls that resume when a cluster map arrives.
   mutating func wait(_ call: CallRef) { waiting.append(call) }
 
-  /// Takes out those that wait.
+  /// Removes and returns all waiting calls.
   mutating func releaseWaiting() -> [CallRef] {
     defer { waiting = [] }
     return waiting

@@ -2,14 +2,16 @@ internal import KVBase
 internal import KVLink
 internal import KVWire
 
-/// Where a peer can be reached.
+/// The addresses at which a peer may be reachable.
 struct PeerAddresses: Sendable {
-  /// Tried in turn. More than one where the map and the given endpoint differ.
+  /// The addresses, which are tried in turn. There are several if the cluster map and the
+  /// configured endpoint differ.
   private var all: [String]
   private var index = 0
-  /// The id was given with the address, which therefore overrides the map.
+  /// Whether the endpoint was configured with a node ID and therefore overrides the cluster map.
   let isOverride: Bool
-  /// It was an endpoint from the start, so that its address worked for the user.
+  /// Whether the first address is a configured endpoint. That address is always kept, because the
+  /// user expects it to work.
   let isGiven: Bool
 
   init(_ address: String, isGiven: Bool, isOverride: Bool) {
@@ -24,38 +26,39 @@ struct PeerAddresses: Sendable {
 
   mutating func advance() { index += 1 }
 
-  /// The map says that the node is at `address`.
+  /// Adds the node's address from the cluster map, unless the configured endpoint overrides it.
   mutating func adopt(fromMap address: String) {
     guard !isOverride, !all.contains(address) else { return }
     all = isGiven ? [all[0], address] : [address]
   }
 
-  /// Those of another peer that turned out to be the same node.
+  /// Adds the addresses of another peer that turned out to be the same node, up to four in total.
   mutating func merge(_ other: PeerAddresses) {
     for address in other.all where !all.contains(address) && all.count < 4 { all.append(address) }
   }
 }
 
-/// Something that can be connected to: a node, or an endpoint of which the node is not known yet.
+/// A connection target: a node, or an endpoint whose node ID is not known yet.
 struct Peer: Sendable {
   var node: NodeID?
   var addresses: PeerAddresses
-  /// Another peer stands for the same node: never used.
+  /// Whether another peer represents the same node. An alias is never used.
   var isAlias = false
   var link: Link
-  /// The requests on the present connection.
+  /// The requests in flight on the current connection.
   var streams = StreamTable()
-  /// Calls that wait for the connection.
+  /// The calls that are waiting for the connection to become ready.
   var waiting: [CallRef] = []
-  /// One of them has given up.
+  /// Whether a call has timed out while waiting for the connection.
   var isSlowToConnect = false
   var problem: PeerProblem?
-  /// It has left a request unanswered, and said nothing since.
+  /// Whether a request has timed out and no frame has arrived from the peer since.
   var isSilent = false
-  /// Until then it is suspected: it leaves requests unanswered, and others are asked first.
+  /// The end of the current suspicion. Until then, calls go to other peers because this peer has
+  /// left a request unanswered.
   var suspectedUntil: Instant = .zero
   var suspicion: Backoff
-  /// When it last answered a request or HELLO.
+  /// The time of the peer's last response or HELLO.
   var answeredAt: Instant = .zero
 
   var name: String { node.map { "\($0)" } ?? addresses.current }
@@ -72,7 +75,8 @@ struct Peer: Sendable {
     suspicion.reset()
   }
 
-  /// Why it can't be used: what ended the last connection, or what the present one waits for.
+  /// Why the peer is unusable: the last recorded problem, or else the stage at which the current
+  /// connection is waiting.
   var obstacle: PeerProblem.Kind? {
     if let problem { return problem.kind }
     return switch link.state {
@@ -83,7 +87,7 @@ struct Peer: Sendable {
     }
   }
 
-  /// For sentences: `n2 down for 12 s`.
+  /// Describes the peer's state for error messages, such as `n2: connection refused for 12 s`.
   func describe(_ now: Instant) -> String {
     if let problem { return problem.describe(name, now) }
     switch link.state {

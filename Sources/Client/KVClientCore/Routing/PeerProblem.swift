@@ -2,40 +2,40 @@ internal import KVBase
 internal import KVLink
 internal import KVWire
 
-/// Why a peer can't be used at present, and since when: for sentences, each with the advice that
-/// fits the cause.
+/// Why a peer is currently unusable, and since when. Used to build error messages with advice that
+/// matches the cause.
 struct PeerProblem: Sendable {
   enum Kind: Hashable, Sendable {
-    /// Nobody listens at its address.
+    /// The TCP connection was refused because no process listens at the address.
     case refused
-    /// It closed a connection that was in use.
+    /// An established connection was closed.
     case disconnected
-    /// It closed the connection, or said nothing, before it had said HELLO.
+    /// The peer closed the connection, or stayed silent, before sending HELLO.
     case noHello(isClosed: Bool)
-    /// What it said is not the protocol.
+    /// The peer sent bytes that are not the kvstore protocol.
     case notANode
     case timedOut
-    /// The connection was not even opened in time.
+    /// The connection attempt timed out.
     case unreachable
-    /// The other side speaks other versions of the protocol.
+    /// The peer supports only other protocol versions.
     case version(String)
-    /// The address leads nowhere, or to another than was expected.
+    /// The address is invalid or unreachable, or belongs to a different node than expected.
     case address(String)
-    /// A sentence that says what to do by itself.
+    /// Any other problem. The message is complete and needs no additional advice.
     case other(String)
   }
 
   var kind: Kind
   var since: Instant
 
-  /// `n2 down for 12 s`
+  /// Returns a description such as `n2: connection refused for 12 s`.
   func describe(_ name: String, _ now: Instant) -> String {
     let age = now - since
     return kind.describe(
       name, lasting: age >= .seconds(2) ? " for \(age.milliseconds / 1000) s" : "")
   }
 
-  /// In the order in which they are given where several fit.
+  /// A remedy to suggest. If several apply, they are listed in the order of the cases.
   enum Advice: Hashable, Sendable, CaseIterable {
     case start, checkAddress, checkNetwork, sameRelease
 
@@ -66,7 +66,8 @@ extension PeerProblem.Kind {
     }
   }
 
-  /// It took time to find out, and will again.
+  /// Whether the problem was detected by a timeout, so that another attempt is likely to be slow
+  /// too.
   var isHang: Bool {
     switch self {
     case .timedOut, .unreachable, .noHello(isClosed: false): true
@@ -75,7 +76,8 @@ extension PeerProblem.Kind {
     }
   }
 
-  /// What to do about it; `nil` where the sentence says so already, or waiting is all.
+  /// The remedy to suggest, or `nil` if the message already includes one or waiting is the only
+  /// remedy.
   var advice: PeerProblem.Advice? {
     switch self {
     case .refused: .start

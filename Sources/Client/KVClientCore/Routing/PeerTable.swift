@@ -2,46 +2,45 @@ internal import KVBase
 internal import KVLink
 internal import KVWire
 
-/// The nodes and endpoints that a client knows, with a link to each and the requests on it.
+/// The nodes and endpoints that a client knows, with a `Link` and the in-flight requests of each.
 ///
-/// A peer is dialed when a call asks for it. What becomes of its connection is told by `events`, a
-/// queue that the owner empties before an input ends; what the transport has to do stands in the
-/// outputs.
+/// A peer is dialed when a call needs it. Connection changes are queued in `events`, which
+/// `ClientCore` drains before it returns from an input. Transport actions go to the outputs.
 ///
-/// **Suspicion.** A peer that leaves a request unanswered while it answers no other is suspected:
-/// calls go elsewhere for a while, then one of them finds out whether it answers again. That is
-/// about requests; whether the connection lives is the link's to find out, by PING. Until anything
-/// comes from it again, it is only asked where nobody else can be.
+/// **Suspicion.** A peer is suspected if a request times out and the peer has answered no other
+/// request in that time. Calls avoid the peer for a while, and then one call probes it. Until a
+/// frame arrives from the peer, it is used only if no other candidate is ready. Suspicion concerns
+/// requests only; the link checks the connection itself with PING.
 ///
-/// **Aliases.** An endpoint without an id is bound to a node by its HELLO. Where another peer
-/// stands for that node already, one of the two becomes an alias and is never used again.
+/// **Aliases.** An endpoint without a node ID is bound to a node by its HELLO. If another peer
+/// already represents that node, one of the two becomes an alias and is never used again.
 struct PeerTable: Sendable {
   enum Event {
-    /// Someone has to judge who the other side is: `accept` or `refuse`.
+    /// A HELLO arrived. The owner must validate it and call `accept` or `refuse`.
     case hello(peer: Int, Hello)
-    /// The connection can be used; these calls have waited for it.
+    /// The connection is ready for requests. `waiting` lists the calls that waited for it.
     case ready(peer: Int, waiting: [CallRef])
-    /// The connection is gone, or could not be made.
+    /// The connection closed or could not be opened.
     case lost(peer: Int, unanswered: [(stream: UInt32, call: CallRef)], waiting: [CallRef])
-    /// `dropped` is an alias of `kept` now: both are the same node.
+    /// Two peers turned out to be the same node, and `dropped` is now an alias of `kept`.
     case merged(kept: Int, dropped: Int)
   }
 
-  /// Whether a call can go to a peer now.
+  /// Whether a peer can take a request now.
   enum Standing {
     case ready
-    /// Connected, with as many requests as there may be.
+    /// The peer is connected, but the connection's limit on in-flight requests is reached.
     case busy
-    /// There is no connection yet.
+    /// The connection is not established yet.
     case unconnected
-    /// It backs off, is suspected, is about to close the connection, or is an alias.
+    /// The peer is backing off, suspected, draining its connection, or an alias.
     case unavailable
   }
 
   private let settings: ClientSettings
   private var random: SeededRandom
   private var peers: [Peer] = []
-  /// For look-up only.
+  /// Never iterated, because dictionary order is not deterministic.
   private var indexOfNode: [NodeID: Int] = [:]
   private var events: [Event] = []
   private var nextEvent = 0
@@ -52,17 +51,17 @@ struct PeerTable: Sendable {
     for endpoint in settings.endpoints { add(endpoint) }
   }
 
-  // MARK: Who there is
+  // MARK: Known peers
 
   var count: Int { peers.count }
 
-  /// Those that may be asked for anything: at most 64, the width of a round's masks.
+  /// The peers that are not aliases. Limited to 64, the width of a retry round's bit masks.
   var usable: [Int32] {
     Array(peers.indices.lazy.filter { !peers[$0].isAlias }.prefix(64).map { Int32($0) })
   }
 
   func index(of node: NodeID) -> Int? { indexOfNode[node] }
-  /// The peer that stands for what is at an address that the client was given.
+  /// Returns the peer for a configured endpoint address, following an alias.
   func index(ofEndpoint address: String) -> Int? {
     guard let index = peers.firstIndex(where: { $0.addresses.isGiven && $0.addresses.has(address) })
     else { return nil }
@@ -92,7 +91,7 @@ struct PeerTable: Sendable {
           random: random.fork())))
   }
 
-  /// A node of the map.
+  /// Records a node and its address from the cluster map, adding a peer if necessary.
   mutating func learn(_ node: NodeID, _ address: String) {
     if let index = indexOfNode[node] {
       peers[index].addresses.adopt(fromMap: address)
@@ -125,8 +124,7 @@ struct PeerTable: Sendable {
 
   func isConnected(_ peer: Int) -> Bool { peers[peer].link.isReady }
 
-  /// The call waits for a connection to a peer that is unconnected: it is dialed, unless it is
-  /// already.
+  /// Makes `call` wait for a connection to `peer`, and dials unless a dial is in progress.
   mutating func connect(
     _ peer: Int, for call: CallRef, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
@@ -134,31 +132,31 @@ struct PeerTable: Sendable {
     carryOut(peers[peer].link.dial(now: now), peer, now, &outputs)
   }
 
-  /// It has left a connection or a request waiting, so that whoever waits for a connection to it
-  /// may do so in vain.
+  /// Whether a connection attempt or a request to `peer` has timed out, so that waiting for a new
+  /// connection may be futile.
   func hasHung(_ peer: Int) -> Bool {
     peers[peer].isSlowToConnect || peers[peer].problem?.kind.isHang ?? false
   }
 
-  /// A call has waited for the connection as long as it could.
+  /// Records that a call timed out while waiting for a connection to `peer`.
   mutating func connectionOverdue(_ peer: Int) { peers[peer].isSlowToConnect = true }
 
-  /// Finds out whether an unconnected peer answers again, with no call that waits for it.
+  /// Dials `peer` in the background to find out whether it has recovered.
   mutating func probe(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
     carryOut(peers[peer].link.dial(now: now), peer, now, &outputs)
   }
 
-  /// A request of `call` goes out on the connection, which is ready: the stream for it.
+  /// Allocates a stream for a request of `call`. The connection must be ready.
   mutating func openStream(_ peer: Int, for call: CallRef, _ now: Instant) -> UInt32 {
     if peers[peer].problem?.kind == .timedOut {
-      // This request finds out whether it answers again; the others go elsewhere meanwhile.
+      // This request probes the suspected peer. Other calls avoid the peer meanwhile.
       peers[peer].suspectedUntil = now + settings.attemptTimeout
     }
     peers[peer].link.watch(now: now)
     return peers[peer].streams.open(call)
   }
 
-  /// An answer came on a stream: whose it is, where it was asked for.
+  /// Closes the stream of a response. Returns its call, or `nil` if no request was pending on it.
   mutating func closeStream(_ peer: Int, _ stream: UInt32, _ now: Instant) -> CallRef? {
     guard peers[peer].link.hasTransport, let call = peers[peer].streams.close(stream) else {
       return nil
@@ -169,13 +167,13 @@ struct PeerTable: Sendable {
     return call
   }
 
-  /// The answer was dealt with: a connection that drains may have done its duty.
+  /// Called after each response, so that a draining connection closes after its last response.
   mutating func answerHandled(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
     guard peers[peer].streams.count == 0 else { return }
     carryOut(peers[peer].link.drained(now: now), peer, now, &outputs)
   }
 
-  /// A request that was sent at `sentAt` should have been answered by now.
+  /// Suspects `peer` after a request timeout, unless the peer has responded since `sentAt`.
   mutating func answerOverdue(_ peer: Int, sentAt: Instant, _ now: Instant) {
     guard peers[peer].answeredAt < sentAt, peers[peer].link.isReady,
       now >= peers[peer].suspectedUntil
@@ -185,8 +183,8 @@ struct PeerTable: Sendable {
     peers[peer].suspectedUntil = now + peers[peer].suspicion.next()
   }
 
-  /// It sent what breaks the protocol: nothing on this connection can be believed. `problem` is for
-  /// sentences, where it is more than the error.
+  /// Closes the connection after a protocol violation. If `problem` is set, error messages use it
+  /// instead of `error`.
   mutating func violatedProtocol(
     _ peer: Int, _ error: WireError, _ problem: String?, _ now: Instant,
     _ outputs: inout ClientOutputs
@@ -208,7 +206,7 @@ struct PeerTable: Sendable {
 
   mutating func progressed(_ peer: Int, _ now: Instant) { peers[peer].link.progressed(now: now) }
 
-  /// A frame came. True where it is a RESPONSE, which is the owner's.
+  /// Handles a frame. Returns `true` for a RESPONSE, which the caller must handle.
   mutating func receive(
     _ peer: Int, _ type: FrameType, _ stream: UInt32, _ payload: Bytes, _ now: Instant,
     _ outputs: inout ClientOutputs
@@ -226,7 +224,7 @@ struct PeerTable: Sendable {
     return false
   }
 
-  /// The other side is who it should be.
+  /// Accepts the peer's HELLO and makes the connection ready for requests.
   mutating func accept(
     _ peer: Int, _ hello: Hello, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
@@ -240,7 +238,7 @@ struct PeerTable: Sendable {
     events.append(.ready(peer: peer, waiting: waiting))
   }
 
-  /// The other side is not who it should be. `problem` is for sentences.
+  /// Refuses the peer's HELLO with `goaway`. `problem` is recorded for error messages.
   mutating func refuse(
     _ peer: Int, _ goaway: Goaway, _ problem: String, _ now: Instant,
     _ outputs: inout ClientOutputs
@@ -248,7 +246,7 @@ struct PeerTable: Sendable {
     carryOut(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, .address(problem))
   }
 
-  /// The transport is gone, or could not be opened. `because`: what a person should know of it.
+  /// Handles a closed transport or a failed dial. `because` is recorded for error messages.
   mutating func closed(
     _ peer: Int, isRefused: Bool, because: String?, _ now: Instant,
     _ outputs: inout ClientOutputs
@@ -257,8 +255,8 @@ struct PeerTable: Sendable {
     carryOut(action, peer, now, &outputs, because.map { .address($0) })
   }
 
-  /// An endpoint turned out to be that node. Where another peer stands for it already, the one that
-  /// is connected stays.
+  /// Binds an endpoint to the node ID from its HELLO. If another peer already represents that node,
+  /// that peer is kept only if it has a transport.
   private mutating func bind(
     _ peer: Int, to node: NodeID, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
@@ -269,7 +267,7 @@ struct PeerTable: Sendable {
     }
     let (kept, dropped) = peers[other].link.hasTransport ? (other, peer) : (peer, other)
     peers[kept].addresses.merge(peers[dropped].addresses)
-    // The dropped one has just connected, or is not open: nothing was sent on it.
+    // The dropped peer has just connected or has no transport, so it has no requests in flight.
     if peers[dropped].link.hasTransport { outputs.steps.append(.close(PeerID(dropped))) }
     _ = peers[dropped].link.hangUp(now: now)
     peers[dropped].isAlias = true
@@ -292,7 +290,7 @@ struct PeerTable: Sendable {
     for index in peers.indices { carryOut(peers[index].link.tick(now: now), index, now, &outputs) }
   }
 
-  /// Closes all connections, and forgets what was in flight.
+  /// Closes all connections and discards the pending events.
   mutating func shutDown(_ now: Instant, _ outputs: inout ClientOutputs) {
     for index in peers.indices {
       carryOut(peers[index].link.hangUp(now: now), index, now, &outputs)
@@ -303,7 +301,7 @@ struct PeerTable: Sendable {
 
   // MARK: Events
 
-  /// The next event; `nil` where there is none left.
+  /// Removes and returns the next event, or `nil` if the queue is empty.
   mutating func popEvent() -> Event? {
     guard nextEvent < events.count else { return nil }
     let event = events[nextEvent]
@@ -315,7 +313,7 @@ struct PeerTable: Sendable {
     return event
   }
 
-  /// Does what the link of a peer asks for.
+  /// Executes an action that the peer's link has requested.
   private mutating func carryOut(
     _ action: LinkAction, _ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs,
     _ problem: PeerProblem.Kind? = nil
@@ -358,7 +356,7 @@ struct PeerTable: Sendable {
     if end.reopens { outputs.steps.append(.connect(PeerID(peer))) }
   }
 
-  /// What does not hold in a link; `nil` where all does.
+  /// Describes a violated link invariant, or returns `nil` if all invariants hold.
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for index in peers.indices {
       if let broken = peers[index].link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
@@ -368,19 +366,18 @@ struct PeerTable: Sendable {
     return nil
   }
 
-  // MARK: Sentences
+  // MARK: Error messages
 
   func describe(_ peer: Int, _ now: Instant) -> String { peers[peer].describe(now) }
 
-  /// What to do about those that can't be used, each advice once: `start what is down, …`; `nil`
-  /// where there is none.
+  /// Returns the distinct remedies for the problems of `candidates`, or `nil` if there are none.
   func advice(on candidates: [Int32]) -> String? {
     let fitting = candidates.compactMap { peers[Int($0)].obstacle?.advice }
     let texts = PeerProblem.Advice.allCases.filter { fitting.contains($0) }.map(\.text)
     return texts.isEmpty ? nil : texts.joined(separator: "; ")
   }
 
-  /// Each of the usable ones and what is wrong with it.
+  /// Lists the state of up to eight peers, for an error message.
   func describeUsable(_ now: Instant) -> String {
     usable.prefix(8).map { index in
       let peer = peers[Int(index)]

@@ -3,47 +3,48 @@ internal import KVCommand
 internal import KVPlacement
 internal import KVWire
 
-/// Which replica of its group a call prefers.
+/// Which replica of its group a call tries first.
 enum Preference: Sendable {
-  /// The one that is believed to lead, then the first.
+  /// The presumed leader, and then the replicas in order.
   case leader
-  /// The first in the order of the replica set that can be reached.
+  /// The first reachable replica, in replica set order.
   case first
-  /// Whichever is connected; calls are spread over them.
+  /// Any replica, preferably one that is connected. Calls rotate over the replicas.
   case any
 }
 
-/// Where calls go: the newest cluster map, and for each group its replicas as peers, with the one
-/// that is believed to lead.
+/// The client's routing state: the newest cluster map and, for each group, its replicas and its
+/// presumed leader.
 ///
-/// A *hint* is the believed leader of a group: it comes from the map, from answers that only a
-/// leader gives, and from refusals that name another node. It is tried first, and never trusted.
+/// The presumed leader is called the leader hint. It comes from the cluster map, from responses
+/// that only a leader can send, and from refusals that name another node. The hinted node is tried
+/// first, but the hint may be wrong.
 struct RouteTable: Sendable {
   private struct Group: Sendable {
-    /// The replicas, the preferred leader first; at most 64.
+    /// The peer indexes of the replicas, with the preferred leader first. At most 64.
     var peers: [Int32]
-    /// Of the replica set.
+    /// The epoch of the replica set.
     var epoch: Epoch
-    /// The peer that is believed to lead; -1: unknown.
+    /// The peer index of the presumed leader, or -1 if unknown.
     var hint: Int32 = -1
   }
 
   private(set) var view: ClusterView?
-  /// 0: not known yet.
+  /// The cluster ID, or 0 if it is not known yet.
   private(set) var clusterID: UInt64 = 0
-  /// For look-up only.
+  /// Never iterated, because dictionary order is not deterministic.
   private var keyspaces: [String: KeyspaceDescriptor] = [:]
   private var groups: [Group] = []
-  /// For what any node can answer.
+  /// The candidates for requests that any node can serve.
   private var anyone: [Int32] = []
-  /// Goes up when candidates change: masks of an earlier version mean nothing.
+  /// Incremented when the candidates change. Retry round masks from an earlier version are invalid.
   private(set) var version: UInt32 = 0
-  /// Spreads reads that any replica may answer.
+  /// A round-robin counter that spreads reads over the replicas if any replica may serve them.
   private var rotation: Int
 
   init(rotation: Int) { self.rotation = rotation }
 
-  // MARK: The map
+  // MARK: Cluster map
 
   var partitions: Int { groups.count - 1 }
 
@@ -63,10 +64,10 @@ struct RouteTable: Sendable {
     if keyspaces[name]?.id == id { keyspaces[name] = nil }
   }
 
-  /// The cluster's id, from a HELLO or a map.
+  /// Records the cluster ID from a HELLO or a cluster map, unless the ID is already known.
   mutating func learn(clusterID id: UInt64) { if clusterID == 0 { clusterID = id } }
 
-  /// Why a map can't be of this cluster; `nil` where it can.
+  /// Returns the reason why `new` cannot be a map of this cluster, or `nil` if it is acceptable.
   func problem(with new: ClusterView) -> String? {
     if new.map.clusterID != 0, clusterID != 0, new.map.clusterID != clusterID {
       return "it belongs to another cluster: check the endpoints"
@@ -78,7 +79,7 @@ struct RouteTable: Sendable {
     return nil
   }
 
-  /// Adopts a map unless it is older than the present one. False: it is.
+  /// Adopts a cluster map. Returns `false` and keeps the current map if `new` is older.
   mutating func adopt(_ new: ClusterView) -> Bool {
     learn(clusterID: new.map.clusterID)
     guard view.map({ new.map.epoch >= $0.map.epoch }) ?? true else { return false }
@@ -88,7 +89,7 @@ struct RouteTable: Sendable {
     return true
   }
 
-  /// Computes whom each group's requests may go to, and keeps what is known of leaders.
+  /// Recomputes the candidate peers of each group, preserving the leader hints.
   mutating func rebuild(_ peers: PeerTable) {
     anyone = peers.usable
     version &+= 1
@@ -99,7 +100,8 @@ struct RouteTable: Sendable {
     var fresh = view.map.replicaSets.map { Group(peers: indexes($0.nodes), epoch: $0.epoch) }
     for group in fresh.indices where group < groups.count {
       if groups[group].epoch > fresh[group].epoch {
-        // Learned from a refusal, and the map that has come since is of a node that lags.
+        // Keep the newer replica set that was learned from a refusal. The cluster map came from a
+        // node that lags.
         fresh[group] = Group(
           peers: indexes(groups[group].peers.compactMap { peers.node(of: Int($0)) }),
           epoch: groups[group].epoch)
@@ -114,13 +116,13 @@ struct RouteTable: Sendable {
     groups = fresh
   }
 
-  /// The epoch that a request to a group is routed by.
+  /// Returns the epoch of the replica set used for `route`, or `nil` if the route is not a group.
   func epoch(of route: Route) -> Epoch? {
     if case .group(let group) = route { groups[group].epoch } else { nil }
   }
 
-  /// A node has answered where a group's requests go. False where that is not newer than what is
-  /// known here.
+  /// Adopts a group's replica set from a node's refusal. Returns `false` if that replica set is not
+  /// newer than the known one.
   mutating func adopt(_ route: GroupRoute, _ peers: PeerTable) -> Bool {
     let at = Int(route.group.rawValue)
     guard at < groups.count, route.epoch > groups[at].epoch else { return false }
@@ -130,14 +132,16 @@ struct RouteTable: Sendable {
     return true
   }
 
-  /// Such as a node that holds a group while it moves.
+  /// Adds `peer` to the group's candidates even if it is not in the known replica set. This can be
+  /// necessary during a replica move.
   private static func admit(_ peer: Int32, to group: inout Group) {
     if !group.peers.contains(peer), group.peers.count < 64 { group.peers.append(peer) }
   }
 
   // MARK: Leaders
 
-  /// What a map says of leaders; a node that lags can still know one.
+  /// Fills in missing leader hints from a cluster map response. Even a node with an old map may
+  /// know a leader.
   mutating func learnLeaders(_ leaders: [NodeID], _ peers: PeerTable) {
     for (group, leader) in leaders.enumerated() where leader.rawValue != 0 && group < groups.count {
       if groups[group].hint < 0, let peer = peers.index(of: leader) {
@@ -146,17 +150,17 @@ struct RouteTable: Sendable {
     }
   }
 
-  /// A peer answered what only the leader of the group answers.
+  /// Records `peer` as the leader because it sent a response that only the leader can send.
   mutating func confirmLeader(_ peer: Int, of route: Route) {
     if case .group(let group) = route { groups[group].hint = Int32(peer) }
   }
 
-  /// A peer said that it does not lead the group.
+  /// Clears the leader hint if it points to `peer`, which has reported that it is not the leader.
   mutating func denyLeader(_ peer: Int, of group: Int) {
     if groups[group].hint == Int32(peer) { groups[group].hint = -1 }
   }
 
-  /// A peer was named as the leader of the group.
+  /// Records `peer` as the presumed leader because another node named it.
   mutating func suggestLeader(_ peer: Int, of group: Int) {
     Self.admit(Int32(peer), to: &groups[group])
     groups[group].hint = Int32(peer)
@@ -173,14 +177,15 @@ struct RouteTable: Sendable {
     }
   }
 
-  /// The bit of a peer in the masks of a round; 0 where it is not, or no longer, a candidate.
+  /// Returns the bit for `peer` in the masks of `round`. Returns 0 if `peer` is not a candidate or
+  /// the routes have changed since the masks were built.
   func mask(of peer: Int, _ route: Route, _ round: Round) -> UInt64 {
     guard round.routesVersion == version else { return 0 }
     guard let position = candidates(of: route).firstIndex(of: Int32(peer)) else { return 0 }
     return 1 << UInt64(position)
   }
 
-  /// The position of the candidate to try next; `nil` where all were tried.
+  /// Returns the position of the candidate to try next, or `nil` if all have been tried.
   mutating func nextCandidate(
     of route: Route, _ candidates: [Int32], tried: UInt64, preference: Preference,
     _ peers: PeerTable,
@@ -196,7 +201,7 @@ struct RouteTable: Sendable {
       return Self.firstUntried(candidates, tried, from: 0) { Self.isAvailable($0, peers, now) }
         ?? Self.firstUntried(candidates, tried, from: 0) { _ in true }
     case .anyone:
-      // The meta group's leader has the newest map.
+      // Try the meta group's leader first because it has the newest cluster map.
       if let hint = groups.first?.hint, let position = position(of: hint, candidates, tried) {
         return position
       }

@@ -1,14 +1,16 @@
 package import KVBase
 
-/// Neighbours of keys in their order, for the bounds of scans.
+/// Computes adjacent keys in bytewise order, for use as scan bounds.
 package enum KeyOrder {
-  /// The lowest key above `key`; `nil` where there is none within the limit of length.
+  /// Returns the smallest key greater than `key`, or `nil` if none exists within the key length
+  /// limit.
   package static func successor(of key: Bytes) -> Bytes? {
     if key.count < Limits.keyBytes { return Bytes(key.array + [0]) }
     return end(ofPrefix: key)
   }
 
-  /// The lowest key above all that begin with `prefix`; `nil` where those are the last.
+  /// Returns the smallest key greater than all keys that start with `prefix`, or `nil` if no such
+  /// key exists.
   package static func end(ofPrefix prefix: Bytes) -> Bytes? {
     var bytes = prefix.array
     while let last = bytes.last {

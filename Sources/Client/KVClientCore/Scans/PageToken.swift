@@ -1,10 +1,10 @@
 package import KVBase
 
-/// Where a scan goes on. Opaque to the application; bound to the keyspace, the bounds, and the
-/// direction of the scan that made it, so that it is refused anywhere else.
+/// The position at which a scan continues. The token is opaque to the application. It is bound to
+/// the keyspace, bounds and direction of its scan, and is rejected by any other scan.
 ///
-/// u8 version 1, u8 flags (bit 0: descending, bit 1: keys only), u32 keyspace, u64 digest of the
-/// bounds, short last key, u64 checksum of all before.
+/// Encoding: u8 version (1), u8 flags (bit 0: descending, bit 1: keys only), u32 keyspace, u64
+/// digest of the bounds, the last key (short length prefix), u64 checksum of the preceding bytes.
 package struct PageToken: Hashable, Sendable {
   package static let version: UInt8 = 1
 
@@ -12,7 +12,7 @@ package struct PageToken: Hashable, Sendable {
   var descending: Bool
   var keysOnly: Bool
   var boundsDigest: UInt64
-  /// The last key of the page before.
+  /// The last key of the previous page.
   var lastKey: Bytes
 
   init(keyspace: KeyspaceID, query: ScanQuery, lastKey: Bytes) {
@@ -53,7 +53,7 @@ package struct PageToken: Hashable, Sendable {
     try reader.finish()
   }
 
-  /// Why this token does not belong to that scan; `nil` where it does.
+  /// Returns the reason why this token is not valid for the given scan, or `nil` if it is valid.
   func problem(keyspace: KeyspaceID, query: ScanQuery) -> String? {
     if self.keyspace != keyspace { return "it is of another keyspace" }
     if descending != query.descending { return "it is of a scan in the other direction" }
@@ -63,17 +63,18 @@ package struct PageToken: Hashable, Sendable {
   }
 }
 
-/// A scan over all partitions of a keyspace.
+/// The parameters of a scan across all partitions of a keyspace.
 package struct ScanQuery: Hashable, Sendable {
-  /// Inclusive; empty: from the first.
+  /// The inclusive lower bound. Empty means no lower bound.
   package var from: Bytes
-  /// Exclusive; `nil`: to the last.
+  /// The exclusive upper bound. `nil` means no upper bound.
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
-  /// Records of one page, 1…`Limits.pageRecords`; a page also ends at `Limits.pageBytes`.
+  /// The maximum number of records per page, 1 to `Limits.pageRecords`. A page also ends when it
+  /// reaches `Limits.pageBytes`.
   package var limit: Int
-  /// The `next` of the page before.
+  /// The `next` token of the previous page, or `nil` for the first page.
   package var token: Bytes?
 
   package init(

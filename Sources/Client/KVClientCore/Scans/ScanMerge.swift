@@ -3,12 +3,13 @@ internal import KVCommand
 internal import KVQuorum
 internal import KVWire
 
-/// What a scan finds of one key.
+/// A scan's result for one key.
 protocol ScanElement: Sendable {
   var key: Bytes { get }
-  /// Bytes that it takes of a page.
+  /// The number of bytes that the element counts towards the page size limit.
   var size: Int { get }
-  /// False: it only says how far its page went.
+  /// Whether the element is returned to the caller. If `false`, the element only marks how far the
+  /// partition's page reached.
   var isShown: Bool { get }
 }
 
@@ -22,16 +23,16 @@ extension FoundKey: ScanElement {
   var isShown: Bool { !found.values.isEmpty }
 }
 
-/// One page over all partitions: a merge of each partition's own ordered pages, with a refill
-/// where a partition's page is used up before ours is full.
+/// Builds one page of a scan by a k-way merge of the partitions' sorted pages. If a partition's
+/// page runs out before the merged page is full, that partition is asked for more.
 struct ScanMerge<Element: ScanElement>: Sendable {
   private struct Cursor {
     var buffer: [Element] = []
     var position = 0
-    /// There may be records after the buffer.
+    /// Whether the partition may have more records after those in `buffer`.
     var hasMore = true
     var isInFlight = false
-    /// Where the next request begins (ascending) or ends (descending).
+    /// The lower bound (ascending scan) or upper bound (descending scan) of the next request.
     var bound: Bytes?
 
     var isDrained: Bool { position == buffer.count }
@@ -42,16 +43,17 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private(set) var records: [Element] = []
   private var bytes = 0
   private var cursors: [Cursor]
-  /// Partitions whose buffers have records: a heap in the order of the scan.
+  /// The partitions that have buffered records, as a heap ordered by their next key.
   private var heap: [Int] = []
-  /// Partitions that need a request: a stack.
+  /// A stack of the partitions for which a request must be sent.
   private var wanting: [Int]
-  /// Drained partitions of which more may come: nothing can be merged until there are none.
+  /// The number of partitions whose buffer is empty but that may have more records. Merging pauses
+  /// until this is 0, because one of them may hold the next key.
   private var drained: Int
   private let from: Bytes
   private let to: Bytes?
 
-  /// `after`: the last key of the page before.
+  /// `after` is the last key of the previous page, or `nil` for the first page.
   init(keyspace: KeyspaceID, query: ScanQuery, partitions: Int, after: Bytes?) {
     self.keyspace = keyspace
     self.query = query
@@ -79,13 +81,14 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     }
   }
 
-  /// Records that one request should ask for: twice a partition's even share of what is missing.
+  /// The number of records to request from one partition: twice its even share of the records still
+  /// missing, plus a small margin.
   private var requestLimit: Int {
     let missing = query.limit - records.count
     return max(1, min(missing, missing * 2 / cursors.count + 8))
   }
 
-  /// The next request to send; `nil` where none is needed now.
+  /// Returns the next request to send, or `nil` if none is needed now.
   mutating func nextRequest() -> (partition: Int, command: ScanCommand)? {
     guard let partition = wanting.popLast() else { return nil }
     cursors[partition].isInFlight = true
@@ -97,7 +100,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     return (partition, command)
   }
 
-  /// An answer. What is out of order or out of bounds is the server's fault: false.
+  /// Merges a partition's response. Returns `false` if the node sent an invalid page, such as keys
+  /// that are out of order or out of bounds.
   mutating func receive(partition: Int, _ page: [Element], more: Bool) -> Bool {
     precondition(cursors[partition].isInFlight, "partition \(partition) was not asked")
     cursors[partition].isInFlight = false
@@ -133,7 +137,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
 
   var isDone: Bool { isFull || (drained == 0 && heap.isEmpty) }
 
-  /// The page. Only where `isDone`.
+  /// The merged page. Valid only when `isDone` is `true`.
   var page: ScanPage<Element> {
     let isLast = drained == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }

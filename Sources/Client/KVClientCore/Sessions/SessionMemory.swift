@@ -1,11 +1,12 @@
 package import KVBase
 package import KVWire
 
-/// What a session has written and read, so that its later reads are not older: a value that can be
-/// stored, and go from one process to another.
+/// The state behind session consistency: a summary of a session's writes and reads, which keeps
+/// later reads from returning older data. It can be serialized and passed to another process.
 ///
-/// Of cp keyspaces it has the highest index by group. Of ap keyspaces it has the latest version of
-/// each of the `Limits.sessionKeys` keys used last, and the latest clock.
+/// For cp keyspaces, it holds the highest log index seen in each group. For ap keyspaces, it holds
+/// the latest hybrid timestamp, and the latest version of each of the `Limits.sessionKeys` most
+/// recently used keys.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID
@@ -13,23 +14,24 @@ package struct SessionMemory: Hashable, Sendable {
   }
 
   private struct Key: Hashable, Sendable {
-    /// Of the keyspace's name and the key.
+    /// A hash of the keyspace name and the key.
     var digest: UInt64
     var version: Version
   }
 
-  /// Writes that carry it get later versions than all that the session has seen.
+  /// The latest hybrid timestamp that the session has seen. Writes that carry it get a later
+  /// version.
   private(set) var clock: HybridTime = .zero
-  /// By group.
+  /// Sorted by group ID.
   private var groups: [Group] = []
-  /// The one used last at the end.
+  /// Ordered from least to most recently used.
   private var keys: [Key] = []
 
   package init() {}
 
-  // MARK: What was seen
+  // MARK: Recording responses
 
-  /// An answer from a cp keyspace.
+  /// Records the log index of a response from a cp keyspace.
   package mutating func add(index: LogIndex, of group: GroupID) {
     let at = groups.firstIndex { $0.group >= group } ?? groups.count
     if at < groups.count, groups[at].group == group {
@@ -39,16 +41,16 @@ package struct SessionMemory: Hashable, Sendable {
     }
   }
 
-  /// An answer about `key` from an ap keyspace.
+  /// Records a response about `key` from an ap keyspace.
   package mutating func add(_ receipt: QuorumReceipt, keyspace: String, key: Bytes) {
     clock = max(clock, receipt.clock)
-    // No replica gave the version of an absent key: it is the time that its replica is stable
-    // through.
+    // For an absent key, the receipt holds the replica's stable time with replica ID 0. That is not
+    // the version of a write, so it is not recorded for the key.
     guard receipt.version.replica.rawValue != 0 else { return }
     add(receipt.version, keyspace: keyspace, key: key)
   }
 
-  /// A version of `key` in an ap keyspace.
+  /// Records a version of `key` in an ap keyspace.
   package mutating func add(_ version: Version, keyspace: String, key: Bytes) {
     clock = max(clock, version.time)
     var seen = Key(digest: Self.digest(keyspace, key), version: version)
@@ -59,7 +61,7 @@ package struct SessionMemory: Hashable, Sendable {
     if keys.count > Limits.sessionKeys { keys.removeFirst() }
   }
 
-  // MARK: What to ask for
+  // MARK: Lookups for session reads
 
   func index(of group: GroupID) -> LogIndex? { groups.first { $0.group == group }?.index }
 
@@ -76,10 +78,10 @@ package struct SessionMemory: Hashable, Sendable {
     return writer.checksum(from: 0)
   }
 
-  // MARK: Bytes
+  // MARK: Encoding
 
-  /// u8 format 1, u64 clock, u32 count of groups (u32 group, u64 index), u32 count of keys (u64
-  /// digest, version), u64 checksum of all before.
+  /// Encoding: u8 format (1), u64 clock, u32 group count, the groups (u32 group, u64 index), u32
+  /// key count, the keys (u64 digest, version), u64 checksum of the preceding bytes.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 32 + groups.count * 12 + keys.count * 24)
     writer.append(UInt8(1))

@@ -1,24 +1,25 @@
 internal import KVBase
 
-/// The mutations of this client to one group: which of them it still waits for.
+/// The sliding window of this client's unacknowledged mutations to one group.
 ///
-/// Sequences rise over all that the client sends, but each group keeps its own results, so each
-/// group has its own watermark: a group without a leader does not hold up the others. No more than
-/// `Limits.resultsPerSession` lie between the watermark and the newest: what a group keeps.
+/// Sequence numbers increase across all groups, but each group stores its own results. Each group
+/// therefore has its own watermark (`lowestUnacknowledged`), and a group without a leader does not
+/// block the others. The window holds at most `Limits.resultsPerSession` mutations, which is the
+/// number of results that a group stores per client.
 struct SessionWindow: Sendable {
   private struct Entry {
     var sequence: UInt64
     var isDone: Bool
   }
 
-  /// Who this client is to the group.
+  /// The client ID used with this group.
   private(set) var client: ClientID
-  /// A mutation was numbered under that id, or waits to go on under it.
+  /// Whether a mutation has used `client` or is about to be retried under it.
   private(set) var isUsed = false
   private var entries = RingQueue<Entry>(limit: Limits.resultsPerSession)
-  /// The ordinal of the first entry: ordinals name entries and are never reused.
+  /// The ordinal of the first entry. Ordinals identify entries and are never reused.
   private var firstOrdinal: UInt64 = 0
-  /// Calls that wait until it is not full.
+  /// The calls that are waiting for room in the window.
   var waiting = RingQueue<CallRef>(limit: Limits.clientWaitingMutations)
 
   init(client: ClientID) { self.client = client }
@@ -26,16 +27,17 @@ struct SessionWindow: Sendable {
   var isFull: Bool { entries.isFull }
   var count: Int { entries.count }
 
-  /// The lowest sequence that is not answered.
+  /// The lowest sequence number whose mutation has not finished.
   var lowestUnacknowledged: UInt64? { entries.first?.sequence }
 
-  /// The group knows the client by another id from now on.
+  /// Switches to a new client ID for this group.
   mutating func renew(as client: ClientID) {
     self.client = client
     isUsed = count > 0
   }
 
-  /// Opens an entry for `sequence`, higher than all before. Returns its ordinal. Must not be full.
+  /// Adds an entry for `sequence` and returns its ordinal. `sequence` must be higher than all
+  /// earlier ones, and the window must not be full.
   mutating func open(_ sequence: UInt64) -> UInt64 {
     isUsed = true
     let added = entries.append(Entry(sequence: sequence, isDone: false))
@@ -43,7 +45,7 @@ struct SessionWindow: Sendable {
     return firstOrdinal + UInt64(entries.count - 1)
   }
 
-  /// The mutation has ended.
+  /// Marks a mutation as finished and slides the window past all finished mutations at its start.
   mutating func close(_ ordinal: UInt64) {
     precondition(
       ordinal >= firstOrdinal && ordinal < firstOrdinal + UInt64(entries.count),

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVCommand
 
-/// A mutation's number in the session, and its entry in the window of its group.
+/// A mutation's client ID, sequence number and slot in its group's `SessionWindow`.
 struct SessionTicket: Hashable, Sendable {
   var client: ClientID
   var sequence: UInt64
@@ -9,28 +9,28 @@ struct SessionTicket: Hashable, Sendable {
   fileprivate var ordinal: UInt64
 }
 
-/// Who this client is to the partitions, and which of its mutations are in flight to each: what
-/// makes a retry take effect once.
+/// The client's side of retry deduplication: its client ID in each group and the mutations in
+/// flight to each group.
 ///
-/// A mutation is *admitted* to the window of its group, and gets the next sequence number with it.
-/// A full window makes it wait; a full queue refuses it. Its ticket is released when nobody waits
-/// for its answer any more.
+/// A mutation gets the next sequence number when it is admitted to its group's window. If the
+/// window is full, the mutation is queued. If the queue is full too, the mutation is refused. The
+/// ticket is released when the call finishes.
 ///
-/// The client begins under one id for all groups. One that has forgotten it, or does not admit its
-/// creation time, says which time it admits (`renewed`): the client then has an id of its own for
-/// that group, and keeps the other groups' sessions as they are. `endAll` gives up the sessions
-/// that groups may have of it.
+/// The client starts with one ID for all groups. A group that has evicted the session, or rejects
+/// the ID's creation time, responds with a creation time that it accepts. The client then creates a
+/// new ID for that group only (`renewed`) and keeps its sessions in the other groups. `endAll` ends
+/// the sessions that the groups may hold for this client.
 struct Sessions: Sendable {
   enum Admission {
     case admitted(SessionTicket)
     case waits
-    /// `Limits.clientWaitingMutations` wait already.
+    /// The queue is full: `Limits.clientWaitingMutations` mutations are already waiting.
     case refused
   }
 
   private let first: ClientID
   private var nextSequence: UInt64 = 1
-  /// By group; empty before the map is known.
+  /// One window per group. Empty until the cluster map is known.
   private var windows: [SessionWindow] = []
   private var random: SeededRandom
 
@@ -39,7 +39,7 @@ struct Sessions: Sendable {
     first = ClientID(createdMilliseconds: now.wallMilliseconds, random: self.random.next())
   }
 
-  /// The map is known. The number of groups does not change.
+  /// Creates the windows when the first cluster map arrives. The number of groups never changes.
   mutating func prepare(groups: Int) {
     if windows.isEmpty {
       windows = Array(repeating: SessionWindow(client: first), count: groups)
@@ -58,24 +58,25 @@ struct Sessions: Sendable {
     return windows[group].waiting.append(call) ? .waits : .refused
   }
 
-  /// The mutation has ended. `nextWaiting` may now give others.
+  /// Releases the window slot of a finished mutation. `nextWaiting` may then return queued calls.
   mutating func release(_ ticket: SessionTicket) { windows[ticket.group].close(ticket.ordinal) }
 
-  /// A call that waits for `group`, where there is room for one.
+  /// Dequeues a call that is waiting for `group`, if the group's window has room.
   mutating func nextWaiting(for group: Int) -> CallRef? {
     windows[group].isFull ? nil : windows[group].waiting.popFirst()
   }
 
-  /// What goes out with a mutation: its number, and the lowest one that is still unanswered.
+  /// Returns the stamp to send with a mutation: its client ID, its sequence number and the lowest
+  /// unacknowledged sequence number of its group.
   func stamp(_ ticket: SessionTicket) -> SessionStamp {
     SessionStamp(
       client: ticket.client, sequence: ticket.sequence,
       lowestUnacknowledged: windows[ticket.group].lowestUnacknowledged ?? ticket.sequence)
   }
 
-  /// The group of `ticket` does not admit its client: the mutation goes on under the id that the
-  /// client has there now, which is made anew, with a creation time that the group admits, where
-  /// that is the one that was refused.
+  /// Returns the ticket with which to retry a mutation after its group refused the client ID. If
+  /// the refused ID is still the group's current ID, this method first replaces it with a new ID
+  /// whose creation time is `time`.
   mutating func renewed(_ ticket: SessionTicket, createdAt time: UInt64) -> SessionTicket {
     if ticket.client == windows[ticket.group].client {
       windows[ticket.group].renew(as: ClientID(createdMilliseconds: time, random: random.next()))
@@ -85,8 +86,8 @@ struct Sessions: Sendable {
     return renewed
   }
 
-  /// The groups that may have a session of this client and owe it no answer, with the ids that they
-  /// know it by. It goes on under other ids.
+  /// Returns the groups that may hold a session for this client and have no mutation in flight,
+  /// each with the client ID used for it. Each returned group is switched to a new client ID.
   mutating func endAll(now: Now) -> [(group: Int, client: ClientID)] {
     var left: [(group: Int, client: ClientID)] = []
     for group in windows.indices where windows[group].isUsed && windows[group].count == 0 {

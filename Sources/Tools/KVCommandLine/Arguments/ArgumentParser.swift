@@ -1,17 +1,18 @@
 internal import KVBase
 
-/// What a command line said, before anything else is taken into account.
+/// The flags and positional arguments of a command line, before environment variables and defaults
+/// are applied.
 package struct ParsedArguments: Sendable, Equatable {
-  /// By flag; one that has no value has `true`.
+  /// The values by flag name. A boolean flag that is present without a value maps to `true`.
   package var flags: [String: [String]] = [:]
   package var positionals: [String] = []
-  /// `--help` or `-h` was among them; the rest was not checked.
+  /// Whether `--help` or `-h` was given. If so, the remaining arguments were not checked.
   package var asksForHelp = false
 }
 
 extension CommandSpec {
-  /// Takes a command line apart: `--name value`, `--name=value`, `-n value`, `--` before what
-  /// only looks like a flag. A negative number is no flag.
+  /// Parses a command line. Flags may be written as `--name value`, `--name=value` or `-n value`.
+  /// Everything after `--` is positional. A negative number is not treated as a flag.
   package func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
     var parsed = ParsedArguments()
     var remaining = arguments[...]
@@ -78,7 +79,8 @@ extension CommandSpec {
   }
 
   private func unknown(_ written: String, _ name: String) -> UsageError {
-    // The level of a call, and that of the calls to a keyspace which name none.
+    // `--consistency` (the level of one call) and `--level` (a keyspace's default level) are easily
+    // confused, so suggest one for the other.
     let meant = ["level": "consistency", "consistency": "level"][name].flatMap { flag(named: $0) }
     let hint =
       meant.map { ": did you mean --\($0.name)?" }

@@ -1,18 +1,18 @@
-/// A flag of a command: `--name`, and `-n` where it has a short form.
+/// A command-line flag: `--name`, with an optional short form such as `-n`.
 package struct Flag: Sendable {
   package var name: String
   package var short: Character?
-  /// What its value is, in capitals; `nil` for one that is there or not.
+  /// The placeholder for the value in the help text, in capitals. `nil` for a boolean flag.
   package var value: String?
   package var help: String
-  /// As text; `nil`: none.
+  /// The default value as text, or `nil` if the flag has no default.
   package var standard: String?
-  /// It may be given several times.
+  /// Whether the flag may be given more than once.
   package var repeats = false
-  /// Whether it may also come from the environment and the config file.
+  /// Whether the flag can also be set by an environment variable or in the config file.
   package var isSetting = true
 
-  /// A flag with a value.
+  /// Creates a flag that takes a value.
   package init(
     _ name: String, short: Character? = nil, value: String, default standard: String? = nil,
     repeats: Bool = false, isSetting: Bool = true, _ help: String
@@ -26,7 +26,7 @@ package struct Flag: Sendable {
     self.isSetting = isSetting
   }
 
-  /// A flag that is there or not.
+  /// Creates a boolean flag.
   package init(_ name: String, short: Character? = nil, isSetting: Bool = true, _ help: String) {
     self.name = name
     self.short = short
@@ -36,12 +36,12 @@ package struct Flag: Sendable {
   }
 }
 
-/// An argument that is no flag.
+/// A positional command-line argument.
 package struct Positional: Sendable {
   package var name: String
   package var help: String
   package var isOptional: Bool
-  /// It takes all that are left; only the last may.
+  /// Whether the argument takes all remaining values. Only the last positional argument may repeat.
   package var repeats: Bool
 
   package init(_ name: String, optional: Bool = false, repeats: Bool = false, _ help: String) {
@@ -52,16 +52,16 @@ package struct Positional: Sendable {
   }
 }
 
-/// What a command takes: for parsing, for help, and for settings.
+/// The declaration of a command's arguments. It drives parsing, the help text and `Settings`.
 package struct CommandSpec: Sendable {
-  /// As it is called, such as `kvctl put`.
+  /// The command as the user types it, such as `kvctl put`.
   package var name: String
   package var summary: String
-  /// A command line and what it does.
+  /// Example command lines, each with an explanation.
   package var examples: [(line: String, meaning: String)]
   package var positionals: [Positional]
   package var flags: [Flag]
-  /// What stands below everything else in the help.
+  /// Paragraphs printed at the end of the help text.
   package var notes: [String]
 
   package init(
@@ -79,7 +79,7 @@ package struct CommandSpec: Sendable {
   func flag(named name: String) -> Flag? { flags.first { $0.name == name } }
 }
 
-/// A command line that can't be understood: one sentence, with what to do.
+/// An invalid command line. The description states the problem and the remedy.
 package struct UsageError: Error, Hashable, Sendable, CustomStringConvertible {
   package var description: String
   package init(_ description: String) { self.description = description }

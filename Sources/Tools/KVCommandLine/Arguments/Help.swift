@@ -1,5 +1,5 @@
 extension CommandSpec {
-  /// `usage: kvctl put KEY [VALUE] [flags]`
+  /// The usage line, such as `usage: kvctl put KEY [VALUE] [flags]`.
   package var usageLine: String {
     var line = "usage: \(name)"
     for positional in positionals {
@@ -9,7 +9,7 @@ extension CommandSpec {
     return flags.isEmpty ? line : line + " [flags]"
   }
 
-  /// The help: examples first, at most 80 columns.
+  /// Returns the help text, wrapped at 80 columns, with the examples first.
   package func help(environmentPrefix: String?) -> String {
     var lines = TextLayout.wrapped("\(name): \(summary)", width: 80)
     lines.append("")
@@ -56,9 +56,9 @@ extension Flag {
   }
 }
 
-/// Text in columns of a fixed width.
+/// Helpers for laying out fixed-width text.
 package enum TextLayout {
-  /// The words of `text` in lines of at most `width` columns.
+  /// Wraps `text` at spaces into lines of at most `width` columns.
   package static func wrapped(_ text: String, width: Int, indent: Int = 0) -> [String] {
     var lines: [String] = []
     var line = ""
@@ -74,7 +74,7 @@ package enum TextLayout {
     return lines
   }
 
-  /// A heading, and what it means from column 30 on.
+  /// Lays out a heading with its description starting at column 30.
   static func item(_ heading: String, _ text: String) -> [String] {
     let body = wrapped(text, width: 80, indent: 30)
     guard let first = body.first else { return [heading] }
@@ -83,7 +83,7 @@ package enum TextLayout {
     return [heading + padding + first.dropFirst(30)] + body.dropFirst()
   }
 
-  /// Without the spaces at its end.
+  /// Returns `line` without trailing spaces.
   package static func trimmed(_ line: String) -> String {
     var line = Substring(line)
     while line.last == " " { line.removeLast() }

@@ -1,18 +1,19 @@
 package import KVCommand
 package import KVWire
 
-/// The levels that a command line may name: those of keyspaces of either mode. Which of them a
-/// keyspace has is known once its mode is.
+/// The consistency levels accepted on the command line. The lists cover both keyspace modes,
+/// because a level can be checked against a keyspace only after its mode is known.
 package enum Levels {
   package static let reads = named([.linearizable, .quorum, .session, .stale, .one, .all])
   package static let writes = named([.linearizable, .quorum, .one, .all])
 
-  /// As `Settings.choice` takes them.
+  /// Pairs each level with its name, in the form that `Settings.choice` expects.
   private static func named(_ levels: [Consistency]) -> [(name: String, value: Consistency)] {
     levels.map { (name: $0.name, value: $0) }
   }
 
-  /// What a level promises and costs in a keyspace of a mode, in five lines.
+  /// Describes the guarantees and costs of `level` in a keyspace of `mode`, as a heading and five
+  /// lines. Returns a single line if the mode does not support the level.
   package static func explanation(_ level: Consistency, _ mode: KeyspaceMode) -> [String] {
     let name = mode == .cp ? "cp" : "ap"
     guard let text = mode == .cp ? cp(level) : ap(level) else {

@@ -1,12 +1,13 @@
 package import KVBase
 
-/// The flags that an ap keyspace is created with: `--conflict`, `--level`, `--durability`.
+/// Parses the flags that configure a new ap keyspace: `--conflict`, `--level` and `--durability`.
 package enum QuorumFlags {
   package static let levels: [(name: String, value: QuorumLevel)] = QuorumLevel.allCases.map {
     (name: $0.name, value: $0)
   }
 
-  /// Of a command that has these flags, `--conflict` excepted, which may be missing.
+  /// Returns the ap keyspace settings. The command must declare `--level` and `--durability`;
+  /// `--conflict` is optional.
   package static func settings(_ settings: Settings) throws(UsageError) -> QuorumSettings {
     var quorum = QuorumSettings()
     if settings.all.contains(where: { $0.name == "conflict" }) {

@@ -1,6 +1,7 @@
 internal import KVBase
 
-/// The settings of a command, each from the first of: flag, environment, config file, default.
+/// The effective settings of a command. In order of precedence, a value comes from a flag, an
+/// environment variable, the config file or the default.
 package struct Settings: Sendable {
   package enum Origin: Hashable, Sendable, CustomStringConvertible {
     case flag
@@ -22,18 +23,18 @@ package struct Settings: Sendable {
 
   package struct Setting: Hashable, Sendable {
     package var name: String
-    /// More than one only where the flag repeats.
+    /// Has more than one element only if the flag repeats.
     package var values: [String]
     package var origin: Origin
   }
 
   package let command: String
   package let positionals: [String]
-  /// In the order of the flags.
+  /// All settings, in the order in which the command declares its flags.
   package let all: [Setting]
 
-  /// Works the settings out. The file is the one that `--config` or its variable names; it is read
-  /// by `read`, which throws a sentence.
+  /// Resolves all settings. If `--config` or its environment variable names a config file, `read`
+  /// is called to load that file.
   package init(
     _ spec: CommandSpec, _ arguments: ParsedArguments, environmentPrefix: String,
     environment: [String: String], read: (String) throws(UsageError) -> String
@@ -75,12 +76,13 @@ package struct Settings: Sendable {
     all = settings
   }
 
-  /// `KVNODE_DATA_DIR` for `data-dir`.
+  /// Returns the environment variable for a flag, such as `KVNODE_DATA_DIR` for `data-dir`.
   package static func variable(_ name: String, prefix: String) -> String {
     prefix + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined()
   }
 
-  /// Lines `flag = value`; `#` begins a comment; quotes around a value are taken off.
+  /// Parses a config file of `flag = value` lines. A line that starts with `#` is a comment. Double
+  /// quotes around a value are removed.
   private static func parse(
     file: String, path: String, _ spec: CommandSpec
   ) throws(UsageError) -> [String: (value: String, line: Int)] {
@@ -132,8 +134,8 @@ package struct Settings: Sendable {
 }
 
 extension Settings {
-  /// The command line with which `positionals` is done as this command was told to: the flags that
-  /// were given stand in it again, but for those in `omitted`.
+  /// Builds a command line that repeats this command with different `positionals`. It includes the
+  /// flags from the original command line, except those in `omitted`.
   package func command(again positionals: [String], omitting omitted: Set<String>) -> String {
     var words = command.split(separator: " ").map(String.init) + positionals
     for setting in all where setting.origin == .flag && !omitted.contains(setting.name) {
@@ -142,7 +144,7 @@ extension Settings {
     return words.map { Self.quoted($0) }.joined(separator: " ")
   }
 
-  /// As a shell reads it as one word.
+  /// Quotes `word` if necessary, so that a shell reads it as a single argument.
   static func quoted(_ word: String) -> String {
     let isPlain = word.allSatisfy { character in
       character.isASCII
@@ -153,7 +155,8 @@ extension Settings {
   }
 }
 
-/// The values by their types. A name that the command does not have is a programmer's error.
+/// Typed access to settings. Asking for a flag that the command does not declare is a programming
+/// error.
 extension Settings {
   package func setting(_ name: String) -> Setting {
     guard let setting = all.first(where: { $0.name == name }) else {
@@ -164,7 +167,7 @@ extension Settings {
 
   package func has(_ name: String) -> Bool { !setting(name).values.isEmpty }
 
-  /// Somebody has said so: it is not the flag's default.
+  /// Whether the user set the value by a flag, an environment variable or the config file.
   package func isGiven(_ name: String) -> Bool {
     let origin = setting(name).origin
     return origin != .standard && origin != .unset
@@ -176,7 +179,7 @@ extension Settings {
 
   package func text(_ name: String) -> String? { setting(name).values.first }
 
-  /// All values of a flag that repeats, or those between commas.
+  /// Returns all values of a flag, splitting each value at commas.
   package func texts(_ name: String) -> [String] { setting(name).values.flatMap { Self.list($0) } }
 
   package func integer<T: FixedWidthInteger>(
@@ -192,7 +195,7 @@ extension Settings {
     return value
   }
 
-  /// `500ms`, `2s`, `1m`, `1h`, or `2` for 2 seconds.
+  /// Parses a positive duration such as `500ms`, `2s`, `1m` or `1h`. A bare number means seconds.
   package func duration(_ name: String) throws(UsageError) -> Duration? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.duration(text), value > .zero else {
@@ -201,7 +204,7 @@ extension Settings {
     return value
   }
 
-  /// `64MiB`, `1GB`, `4096`.
+  /// Parses a size in bytes such as `64MiB`, `1GB` or `4096`.
   package func bytes(_ name: String) throws(UsageError) -> Int? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.bytes(text) else {
@@ -221,7 +224,7 @@ extension Settings {
         + Suggestion.sentence(for: text, among: names))
   }
 
-  /// The sentence for a value that can't be used.
+  /// Returns the error for an invalid value of the setting `name`.
   package func wrong(_ name: String, _ expected: String) -> UsageError {
     let setting = setting(name)
     let source = setting.origin == .flag ? "--\(name)" : "\(name) (\(setting.origin))"

@@ -1,4 +1,4 @@
-/// The version of the project, and of every tool in it.
+/// The version number shared by all tools of the project.
 package enum ToolVersion {
   package static let current = "0.1.0"
 }

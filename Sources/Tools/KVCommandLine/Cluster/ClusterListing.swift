@@ -1,8 +1,8 @@
 package import KVBase
 
-/// What a command shows of the cluster, for a person or a program.
+/// A report about the cluster that can be printed as text or as JSON.
 package protocol ClusterListing {
-  /// `width`: at which sentences are wrapped.
+  /// Returns the report as text, with prose wrapped at `width` columns.
   func text(width: Int) -> String
   func json() -> JSON
 }
@@ -11,14 +11,14 @@ extension ClusterStatus: ClusterListing {}
 extension EndpointStatus: ClusterListing {}
 
 extension TextLayout {
-  /// Each on lines of its own.
+  /// Wraps each sentence at `width` columns, starting each on a new line.
   package static func sentences(_ sentences: [String], width: Int) -> String {
     sentences.flatMap { wrapped($0, width: width) }.map { $0 + "\n" }.joined()
   }
 }
 
 extension [NodeID] {
-  /// `n1, n2`; `-` where there are none.
+  /// The nodes as a list such as `n1, n2`, or `-` if the array is empty.
   package var listed: String { isEmpty ? "-" : map { "\($0)" }.joined(separator: ", ") }
   package var json: JSON { .array(map(\.json)) }
 }
@@ -28,7 +28,7 @@ extension NodeID {
 }
 
 extension GroupID {
-  /// The number of its partition, or `meta`: as commands take it.
+  /// The name of the group on the command line: its partition number, or `meta`.
   package var label: String { partition.map { "\($0.rawValue)" } ?? "meta" }
   var partitionJSON: JSON { partition.map { .unsigned(UInt64($0.rawValue)) } ?? .null }
 }

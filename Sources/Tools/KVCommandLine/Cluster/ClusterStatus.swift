@@ -2,11 +2,12 @@ package import KVBase
 package import KVCommand
 package import KVWire
 
-/// What all nodes said of themselves, for a person or a program.
+/// The cluster map together with every member's status report. This is the output of `kvctl status`
+/// and the input of the other cluster listings.
 package struct ClusterStatus: Sendable {
   package struct Row: Sendable {
     package var node: MemberRecord
-    /// `nil`: it did not answer, for this reason.
+    /// The node's report, or `nil` if it did not respond. `problem` then holds the error.
     package var report: NodeReport?
     package var problem: String
 
@@ -25,9 +26,10 @@ package struct ClusterStatus: Sendable {
     self.rows = rows
   }
 
-  // MARK: Figures
+  // MARK: Derived values
 
-  /// By group: the node that leads in the highest term that was reported.
+  /// The leader of each group, indexed by group ID. If several nodes claim to lead a group, the one
+  /// with the highest term wins.
   package var leaders: [NodeID?] {
     var found = [(term: Term, node: NodeID)?](repeating: nil, count: view.leaders.count)
     for row in rows {
@@ -46,18 +48,18 @@ package struct ClusterStatus: Sendable {
     rows.first { $0.node.node == node }?.report
   }
 
-  /// The members that did not answer.
+  /// The members that did not respond.
   package var silent: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
 
-  /// What one replica of a partition takes: the least that a voter reports, since the others may
-  /// hold overwritten values yet.
+  /// The size of one replica of `group`, in bytes. Uses the smallest nonzero size that a voter
+  /// reports, because other voters may still hold overwritten values.
   func bytes(of group: GroupID) -> UInt64 {
     let voters = view.map.members.live(of: view.map.replicaSet(of: group)?.voters ?? [])
     return voters.compactMap { report(of: $0.node)?.replicas.bytes(of: group) }.filter { $0 > 0 }
       .min() ?? 0
   }
 
-  /// By group: the highest index that some node knows to be committed.
+  /// The highest commit index that any node reports, indexed by group ID.
   private var commits: [LogIndex] {
     var found = [LogIndex](repeating: .zero, count: view.leaders.count)
     for row in rows {
@@ -68,7 +70,7 @@ package struct ClusterStatus: Sendable {
     return found
   }
 
-  /// How many entries the node's slowest group is behind.
+  /// The number of committed entries that the node's slowest group has not applied yet.
   private func lag(_ report: NodeReport, _ commits: [LogIndex]) -> Int {
     report.groups.map { group in
       let index = Int(group.group.rawValue)
@@ -76,7 +78,8 @@ package struct ClusterStatus: Sendable {
     }.max() ?? 0
   }
 
-  /// Since when the other nodes miss one: the shortest time, since one may never have met it.
+  /// Describes how long ago the other nodes lost their connection to `node`. Uses the shortest time
+  /// reported, because a node that never connected to it reports a misleadingly long time.
   private func lastSeen(_ node: NodeID) -> String {
     var shortest: (by: NodeID, milliseconds: UInt64)?
     for row in rows {
@@ -91,8 +94,9 @@ package struct ClusterStatus: Sendable {
     } ?? ""
   }
 
-  /// Why a node that does not answer is not to be started as it is; `nil` where nobody knows of a
-  /// reason. `reports`: those of the others.
+  /// If another node has refused `node` because of its data directory, returns an explanation;
+  /// simply restarting `node` would not help. Otherwise returns `nil`. `reports` are the other
+  /// nodes' reports.
   package static func refusal(of node: NodeID, _ reports: [NodeReport]) -> String? {
     let refusing = reports.first { report in
       report.peers.contains { $0.node == node && $0.link == .refused }
@@ -115,12 +119,12 @@ package struct ClusterStatus: Sendable {
 
   private var hasQuorums: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
 
-  /// Copies of each partition.
+  /// The replication factor: the number of replicas of each partition.
   private var replication: Int { view.map.replicaSets.last?.voters.count ?? 0 }
 
   // MARK: Text
 
-  /// One line a node, then what there is to say of the whole.
+  /// Returns a table with one row per node, followed by a cluster summary and any problems.
   package func text(width: Int = 80) -> String {
     var table = Table([
       .left("ID"), .elastic("ADDRESS"), .left("STATE"), .right("LEADS"), .right("GROUPS"),
@@ -138,7 +142,7 @@ package struct ClusterStatus: Sendable {
         "\(row.node.node)", row.node.address, state(row),
         "\(leaders.count { $0 == row.node.node })", "\(report.groups.count)",
         "\(lag(report, commits))", Measure.short(bytes: report.logBytes),
-        // Measured now and then: none yet.
+        // The data size is measured periodically. 0 means that it has not been measured yet.
         report.stateBytes == 0 ? "-" : Measure.short(bytes: report.stateBytes),
         Measure.short(milliseconds: report.uptimeMilliseconds), report.version,
       ])
@@ -159,7 +163,7 @@ package struct ClusterStatus: Sendable {
     return table.text() + lines.joined(separator: "\n") + "\n"
   }
 
-  /// One sentence for the cluster as a whole.
+  /// A short summary of the cluster: keyspaces, partitions and leaders.
   package var summary: String {
     let leaders = self.leaders
     let keyspaces = view.map.keyspaces.count

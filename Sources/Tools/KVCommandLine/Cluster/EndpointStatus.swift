@@ -1,12 +1,12 @@
 package import KVBase
 package import KVWire
 
-/// What the nodes at the endpoints said of themselves where none has a cluster map: the cluster is
-/// not formed yet, or can't be reached.
+/// The status reports of the nodes at the configured endpoints. Shown when no node returns a
+/// cluster map, because the cluster has not been bootstrapped or is unreachable.
 package struct EndpointStatus: Sendable {
   package struct Row: Sendable {
     package var address: String
-    /// `nil`: nobody answered, for this reason.
+    /// The node's report, or `nil` if the endpoint did not respond. `problem` then holds the error.
     package var report: NodeReport?
     package var problem: String
 
@@ -18,7 +18,7 @@ package struct EndpointStatus: Sendable {
 
     package var state: String { report == nil ? "down" : "starting" }
 
-    /// Why it is so.
+    /// Why the node is down or still starting.
     package var reason: String {
       guard let report else { return problem }
       return report.waitsFor.isEmpty ? "it has no map of the cluster" : report.waitsFor
@@ -29,7 +29,7 @@ package struct EndpointStatus: Sendable {
 
   package init(rows: [Row]) { self.rows = rows }
 
-  /// Somebody answered, so that there is something to show.
+  /// Whether at least one endpoint responded.
   package var hasAnswer: Bool { rows.contains { $0.report != nil } }
 
   package func text(width: Int = 80) -> String {

@@ -2,7 +2,7 @@ package import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Who leads which groups, and who is preferred to.
+/// The output of `kvctl leader`: the current and the preferred leader of each group.
 package struct LeaderListing: ClusterListing {
   private let nodes: [NodeID]
   private let groups: [(id: GroupID, leader: NodeID?, preferred: NodeID?)]

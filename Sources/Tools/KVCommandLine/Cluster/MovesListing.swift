@@ -3,7 +3,8 @@ package import KVCommand
 internal import KVMoves
 internal import KVWire
 
-/// The moves that are under way, how far each is, and what is left.
+/// The output of `kvctl moves`: the replica moves in progress, their progress, and the number of
+/// queued moves.
 package struct MovesListing: ClusterListing {
   private struct Row {
     var group: GroupID
@@ -11,7 +12,7 @@ package struct MovesListing: ClusterListing {
     var to: [NodeID]
     var stage: String
     var bytes: UInt64
-    /// 0 to 1.
+    /// The fraction copied so far, from 0 to 1.
     var share: Double
   }
 
@@ -27,7 +28,7 @@ package struct MovesListing: ClusterListing {
 
   private var map: ClusterMap { status.view.map }
 
-  /// The stage of a move, for a person.
+  /// Returns the display name of the move's stage, or `nil` if the replica set is not moving.
   package static func stage(of set: ReplicaSet) -> String? {
     switch set.move?.stage {
     case nil: nil
@@ -44,9 +45,10 @@ package struct MovesListing: ClusterListing {
       let group = GroupID(UInt32(at))
       let (bytes, to) = (status.bytes(of: group), set.incoming.map(\.node))
       let arrived = to.map { status.report(of: $0)?.replicas.bytes(of: group) ?? 0 }.min() ?? bytes
-      // Else it is what an earlier replica there has left.
+      // Before copying starts, and during an abort, any data on the target node is left over from
+      // an earlier replica.
       let isCopying = set.move?.stage != .announced && !set.isMovingBack
-      // Sizes are estimates: only the end of the move says that all has arrived.
+      // Sizes are estimates, so progress is capped at 99% until the move ends.
       return Row(
         group: group, from: set.voters.filter { !set.nextVoters.contains($0) }.map(\.node), to: to,
         stage: stage, bytes: bytes,
@@ -54,20 +56,20 @@ package struct MovesListing: ClusterListing {
     }
   }
 
-  /// Partitions whose moves have not begun.
+  /// The number of partitions whose moves have not started yet.
   private var queued: Int {
     plan.moves.count {
       map.replicaSet(of: $0.group).map { $0.move == nil || $0.isMovingBack } ?? false
     }
   }
 
-  /// The limits that are in force.
+  /// Describes the current limits on replica moves.
   package static func limits(_ map: ClusterMap) -> String {
     "Limits: \(Measure.counted(map.movesAtOnce, "partition")) at once, "
       + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s a node."
   }
 
-  /// What moves wait for that takes a person.
+  /// The conditions that block moves and need an operator.
   package var obstacles: [String] {
     (map.movePolicy.isPaused ? ["Paused: no move begins until 'kvctl moves resume'."] : [])
       + plan.waits(for: status.silent)

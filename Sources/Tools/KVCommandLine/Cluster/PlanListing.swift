@@ -3,9 +3,12 @@ package import KVCommand
 internal import KVMoves
 internal import KVWire
 
-/// What a change of members would move, how long that takes, and what it risks.
+/// The output of `kvctl plan`: the replicas that a membership change would move, the estimated
+/// duration, and the risks.
 package struct PlanListing: ClusterListing {
-  /// What a move takes beside its bytes: proposals in both groups, and the rounds of ap stages.
+  /// The estimated fixed cost of a move, apart from copying data. It covers the proposals in the
+  /// meta group and the partition's group. `stagedMoveMilliseconds` also covers the stages of an ap
+  /// move.
   private static let moveMilliseconds: UInt64 = 500
   private static let stagedMoveMilliseconds: UInt64 = 3000
 
@@ -13,14 +16,14 @@ package struct PlanListing: ClusterListing {
   private let map: ClusterMap
   private let forecast: MoveForecast
 
-  /// `map`: that of the status, with the change applied.
+  /// `map` is the cluster map of `status` with the proposed change applied.
   package init(_ status: ClusterStatus, after map: ClusterMap) {
     self.status = status
     self.map = map
     forecast = MoveForecast(map)
   }
 
-  // MARK: Figures
+  // MARK: Estimates
 
   var moves: [MoveForecast.Move] { forecast.moves }
 
@@ -39,15 +42,16 @@ package struct PlanListing: ClusterListing {
 
   var totalBytes: UInt64 { map.members.reduce(0) { $0 + bytes(gains($1.node)) } }
 
-  /// The mean over the nodes, since that of each one changes from moment to moment.
+  /// The transfer rate in bytes per second. It is averaged over the nodes because each node's rate
+  /// fluctuates.
   private var rate: UInt64 {
     let rates = status.rows.compactMap { $0.report?.replicas.bytesPerSecond }
     guard !rates.isEmpty else { return UInt64(map.transferBytesPerSecond) }
     return max(1, rates.reduce(0, +) / UInt64(rates.count))
   }
 
-  /// The largest receiver's bytes at the present rate, or the steps of the moves where those take
-  /// longer.
+  /// The estimated duration: the time for the busiest receiver to copy its data at the current
+  /// rate, or the total fixed cost of the moves if that is longer.
   var milliseconds: UInt64 {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
@@ -55,13 +59,14 @@ package struct PlanListing: ClusterListing {
       copying, batches * (map.hasHadQuorums ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
   }
 
-  /// A node that is expected counts as one that will come.
+  /// The members that did not respond. A node that was added but has not joined yet is assumed to
+  /// start, so it does not count as down.
   private var down: [NodeID] { status.silent.filter { map.member($0)?.isExpected == false } }
 
-  /// By group.
+  /// The redundancy of each group during the change, indexed by group ID.
   private var redundancy: [Redundancy] { forecast.redundancy(without: down) }
 
-  /// Why the change should not be made; `nil`: nothing speaks against it.
+  /// The reason why the change is unsafe, or `nil` if it is safe.
   package var objection: String? {
     if let lost = Self.lostMajorities(redundancy, down: down) { return lost }
     let before = MoveForecast(status.view.map)
@@ -74,8 +79,9 @@ package struct PlanListing: ClusterListing {
       + "\(before.copies), since no node is left to take them"
   }
 
-  /// Why a node should not be drained: stopping it, and those that are drained already, would cost
-  /// a majority.
+  /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. Draining is unsafe
+  /// if a group would lose its majority with `node`, the drained nodes and the unresponsive nodes
+  /// all stopped.
   package static func objection(toDraining node: NodeID, _ status: ClusterStatus) -> String? {
     let map = status.view.map
     let down = map.members.filter {
@@ -92,7 +98,7 @@ package struct PlanListing: ClusterListing {
       + "\(worst.voters) replicas live, \(worst.majority) needed"
   }
 
-  /// For each node that is down and that moves wait for: what can be done.
+  /// Returns advice for each of `nodes` that blocks a move by being down.
   package func waits(for nodes: [NodeID]) -> [String] {
     nodes.compactMap { node in
       let count = moves.count { $0.needs.contains(node) }
@@ -106,7 +112,8 @@ package struct PlanListing: ClusterListing {
     }
   }
 
-  /// The commands that give up an expected node. Where too few would be left, a leaver stays.
+  /// Returns the commands that cancel the join of `node`. If too few nodes would remain, the
+  /// commands first cancel the removal of a leaving node.
   private func doingWithout(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
     guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,
@@ -126,7 +133,7 @@ package struct PlanListing: ClusterListing {
     var warnings: [String] = []
     for member in map.members {
       let node = member.node
-      // 0: not measured yet.
+      // 0 means that the free space has not been measured yet.
       let free = status.report(of: node)?.replicas.freeBytes ?? 0
       let counts = [gains(node), losses(node)].flatMap {
         $0.isEmpty ? ["-", "-"] : ["\($0.count)", Measure.short(bytes: bytes($0))]

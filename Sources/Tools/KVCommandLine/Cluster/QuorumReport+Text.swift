@@ -3,12 +3,12 @@ internal import KVCommand
 package import KVWire
 
 extension QuorumReport {
-  /// There is nothing in it that a person would act on.
+  /// Whether the report contains nothing that needs an operator's attention.
   var isQuiet: Bool {
     stableLagMilliseconds < 10_000 && hints.isEmpty && alarms == 0 && quarantine.isEmpty
   }
 
-  /// What a node says of its ap replicas.
+  /// A one-line summary of the node's ap replicas.
   package var sentence: String {
     var parts = [
       stableLagMilliseconds == 0
@@ -51,11 +51,11 @@ extension QuorumReport.Hints {
   }
 }
 
-/// What nodes keep for others that were away.
+/// The output of `kvctl hints`: the hints that nodes store for unreachable replicas.
 package struct HintList: Sendable {
   package var hints: [(keeper: NodeID, hints: QuorumReport.Hints)] = []
 
-  /// Of those nodes that answered; by the node that is owed them.
+  /// Collects the hints from the nodes that responded, sorted by target node.
   package init(_ rows: [ClusterStatus.Row]) {
     for row in rows {
       for hint in row.report?.quorum.hints ?? [] { hints.append((row.node.node, hint)) }

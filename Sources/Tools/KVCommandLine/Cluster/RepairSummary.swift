@@ -1,7 +1,7 @@
 package import KVBase
 package import KVWire
 
-/// What the steps of a repair have found, together.
+/// The totals of all steps of a `kvctl repair` run.
 package struct RepairSummary: Sendable {
   private let isDryRun: Bool
   private var total = RepairStep()
@@ -11,7 +11,8 @@ package struct RepairSummary: Sendable {
 
   package var compared: Int { Int(clamping: total.compared) }
 
-  /// What was not compared comes first: to run the repair again also tells what is undecided.
+  /// The exit code. Unreachable nodes take precedence over undecided records, because rerunning the
+  /// repair reports those records again.
   package var ending: ExitCode {
     guard total.absent.isEmpty else { return .unavailable }
     return total.undecided == 0 ? .ok : .other
@@ -27,15 +28,15 @@ package struct RepairSummary: Sendable {
     total.absent.sort()
   }
 
-  /// The same records are compared again: what it has done to them counts, and what it has found is
-  /// found again.
+  /// Adds a step whose key range is about to be compared again. Only its repairs and traffic are
+  /// counted, because the repeated step reports the remaining differences again.
   package mutating func addBeforeRepetition(_ step: RepairStep) {
     total.differing += step.repaired
     total.repaired += step.repaired
     total.bytes += step.bytes
   }
 
-  /// A record that replicas held differently was written again.
+  /// Counts a record that `--restore` has rewritten.
   package mutating func restoredOne() { restored += 1 }
 
   package func text(seconds: Double) -> String {

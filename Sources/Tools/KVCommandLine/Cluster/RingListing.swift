@@ -2,9 +2,11 @@ package import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Who holds which partition: a row for each node along the ring, or a row for each partition.
+/// The output of `kvctl ring`: which nodes hold which partitions, as a diagram with one row per
+/// node or as a table with one row per partition.
 package struct RingListing: ClusterListing {
-  /// Partitions in one line of the picture, and between two of its marks.
+  /// The number of partitions per line of the diagram. `markDistance` is the number of partitions
+  /// between two labels on its scale.
   private static let lineLength = 64
   private static let markDistance = 8
 

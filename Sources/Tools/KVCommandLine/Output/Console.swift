@@ -1,16 +1,18 @@
 internal import Glibc
 
-/// Standard output for data, standard error for everything else.
+/// Terminal and process I/O for the tools. Data goes to standard output and everything else to
+/// standard error.
 package enum Console {
-  /// Writes data. A reader that has gone away ends the process quietly, as `head` expects.
+  /// Writes data to standard output. If the pipe is closed, the process exits quietly with status
+  /// 0, as tools such as `head` expect.
   package static func out(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
   package static func out(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
-  /// Writes a line for the person.
+  /// Writes a line to standard error.
   package static func say(_ line: String) { write(Array("\(line)\n".utf8), to: STDERR_FILENO) }
   static func show(_ text: String) { write(Array(text.utf8), to: STDERR_FILENO) }
 
-  /// Writes why a tool could not do what was asked. The tool's name stands before it, unless the
-  /// sentence begins with it.
+  /// Writes an error message to standard error. The message is prefixed with the tool's name unless
+  /// it already starts with that name.
   package static func complain(_ tool: String, _ problem: String) {
     let text = complaint(tool, problem)
     say(isErrorTerminal ? TextLayout.wrapped(text, width: 80).joined(separator: "\n") : text)
@@ -20,7 +22,7 @@ package enum Console {
     problem.hasPrefix("\(tool) ") ? problem : "\(tool): \(problem)"
   }
 
-  /// The time now, in UTC, as `strftime` writes it.
+  /// Returns the current time in UTC, formatted by `strftime`.
   package static func time(_ format: String) -> String {
     var now = Glibc.time(nil)
     var parts = unsafe tm()
@@ -30,7 +32,8 @@ package enum Console {
     return String(decoding: text.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 
-  /// Columns of text for a person; for a program a sentence is one line.
+  /// The width at which to wrap text: 80 columns on a terminal. Otherwise text is not wrapped, so
+  /// that scripts get each message on one line.
   package static var outputWidth: Int { isOutputTerminal ? 80 : .max }
   package static var isErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
   package static var isOutputTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
@@ -52,7 +55,7 @@ package enum Console {
     }
   }
 
-  /// The environment of the process.
+  /// The environment variables of the process.
   package static var environment: [String: String] {
     var found: [String: String] = [:]
     var entry = unsafe environ
@@ -66,13 +69,13 @@ package enum Console {
     return found
   }
 
-  /// Whether there is something at that path.
+  /// Whether a file of any type exists at `path`.
   package static func isFile(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
-  /// A longer file, of settings for example, is refused.
+  /// The maximum size of a file that `readText` accepts, such as a config file.
   private static let textFileBytes = 1 << 20
 
-  /// A whole small file as text, or a sentence.
+  /// Reads a small file as UTF-8 text. Throws if the file cannot be read or is too large.
   package static func readText(_ path: String) throws(UsageError) -> String {
     do {
       var lines = try LineReader(path: path)
@@ -83,10 +86,10 @@ package enum Console {
   }
 }
 
-/// A file that can't be read or written: one sentence.
+/// A failure to read or write a file.
 package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
   package var description: String
-  /// There is more than was to be read.
+  /// Whether the input exceeded a size limit.
   package private(set) var isTooLong = false
 
   init(_ what: String, _ path: String, _ number: Int32) {
@@ -107,12 +110,12 @@ package struct LineReader: ~Copyable {
   private var buffer: [UInt8] = []
   private var start = 0
   private var isAtEnd = false
-  /// Bytes read so far.
+  /// The number of bytes read so far.
   package private(set) var bytesRead = 0
-  /// Of the file; `nil` where that is not known.
+  /// The size of the file in bytes, or `nil` if the input is not a regular file.
   package let size: Int?
 
-  /// `-` is standard input.
+  /// Opens the file at `path`. The path `-` means standard input.
   package init(path: String) throws(FileError) {
     self.path = path == "-" ? "standard input" : path
     if path == "-" {
@@ -130,7 +133,8 @@ package struct LineReader: ~Copyable {
 
   deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
 
-  /// The next line without its end; `nil` after the last. A line above `limit` is an error.
+  /// Returns the next line without its line ending, or `nil` at the end of the input. Throws if
+  /// more than `limit` bytes are buffered without a line ending.
   package mutating func next(limit: Int) throws(FileError) -> [UInt8]? {
     var searched = start
     while true {

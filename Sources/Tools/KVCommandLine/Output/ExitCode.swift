@@ -1,22 +1,22 @@
 internal import Glibc
 package import KVClient
 
-/// How a tool ends. Scripts rely on the numbers.
+/// The exit codes of the tools. Scripts depend on the numeric values.
 package enum ExitCode: Int32, Sendable, CaseIterable {
   case ok = 0
   case other = 1
   case usage = 2
   case notFound = 3
-  /// A precondition failed, or there was a conflict.
+  /// A precondition failed or the request conflicts with the current state.
   case conflict = 4
-  /// No node or no quorum: nothing was done.
+  /// No node or no quorum was available. Nothing was changed.
   case unavailable = 5
-  /// The time was over, or it is not known what was done.
+  /// A timeout expired or the outcome is unknown.
   case unknown = 6
   case notAuthorised = 7
-  /// Of a saga: what it did is undone.
+  /// The saga was compensated.
   case compensated = 8
-  /// Of a saga: a person has to decide.
+  /// The saga needs an operator, or an operator has resolved it.
   case stuck = 9
 
   package init(_ error: KVError) {
@@ -36,10 +36,11 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
       }
   }
 
-  /// Ends the process.
+  /// Exits the process with this code.
   package func exit() -> Never { Glibc.exit(rawValue) }
 
-  /// Ends the process while other threads run: nothing of what they may still use is taken down.
+  /// Exits without running exit handlers, so that no state is torn down while other threads may
+  /// still use it.
   package func exitAtOnce() -> Never {
     fflush(nil)
     _exit(rawValue)

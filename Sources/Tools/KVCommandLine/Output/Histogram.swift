@@ -1,6 +1,7 @@
-/// Latencies in buckets whose width is 1/64 of their value: 1.6 % of error, constant memory.
+/// A latency histogram with log-linear buckets. A bucket is at most 1/64 as wide as its values, so
+/// the error is at most 1.6% and memory use is constant.
 package struct Histogram: Sendable {
-  /// Up to 63, one bucket a value; above, 64 a power of two.
+  /// Values up to 63 have a bucket each. Above that, each power of two (octave) has 64 buckets.
   private static let octaves = 58
   private var counts = [UInt64](repeating: 0, count: 64 * (octaves + 1))
   package private(set) var count: UInt64 = 0
@@ -20,7 +21,7 @@ package struct Histogram: Sendable {
     maximum = max(maximum, other.maximum)
   }
 
-  /// The value below or at which this share of all lies; 0 where there are none.
+  /// Returns the value at quantile `share` (0 to 1), or 0 if the histogram is empty.
   package func quantile(_ share: Double) -> UInt64 {
     guard count > 0 else { return 0 }
     let rank = UInt64((Double(count) * share).rounded(.up))

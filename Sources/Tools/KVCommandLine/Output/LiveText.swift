@@ -1,13 +1,15 @@
-/// Lines on standard error that are drawn again in place; nothing where that is no terminal.
+/// A block of text on standard error that is redrawn in place. Prints nothing if standard error is
+/// not a terminal.
 package struct LiveText: Sendable {
-  /// What has scrolled off a terminal of 24 lines can't be erased.
+  /// The maximum height. Lines that have scrolled off a 24-line terminal cannot be erased.
   private static let mostLines = 22
 
   private var shownLines = 0
 
   package init() {}
 
-  /// Each line of `text` ends with a newline. Of too many, the first and the last are shown.
+  /// Replaces the displayed text. Each line of `text` must end with a newline. If the text is too
+  /// tall, the middle lines are omitted.
   package mutating func show(_ text: String) {
     guard Console.isErrorTerminal else { return }
     var lines = Array(text.split(separator: "\n", omittingEmptySubsequences: false).dropLast())

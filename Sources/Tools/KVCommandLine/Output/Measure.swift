@@ -1,6 +1,6 @@
-/// Lengths of time and numbers of bytes, as people write and read them.
+/// Parses and formats durations, byte sizes and counts for the command line.
 package enum Measure {
-  /// `500ms`, `2s`, `1.5s`, `1m`, `1h`, `250us`, or `2` for 2 seconds.
+  /// Parses a duration such as `250us`, `500ms`, `1.5s`, `1m` or `1h`. A bare number means seconds.
   package static func duration(_ text: String) -> Duration? {
     let (number, unit) = split(text)
     guard let value = Double(number), value.isFinite, value >= 0 else { return nil }
@@ -17,7 +17,7 @@ package enum Measure {
     return .nanoseconds(Int64(nanoseconds))
   }
 
-  /// `4096`, `64KiB`, `1GB`.
+  /// Parses a size such as `4096`, `64KiB` or `1GB`.
   package static func bytes(_ text: String) -> Int? {
     let (number, unit) = split(text)
     guard let value = Int(number), value >= 0 else { return nil }
@@ -42,7 +42,7 @@ package enum Measure {
     return (String(number), String(text.dropFirst(number.count)))
   }
 
-  /// `512 B`, `3.4 MiB`.
+  /// Formats a size, such as `512 B` or `3.4 MiB`.
   package static func show(bytes: UInt64) -> String {
     let units = ["B", "KiB", "MiB", "GiB", "TiB"]
     var value = Double(bytes)
@@ -54,19 +54,19 @@ package enum Measure {
     return unit == 0 ? "\(bytes) B" : "\(decimal(value)) \(units[unit])"
   }
 
-  /// `512`, `3.4K`, `12M`: for columns.
+  /// Formats a size compactly for a table column, such as `512` or `3.4K`.
   package static func short(bytes: UInt64) -> String {
     let parts = show(bytes: bytes).split(separator: " ")
     guard parts.count == 2, parts[1] != "B" else { return "\(bytes)" }
     return "\(parts[0])\(parts[1].prefix(1))"
   }
 
-  /// `12s`, `3m20s`, `5h10m`, `3d4h`: for columns.
+  /// Formats a duration compactly for a table column, such as `12s`, `3m20s` or `3d4h`.
   package static func short(milliseconds: UInt64) -> String {
     String(show(milliseconds: milliseconds).filter { $0 != " " })
   }
 
-  /// `340 ms`, `12 s`, `3 m 20 s`, `5 h 10 m`, `3 d 4 h`.
+  /// Formats a duration, such as `340 ms`, `12 s`, `3 m 20 s`, `5 h 10 m` or `3 d 4 h`.
   package static func show(milliseconds: UInt64) -> String {
     let seconds = milliseconds / 1000
     switch seconds {
@@ -78,22 +78,22 @@ package enum Measure {
     }
   }
 
-  /// With one digit after the point, without where there are three before it.
+  /// Formats a number with one decimal place, or with none if it rounds to 100 or more.
   package static func decimal(_ value: Double) -> String {
     if value >= 99.95 { return "\(Int(value.rounded()))" }
     let tenths = Int((value * 10).rounded())
     return "\(tenths / 10).\(tenths % 10)"
   }
 
-  /// `1 record`, `1,234 records`.
+  /// Formats a record count, such as `1 record` or `1,234 records`.
   package static func records(_ count: Int) -> String { counted(count, "record") }
 
-  /// `1 node`, `3 nodes`.
+  /// Formats a count with a singular or plural noun, such as `1 node` or `3 nodes`.
   package static func counted(_ count: Int, _ noun: String) -> String {
     "\(grouped(count)) \(noun)\(count == 1 ? "" : "s")"
   }
 
-  /// `1,234,567`.
+  /// Formats an integer with thousands separators, such as `1,234,567`.
   package static func grouped(_ number: some BinaryInteger) -> String {
     var digits = Array(String(number.magnitude))
     var at = digits.count - 3

@@ -1,4 +1,5 @@
-/// How far a long command is, on standard error: a bar on a terminal, else nothing until the end.
+/// A progress bar for a long-running command. It is drawn on standard error, and only if that is a
+/// terminal.
 package struct Progress: Sendable {
   private let name: String
   private let isTerminal: Bool
@@ -23,10 +24,10 @@ package struct Progress: Sendable {
     return Double(seconds) + Double(attoseconds) / 1e18
   }
 
-  /// Less time after an update, the next one is left out.
+  /// The minimum time between two redraws.
   private static let interval = Duration.milliseconds(100)
 
-  /// `share`: 0 to 1, where it is known.
+  /// Redraws the bar. `share` is the completed fraction from 0 to 1, or `nil` if unknown.
   package mutating func update(count: Int, share: Double?) {
     guard isTerminal else { return }
     let now = clock.now
@@ -36,13 +37,13 @@ package struct Progress: Sendable {
     Console.show("\r" + Self.bar(name, count: count, share: share, seconds: seconds) + "\u{1B}[K")
   }
 
-  /// Takes the bar away.
+  /// Erases the bar.
   package mutating func clear() {
     if hasShown { Console.show("\r\u{1B}[K") }
     hasShown = false
   }
 
-  /// `import  [#####     ]  48 %  120,000 records, 23,104/s`
+  /// Formats a progress line, such as `import  [#####     ]  48 %  120,000 records, 23,104/s`.
   static func bar(_ name: String, count: Int, share: Double?, seconds: Double) -> String {
     let rate = seconds > 0 ? Int(Double(count) / seconds) : 0
     let figures = "\(Measure.records(count)), \(Measure.grouped(rate))/s"
@@ -50,7 +51,7 @@ package struct Progress: Sendable {
     return "\(name)  \(bar(share))  \(figures)"
   }
 
-  /// `[#####     ]  48 %`
+  /// Formats a bar with its percentage, such as `[#####     ]  48 %`.
   static func bar(_ share: Double) -> String {
     let bounded = min(1, max(0, share))
     let filled = Int(bounded * 20)

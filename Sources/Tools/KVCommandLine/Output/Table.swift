@@ -1,9 +1,10 @@
-/// Rows in aligned columns of at most 80 columns in all, without trailing spaces.
+/// A text table with aligned columns and no trailing spaces. Elastic columns are truncated to fit
+/// the table into `width`, which defaults to 80 characters.
 package struct Table: Sendable {
   package struct Column: Sendable {
     var title: String
     var isRight: Bool
-    /// It is cut where the table is too wide; the others never are.
+    /// Whether the column may be truncated if the table is too wide.
     var isElastic: Bool
 
     package static func left(_ title: String) -> Column {
@@ -39,7 +40,7 @@ package struct Table: Sendable {
     return lines.joined(separator: "\n") + "\n"
   }
 
-  /// Takes what is too much from the widest elastic columns first, down to 8 columns each.
+  /// Narrows the widest elastic columns until the table fits, but not below 8 characters each.
   private func shrink(_ widths: inout [Int]) {
     var excess = widths.reduce(0, +) + 2 * (columns.count - 1) - width
     while excess > 0 {

@@ -1,6 +1,6 @@
-/// Bytes as text: hexadecimal and base64.
+/// Hexadecimal and base64 encoding and decoding.
 package enum Encodings {
-  /// Two lower-case digits a byte.
+  /// Encodes each byte as two lowercase hexadecimal digits.
   package static func hexadecimal(_ bytes: [UInt8]) -> String {
     let digits = Array("0123456789abcdef".utf8)
     var out: [UInt8] = []
@@ -12,12 +12,12 @@ package enum Encodings {
     return String(decoding: out, as: UTF8.self)
   }
 
-  /// 16 digits, zeros in front.
+  /// Formats `number` as 16 hexadecimal digits with leading zeros.
   package static func hexadecimal(_ number: UInt64) -> String {
     hexadecimal((0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) })
   }
 
-  /// The bytes of pairs of digits; `nil` where it is none.
+  /// Decodes pairs of hexadecimal digits. Returns `nil` if `text` is malformed.
   package static func bytes(hexadecimal text: String) -> [UInt8]? {
     let digits = Array(text.utf8)
     guard digits.count % 2 == 0 else { return nil }
@@ -41,7 +41,7 @@ package enum Encodings {
   private static let alphabet = Array(
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 
-  /// RFC 4648, with padding.
+  /// Encodes `bytes` as base64 with padding (RFC 4648).
   package static func base64(_ bytes: [UInt8]) -> String {
     var out: [UInt8] = []
     out.reserveCapacity((bytes.count + 2) / 3 * 4)
@@ -57,7 +57,7 @@ package enum Encodings {
     return String(decoding: out, as: UTF8.self)
   }
 
-  /// RFC 4648; `nil` where it is none, or not written as `base64` would.
+  /// Decodes padded base64 (RFC 4648). Returns `nil` if `text` is malformed or lacks its padding.
   package static func bytes(base64 text: String) -> [UInt8]? {
     let symbols = Array(text.utf8)
     guard symbols.count % 4 == 0 else { return nil }

@@ -1,21 +1,20 @@
 internal import Glibc
 
-/// Writes a file or standard output, in large pieces.
+/// A buffered writer for a file or standard output that replaces files atomically.
 ///
-/// A file appears whole or not at all: the pieces go to a temporary file in the same folder, which
-/// `commit` syncs and renames to the path. Where it is not called, what stood at the path stays as
-/// it was, and the temporary file is removed. Only a path that is no regular file, such as a pipe,
-/// is written in place.
+/// Output goes to a temporary file in the same directory, which `commit` syncs and renames to the
+/// target path. If `commit` is not called, the temporary file is removed and an existing file stays
+/// unchanged. A path that is not a regular file, such as a pipe, is written directly.
 package struct FileWriter: ~Copyable {
   private let descriptor: Int32
-  /// For messages.
+  /// The name of the output in error messages.
   private let name: String
   private var buffer: [UInt8] = []
-  /// What is to be renamed, and to which path; `nil` once it is, and where the path is written in
-  /// place.
+  /// The temporary file and its target path. `nil` after the rename, or if the output is written
+  /// directly.
   private var replacement: (temporary: String, path: String)?
 
-  /// `-` is standard output.
+  /// Opens `path` for writing. The path `-` means standard output.
   package init(path: String) throws(FileError) {
     name = path == "-" ? "standard output" : path
     guard path != "-" else {
@@ -25,7 +24,7 @@ package struct FileWriter: ~Copyable {
     var information = stat()
     let isThere = unsafe stat(path, &information) == 0
     let isFile = information.st_mode & S_IFMT == S_IFREG
-    // The permissions of a file stay what they were.
+    // Preserve the permissions of an existing file.
     let mode = isThere && isFile ? information.st_mode & 0o777 : 0o644
     guard !isThere || isFile else {
       let opened = unsafe open(path, O_WRONLY | O_CLOEXEC)
@@ -33,7 +32,7 @@ package struct FileWriter: ~Copyable {
       descriptor = opened
       return
     }
-    // Through a symbolic link the file is replaced, and not the link.
+    // If the path is a symbolic link, replace the file it points to and keep the link.
     let target = isThere ? Self.resolved(path) : path
     let temporary = "\(target).\(getpid()).part"
     let opened = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
@@ -54,7 +53,7 @@ package struct FileWriter: ~Copyable {
     if let replacement { unsafe unlink(replacement.temporary) }
   }
 
-  /// Bytes that are gathered before they are written.
+  /// The buffer size at which the output is flushed.
   private static let bufferBytes = 64 << 10
 
   package mutating func write(line: [UInt8]) throws(FileError) {
@@ -63,7 +62,7 @@ package struct FileWriter: ~Copyable {
     if buffer.count >= Self.bufferBytes { try flush() }
   }
 
-  /// Ends the file: from now on it stands at the path.
+  /// Flushes the output, then syncs the temporary file and renames it to the target path.
   package mutating func commit() throws(FileError) {
     try flush()
     guard let (temporary, path) = replacement else { return }

@@ -1,11 +1,11 @@
-/// What became of the lines of an import: it says of each failure what was wrong, in the order of
-/// the lines, and keeps the failed lines.
+/// Tracks the lines of an import that fail. It reports failures in line order and keeps the failed
+/// lines so that they can be imported again.
 ///
-/// `begin` is called with each line in its order, and `end` once for each of these, in any order.
+/// Call `begin` for each line in order, and then `end` once per line in any order.
 package struct ImportFailures: Sendable {
   package struct Problem: Hashable, Sendable {
     package var text: String
-    /// It fails however often it is tried: the line must be corrected.
+    /// Whether the failure is permanent, so that the line must be corrected before a retry.
     package var isFinal: Bool
 
     package init(_ text: String, isFinal: Bool) {
@@ -14,17 +14,18 @@ package struct ImportFailures: Sendable {
     }
   }
 
-  /// A line that has begun and is not told of yet, since one before it has not ended.
+  /// A line that has started but has not been reported, because it or an earlier line is still in
+  /// progress.
   private struct Entry {
     var number: Int
     var end: (line: [UInt8]?, problem: Problem?)?
   }
 
   private var entries: [Entry] = []
-  /// The entries before this one are told of.
+  /// The index of the first entry that has not been reported.
   private var first = 0
   package private(set) var count = 0
-  /// Those of `count` that must be corrected.
+  /// The number of permanent failures, which are included in `count`.
   private var finals = 0
   /// The failed lines, to be written to a file.
   package private(set) var lines: [[UInt8]] = []
@@ -36,7 +37,8 @@ package struct ImportFailures: Sendable {
 
   package mutating func begin(_ number: Int) { entries.append(Entry(number: number)) }
 
-  /// What is to be said now. `problem`: `nil` where the line is in.
+  /// Records the result of a line and returns the messages that can now be printed in order.
+  /// `problem` is `nil` if the line did not fail.
   package mutating func end(
     _ number: Int, _ line: [UInt8]?, _ problem: Problem?
   ) -> [String] {
@@ -57,7 +59,7 @@ package struct ImportFailures: Sendable {
     return said
   }
 
-  /// Of the first entry that is not before `number`; they stand in their order.
+  /// Returns the index of the first entry whose line number is at least `number`, by binary search.
   private func position(of number: Int) -> Int {
     var low = first
     var high = entries.count
@@ -78,8 +80,8 @@ package struct ImportFailures: Sendable {
     return count == Self.shown + 1 ? ["further failures are not shown"] : []
   }
 
-  /// The end of the import's last sentence. `path`: where the lines were kept; `command`: what
-  /// imports them again.
+  /// Returns the part of the import summary that covers failures. `path` is the file with the
+  /// failed lines, and `command` is the command line that imports that file.
   package func summary(path: String?, command: String) -> String {
     guard count > 0 else { return "" }
     let failed = ", \(Measure.grouped(count)) failed"
@@ -94,8 +96,8 @@ package struct ImportFailures: Sendable {
     }
   }
 
-  /// The first of `path`, `path-2`, `path-3` … that is not there, so that what an earlier import
-  /// left is never replaced.
+  /// Returns the first of `path`, `path-2`, `path-3` and so on that does not exist, so that the
+  /// failures of an earlier import are never overwritten.
   package static func free(_ path: String, exists: (String) -> Bool) -> String {
     var number = 1
     var name = path

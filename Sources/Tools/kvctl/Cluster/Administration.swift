@@ -5,7 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// What the commands share that look at the cluster or change its map.
+/// Helpers shared by the commands that inspect the cluster or change the cluster map.
 struct Administration {
   static let nodeArgument = Positional("ID", "the node's id")
   static let zoneFlag = Flag("zone", value: "NAME", isSetting: false, "the node's zone")
@@ -13,7 +13,8 @@ struct Administration {
     "lost", isSetting: false, "its disk is lost for good: moves do not wait for the node")
 
   private static let pollInterval = Duration.milliseconds(250)
-  /// A node that is down refuses connections sooner than this.
+  /// A status query that takes longer than this has probably hit a stalled node, because a stopped
+  /// node refuses connections sooner.
   private static let hangTime = Duration.milliseconds(900)
   private static let longestStall = Duration.seconds(5)
 
@@ -21,7 +22,7 @@ struct Administration {
 
   init(_ context: Context) { self.context = context }
 
-  /// The node that a positional argument names.
+  /// Parses the positional argument at `index` as a node ID, such as `3` or `n3`.
   func node(at index: Int = 0) throws(UsageError) -> NodeID {
     let text = context.positional(index) ?? ""
     guard let id = UInt32(text.hasPrefix("n") ? String(text.dropFirst()) : text), id > 0 else {
@@ -30,7 +31,7 @@ struct Administration {
     return NodeID(id)
   }
 
-  /// A node that is to join, in the zone of `zoneFlag`.
+  /// Returns the member record for a joining node, with the zone from `--zone`.
   func newMember(_ node: NodeID, address: String) throws(UsageError) -> MemberRecord {
     let zone = context.settings.text("zone") ?? ""
     guard max(zone.utf8.count, address.utf8.count) <= Limits.addressBytes else {
@@ -39,8 +40,10 @@ struct Administration {
     return MemberRecord(node: node, incarnation: 0, address: address, zone: zone)
   }
 
-  /// The map, and what every member says of itself. The node that is asked for the map may lag
-  /// behind a change that was just made: it is asked again where another one has seen a later map.
+  /// Fetches the cluster map and every member's status report.
+  ///
+  /// The node that returns the map may not have applied a recent change yet. If a member reports a
+  /// later epoch, the map is fetched again until it has caught up.
   func status() async throws -> ClusterStatus {
     var view = try await context.client.map(try context.options())
     let options = try ClusterCommands.asking(context)
@@ -62,8 +65,8 @@ struct Administration {
       view: view, rows: await ClusterCommands.rows(view, context.client, options))
   }
 
-  /// The status for a decision that rests on who is up: a node that stalls for a moment must not
-  /// pass for a dead one.
+  /// Returns the status for a decision that depends on which nodes are up. If a node seems to be
+  /// stalled, polls for up to `longestStall` so that it is not mistaken for a dead node.
   func confirmedStatus() async throws -> ClusterStatus {
     let began = ContinuousClock.now
     var latest = try await status()
@@ -76,7 +79,8 @@ struct Administration {
     return latest
   }
 
-  /// Looks at the cluster until it is as `isDone` wants it. False where the time is up first.
+  /// Polls the cluster status until `isDone` returns `true`. Returns `false` if `time` elapses
+  /// first.
   func wait(_ time: Duration, until isDone: (ClusterStatus) -> Bool) async throws -> Bool {
     let end = ContinuousClock.now + time
     while !isDone(try await status()) {
@@ -86,7 +90,8 @@ struct Administration {
     return true
   }
 
-  /// What these commands would move. Throws where the meta group would refuse one.
+  /// Applies `commands` to a copy of the cluster map and returns the replica moves that would
+  /// result. Throws if the meta group would refuse a command.
   static func plan(_ commands: [MetaCommand], _ status: ClusterStatus) throws(KVError)
     -> PlanListing
   {
@@ -101,7 +106,7 @@ struct Administration {
     .replaceMember(node, incarnation: status.view.map.member(node)?.incarnation ?? 0)
   }
 
-  /// What removes a node, by `lostFlag`.
+  /// Returns the commands that remove `node`. With `--lost`, they first declare its disk lost.
   func removing(_ node: NodeID, _ status: ClusterStatus) -> [MetaCommand] {
     (context.settings.isOn("lost") ? [Self.givingUpDisk(of: node, status)] : []) + [
       .removeMember(node)
@@ -127,7 +132,7 @@ struct Administration {
     return .ok
   }
 
-  /// Says that a change was made, and what follows from it.
+  /// Prints the confirmation of a change and returns the success exit code.
   func done(_ sentences: String...) -> ExitCode {
     Console.out(
       context.form == .json

@@ -5,15 +5,15 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `status`, `health`, `version`.
+/// The `kvctl` commands `status`, `health` and `version`, and the list of all cluster commands.
 enum ClusterCommands {
   static let all: [Subcommand] =
     [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all + [
       WhereCommand.command, health, version,
     ]
 
-  /// A node that is asked for itself gets no more than this, so that one that hangs does not hold
-  /// up the rest for the whole time-out.
+  /// The maximum timeout of a status request to one node, so that a hung node does not delay the
+  /// output for the full `--timeout`.
   private static let askTimeout = TimeAmount.milliseconds(1500)
 
   static func asking(_ context: Context) throws(UsageError) -> CallOptions {
@@ -50,7 +50,7 @@ enum ClusterCommands {
       ClusterStatus(view: view, rows: await rows(view, client, options)))
   }
 
-  /// What every node of the map says of itself.
+  /// Requests the status report of every member concurrently. The rows are sorted by node ID.
   static func rows(
     _ view: ClusterView, _ client: Client, _ options: CallOptions
   ) async -> [ClusterStatus.Row] {
@@ -71,7 +71,8 @@ enum ClusterCommands {
     }
   }
 
-  /// No node has a map: what each endpoint says by itself.
+  /// Prints the status of each endpoint, for use when no node returns a cluster map. Throws `error`
+  /// if no endpoint responds.
   private static func showEndpoints(
     _ context: Context, _ options: CallOptions, _ error: KVError
   ) async throws -> ExitCode {
@@ -200,7 +201,8 @@ enum ClusterCommands {
     return found
   }
 
-  /// What the nodes that answer know of the others.
+  /// Returns the status reports of `nodes`, skipping those in `silent`. The reports show whether a
+  /// silent node was refused by its peers.
   private static func reports(
     of nodes: [NodeID], but silent: [NodeID], _ context: Context
   ) async -> [NodeReport] {

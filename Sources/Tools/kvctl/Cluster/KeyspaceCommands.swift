@@ -5,7 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `keyspace create`, `keyspace ls`, `keyspace drop`.
+/// The `kvctl` commands `keyspace create`, `keyspace ls` and `keyspace drop`.
 enum KeyspaceCommands {
   static let all: [Subcommand] = [create, list, drop]
 
@@ -112,7 +112,7 @@ enum KeyspaceCommands {
       ] + members(keyspace).map { .init($0.0, .text($0.1)) })
   }
 
-  /// What an ap keyspace was created with, by the names of the flags.
+  /// Returns the settings of an ap keyspace as pairs of flag name and value.
   private static func members(_ keyspace: KeyspaceDescriptor) -> [(String, String)] {
     guard keyspace.mode == .ap else { return [] }
     return [

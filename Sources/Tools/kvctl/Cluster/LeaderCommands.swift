@@ -5,7 +5,7 @@ internal import KVCommandLine
 internal import KVMoves
 internal import KVWire
 
-/// `leader`: which nodes lead the Raft groups.
+/// The `kvctl leader` commands, which list and move Raft leaders.
 enum LeaderCommands {
   static let all: [Subcommand] = [list, move, balance]
 
@@ -72,7 +72,8 @@ enum LeaderCommands {
         + " follows in seconds.")
   }
 
-  /// The map was changed, and the groups have not followed in time.
+  /// Reports that the cluster map was changed but leadership did not transfer in time, and returns
+  /// the exit code for a timeout.
   static func notYet(_ state: String) -> ExitCode {
     Console.complain("kvctl", "\(state): 'kvctl leader' shows who leads")
     return .unknown

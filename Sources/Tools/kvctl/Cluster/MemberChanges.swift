@@ -6,7 +6,7 @@ internal import KVCommandLine
 internal import KVMoves
 internal import KVWire
 
-/// `members add`, `remove`, `replace`, `drain` and `undrain`.
+/// The `kvctl members` subcommands `add`, `remove`, `replace`, `drain` and `undrain`.
 enum MemberChanges {
   static let all: [Subcommand] = [add, remove, replace, drain, undrain]
 
@@ -132,8 +132,9 @@ enum MemberChanges {
     return cluster.done("Node \(node.rawValue) is active: it holds and leads its share.")
   }
 
-  /// Throws where the map can't be changed at all. With `--force` it is tried all the same: nodes
-  /// that are out of this client's reach may be up.
+  /// Returns the cluster status, or throws if the meta group has no majority and the cluster map
+  /// therefore cannot change. `--force` skips the check, because nodes that this client cannot
+  /// reach may still be up.
   private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
     let status = try await cluster.confirmedStatus()
     guard !cluster.context.settings.isOn("force"), !status.silent.isEmpty,
@@ -158,7 +159,7 @@ enum MemberChanges {
       .rejected, .conditionFailed, "\(objection). Nothing was changed; --force overrides this")
   }
 
-  /// The address of another node that answers.
+  /// Returns the address of a responding node other than `node`, for use with `--join`.
   private static func contact(for node: NodeID, _ status: ClusterStatus) -> String {
     status.rows.first { $0.node.node != node && $0.report != nil }?.node.address ?? "HOST:PORT"
   }

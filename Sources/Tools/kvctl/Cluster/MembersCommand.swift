@@ -4,7 +4,8 @@ internal import KVCommandLine
 internal import KVMoves
 internal import KVWire
 
-/// `members`: who belongs to the cluster, and how the other nodes find each one.
+/// The `kvctl members` command, which lists the members and their liveness as seen by the other
+/// nodes.
 enum MembersCommand {
   static let all: [Subcommand] = [members] + MemberChanges.all
 
@@ -42,7 +43,7 @@ enum MembersCommand {
     ])
     for member in members { table.add(member.cells) }
     var lines: [String] = []
-    // The first that answers, and for itself the next one.
+    // The observer is the first node that responded. That node's own row comes from the next one.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
       let itself = first == second ? "" : ", and \(second) finds \(first)"
@@ -66,7 +67,7 @@ enum MembersCommand {
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))
   }
 
-  /// A member, as the first other node that answers finds it.
+  /// A member's row, with its liveness as seen by the first other node that responded.
   private struct Row {
     var node: MemberRecord
     var own: NodeReport?

@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `moves` and `ring`: where replicas are, and those on their way.
+/// The `kvctl moves` and `kvctl ring` commands, which show and control replica moves and placement.
 enum MoveCommands {
   static let all: [Subcommand] = [list, pause, resume, abort, limit, ring]
 

@@ -3,7 +3,8 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `plan`: what a change of members would move, before anything is done.
+/// The `kvctl plan` commands, which preview the replica moves of a membership change without making
+/// it.
 enum PlanCommands {
   static let all: [Subcommand] = [join, removal, replace, rebalance]
 
@@ -12,7 +13,7 @@ enum PlanCommands {
     flags: [Administration.zoneFlag]
   ) { cluster, status in
     let node = try cluster.node()
-    // One that was added and has not come is planned for as it is.
+    // If the node was already added but has not joined yet, keep its registered address.
     let address = status.view.map.member(node)?.address ?? ""
     return [.addMember(try cluster.newMember(node, address: address))]
   }

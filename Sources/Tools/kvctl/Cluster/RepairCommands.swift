@@ -6,7 +6,8 @@ internal import KVCommandLine
 internal import KVQuorum
 internal import KVWire
 
-/// `hints`, `repair`: how replicas of ap keyspaces become equal again.
+/// The `kvctl hints` and `kvctl repair` commands, which show and drive the convergence of ap
+/// replicas.
 enum RepairCommands {
   static let all: [Subcommand] = [hints, repair]
 
@@ -90,7 +91,8 @@ enum RepairCommands {
           repeat {
             progress.update(count: summary.compared, share: done)
             var step = try await self.step(keyspace, partition, after, &progress)
-            // There may be more than one answer lists.
+            // A response lists a limited number of undecided records, so repeat the step until none
+            // is left to restore.
             while restores, step.records.contains(where: { !$0.held.found.values.isEmpty }) {
               summary.addBeforeRepetition(step)
               for record in step.records where !record.held.found.values.isEmpty {
@@ -128,13 +130,14 @@ enum RepairCommands {
       return step
     }
 
-    /// Writes what is held as of now, so that all replicas take it.
+    /// Rewrites the record's surviving values as new writes, so that all replicas accept them.
     private func restore(
       _ record: UndecidedRecord, _ keyspace: String, clock: HybridTime
     ) async throws {
       var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(context.timeout))
       options.consistency = .all
-      // The first value supersedes all that is held, and the others stand beside it again.
+      // The first put supersedes all existing values. The remaining puts have no context, so they
+      // become its siblings again.
       options.context = record.held.found.context.isEmpty ? nil : record.held.found.context
       for value in record.held.found.values {
         options.timeToLive = Expiry(value)?.timeToLive(at: clock.milliseconds)

@@ -6,7 +6,8 @@ internal import KVCommandLine
 internal import KVPlacement
 internal import KVWire
 
-/// `where`: the partition of a key, and who serves it in each plane.
+/// The `kvctl where` command, which shows a key's partition and the nodes that serve it in cp and
+/// ap keyspaces.
 enum WhereCommand {
   static let command = Kvctl.command(
     "where", "show where a key lives",
@@ -20,7 +21,7 @@ enum WhereCommand {
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     if key.isEmpty { throw UsageError("the key is empty: a key has 1 to 4,096 bytes") }
     let name = try context.options().keyspace
-    // A node knows the leaders of its own groups only, so all are asked.
+    // Query all nodes, because each node knows only the leaders of its own groups.
     let status = try await Administration(context).status()
     let map = status.view.map
     guard let keyspace = map.keyspace(named: name) else {

@@ -1,14 +1,14 @@
 internal import KVBase
 internal import KVQuorum
 
-/// When a value of an ap keyspace is gone by itself.
+/// The time at which a value in an ap keyspace expires.
 struct Expiry: Hashable, Sendable {
-  /// Since 1970.
+  /// Milliseconds since 1970.
   let milliseconds: UInt64
 
   init(milliseconds: UInt64) { self.milliseconds = milliseconds }
 
-  /// `nil`: the value stays until it is superseded.
+  /// Returns `nil` if the value has no time to live.
   init?(_ value: VersionedValue) {
     guard value.expiry > .zero else { return nil }
     self.init(milliseconds: value.expiry.milliseconds)
@@ -16,12 +16,12 @@ struct Expiry: Hashable, Sendable {
 
   func isOver(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
 
-  /// For a write of the value anew: at least a millisecond.
+  /// Returns the remaining time to live for rewriting the value. The result is at least 1 ms.
   func timeToLive(at wallMilliseconds: UInt64) -> TimeAmount {
     let left = isOver(at: wallMilliseconds) ? 1 : milliseconds - wallMilliseconds
     return .milliseconds(min(left, Self.longest))
   }
 
-  /// What a `TimeAmount` can hold: 584 years.
+  /// The longest duration that a `TimeAmount` can hold, in milliseconds (584 years).
   private static let longest = UInt64.max / 1_000_000
 }

@@ -5,7 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `get`.
+/// The `kvctl get` command.
 enum ReadCommands {
   static let all: [Subcommand] = [get]
 
@@ -91,7 +91,7 @@ enum ReadCommands {
     return .ok
   }
 
-  /// The values of one key that no write has superseded.
+  /// Prints the siblings of one key: the values that no write has superseded.
   private static func showSiblings(
     _ records: [ShownRecord], _ more: [JSON.Member], _ context: Context
   ) -> ExitCode {

@@ -5,7 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// `put`, `del`, `cas`, `incr`, `append`.
+/// The `kvctl` write commands `put`, `del`, `cas`, `incr` and `append`.
 enum RecordCommands {
   static let all: [Subcommand] = [put, delete, compareAndSet, increment, append]
 
@@ -180,7 +180,7 @@ enum RecordCommands {
     return try await write(.mutate(key: key, .append(suffix: suffix)), key, context)
   }
 
-  /// The second argument, or standard input up to its end.
+  /// Returns the VALUE argument, or all of standard input if the argument is omitted.
   private static func value(_ context: Context) throws -> Bytes {
     if let typed = context.positional(1) { return try context.bytes(typed, "the value") }
     if Console.isInputTerminal { Console.say("type the value; Ctrl-D ends it") }
@@ -188,14 +188,15 @@ enum RecordCommands {
     do throws(FileError) {
       return Bytes(try input.readAll(limit: Limits.valueBytes))
     } catch {
-      // As where a node refuses it.
+      // Report a usage error, so that the exit code is the same as when a node rejects an oversized
+      // value.
       guard error.isTooLong else { throw error }
       let limit = Measure.grouped(Limits.valueBytes)
       throw UsageError("standard input is longer than \(limit) bytes, the limit of a value")
     }
   }
 
-  /// What the write supersedes in an ap keyspace.
+  /// Decodes `--context`, which identifies the values that a write to an ap keyspace supersedes.
   private static func versionContext(_ context: Context) throws(UsageError) -> Bytes? {
     guard let token = context.settings.text("context") else { return nil }
     guard let bytes = Encodings.bytes(base64: token), !bytes.isEmpty else {
@@ -259,7 +260,7 @@ enum RecordCommands {
     return .ok
   }
 
-  /// In an ap keyspace.
+  /// Prints the result of a write to an ap keyspace and records it in the session file.
   private static func stored(
     _ receipt: QuorumReceipt, _ key: Bytes, _ options: CallOptions, _ context: Context
   ) throws -> ExitCode {

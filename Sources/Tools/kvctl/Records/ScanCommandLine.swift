@@ -3,7 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
 
-/// `scan`.
+/// The `kvctl scan` command.
 enum ScanCommandLine {
   static let scan = Kvctl.command(
     "scan", "print records in the order of their keys",
@@ -58,7 +58,8 @@ enum ScanCommandLine {
     return .ok
   }
 
-  /// A table is laid out as a whole, so it is held as a whole.
+  /// The number of rows at which table output stops. A table is held in memory because its column
+  /// widths depend on all rows.
   private static let tableLimit = 100_000
 
   private static func query(_ context: Context) throws(UsageError) -> ScanQuery {

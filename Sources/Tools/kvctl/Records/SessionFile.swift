@@ -2,11 +2,11 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommandLine
 
-/// The token of a session, kept in a file from one run to the next.
+/// A file that stores a session token between runs of `kvctl`.
 struct SessionFile: Sendable {
   let path: String
 
-  /// What the session has seen: nothing where there is no file yet.
+  /// Reads the session token. Returns an empty session if the file does not exist.
   func read() throws(UsageError) -> SessionMemory {
     guard Console.isFile(path) else { return SessionMemory() }
     let text = try Console.readText(path).filter { !$0.isWhitespace }

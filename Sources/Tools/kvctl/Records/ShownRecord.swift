@@ -5,13 +5,13 @@ internal import KVCommandLine
 internal import KVQuorum
 internal import KVWire
 
-/// A key and one value of it, as the commands print them: each sibling is one of these.
+/// A key and one of its values, prepared for printing. Each sibling is a separate `ShownRecord`.
 struct ShownRecord: Sendable {
   var key: Bytes
   var value: Bytes
-  /// A number in cp keyspaces; text in ap ones.
+  /// The version: a JSON number in a cp keyspace and a JSON string in an ap keyspace.
   var version: JSON
-  /// `nil`: it stays until it is deleted.
+  /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
 
   init(_ key: Bytes, _ record: KVCommand.Record) {
@@ -31,7 +31,8 @@ struct ShownRecord: Sendable {
     found.values.map { ShownRecord(key, $0) }
   }
 
-  /// The records of a page, and where the next one begins; `nil` where the outcome is none.
+  /// Returns the records of a scan page and the token of the next page, or `nil` if `outcome` is
+  /// not a page.
   static func page(_ outcome: Outcome) -> (records: [ShownRecord], next: Bytes?)? {
     switch outcome {
     case .page(let page): (page.records.map { ShownRecord($0.key, $0.record) }, page.next)
@@ -40,7 +41,7 @@ struct ShownRecord: Sendable {
     }
   }
 
-  /// Among others of its key: version and value.
+  /// Formats the record as a line in a list of siblings: the version, a tab and the value.
   func sibling(_ context: Context) -> [UInt8] {
     Array("\(versionText)\t".utf8) + context.shown(value) + [10]
   }

@@ -7,7 +7,8 @@ internal import KVLoop
 internal import KVQuorum
 internal import KVWire
 
-/// `siblings`, `resolve`: what ap keyspaces keep of concurrent writes.
+/// The `kvctl siblings` and `kvctl resolve` commands, which list and resolve concurrent values in
+/// ap keyspaces.
 enum SiblingCommands {
   static let all: [Subcommand] = [siblings, resolve]
 
@@ -75,7 +76,7 @@ enum SiblingCommands {
       .mutate(key: key, .put(value: value)), key, options, context)
   }
 
-  /// All values of the key, of which there is at least one.
+  /// Reads all values of the key. Throws `notFound` if the key has none.
   private static func readValues(
     _ key: Bytes, _ options: CallOptions, _ context: Context
   ) async throws -> FoundValues {
@@ -86,12 +87,12 @@ enum SiblingCommands {
     return found
   }
 
-  /// All values of the key, and the context for a write that supersedes them.
+  /// Reads all values of the key, along with the context for a write that supersedes them.
   static func read(
     _ key: Bytes, _ options: CallOptions, _ context: Context
   ) async throws -> FoundValues {
     var options = options
-    // Of the key before.
+    // When `del` deletes several keys, `options` still holds the previous key's context.
     options.context = nil
     switch await context.client.perform(.get(key: key), options) {
     case .values(let found, _): return found

@@ -5,7 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVLoop
 
-/// `import` and `export`: a `TransferLine` for each record.
+/// The `kvctl import` and `kvctl export` commands. Both use one `TransferLine` per record.
 enum TransferCommands {
   static let all: [Subcommand] = [importRecords, exportRecords]
 
@@ -99,7 +99,8 @@ enum TransferCommands {
     return failures.count == 0 ? .ok : .other
   }
 
-  /// Writes the lines that failed; where to, or `nil` where there are none or no place was named.
+  /// Saves the failed lines and returns the file's path. Returns `nil` if no line failed, or if the
+  /// input is standard input and `--failures` was not given.
   private static func keep(
     _ lines: [[UInt8]], of path: String, _ settings: Settings
   ) throws(FileError) -> String? {
@@ -119,7 +120,7 @@ enum TransferCommands {
     return name
   }
 
-  /// What became of a line.
+  /// The result of importing one line.
   private enum End {
     case imported
     case expired
@@ -130,7 +131,7 @@ enum TransferCommands {
     private(set) var imported = 0
     private var expired = 0
 
-    /// Why the line failed; `nil` where it did not.
+    /// Counts the result of a line. Returns the problem if the line failed, and `nil` otherwise.
     mutating func add(_ end: End) -> ImportFailures.Problem? {
       switch end {
       case .imported: imported += 1

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVCommandLine
 
-/// Lines of an import that have the key of the line before: so `export` writes siblings.
+/// Counts the import lines that have the same key as the previous line, which is how `export`
+/// writes siblings.
 struct ImportedSiblings: Hashable, Sendable {
   private(set) var count = 0
   private var last: Bytes?
@@ -11,21 +12,23 @@ struct ImportedSiblings: Hashable, Sendable {
     last = key
   }
 
-  /// Where the keyspace keeps none.
+  /// Returns the warning to print if the target keyspace does not keep siblings.
   func sentence(in keyspace: String) -> String {
     "\(Measure.grouped(count)) line\(count == 1 ? " has" : "s have") the key of the line before:"
       + " '\(keyspace)' keeps no siblings, so one value of each such key has stayed"
   }
 }
 
-/// A record as `export` writes it and `import` reads it: a JSON object with `key` and `value`, and
-/// `key_base64` or `value_base64` is true where that text is base64; and `expires_at_ms` where the
-/// value has a time to live: when that ends, in milliseconds since 1970, as Redis' RESTORE takes it
-/// with ABSTTL.
+/// One record in the format that `export` writes and `import` reads: a JSON object with `key` and
+/// `value`.
+///
+/// `key_base64` or `value_base64` is `true` if that field is base64. A value with a time to live
+/// also has `expires_at_ms`, an absolute time in milliseconds since 1970, like Redis's RESTORE with
+/// ABSTTL.
 struct TransferLine: Hashable, Sendable {
   var key: Bytes
   var value: Bytes
-  /// `nil`: it stays until it is deleted.
+  /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
 
   static let expiryName = "expires_at_ms"

@@ -6,7 +6,7 @@ internal import KVPlacement
 internal import KVSaga
 internal import KVWire
 
-/// `saga …`: workflows over several records.
+/// The `kvctl saga` commands, which run, inspect and repair sagas.
 enum SagaCommands {
   static let all: [Subcommand] = [
     run, start, get, history, watch, list, validate, plan,
@@ -109,7 +109,8 @@ enum SagaCommands {
     let limit = try context.settings.integer("limit", in: 1...1_000_000) ?? 1000
     var sagas: [Saga] = []
     var left = 0
-    // There may be many more than are to be shown: of those only the latest are held.
+    // The cluster may hold far more than `limit` sagas. Keep only the newest ones in memory while
+    // scanning.
     _ = try await context.client.sagas(options: Options(timeout: context.timeout)) { saga in
       guard !isStuck || saga.state == .stuck else { return false }
       sagas.append(saga)
@@ -207,7 +208,7 @@ enum SagaCommands {
     }
   }
 
-  // MARK: What they have in common
+  // MARK: Shared helpers
 
   private static func definition(
     _ context: Context
@@ -229,7 +230,7 @@ enum SagaCommands {
       options: Options(timeout: context.timeout))
   }
 
-  /// Says what happens as it happens, and in the end how the saga has ended.
+  /// Prints the saga's events as they occur, and then its final state.
   private static func follow(_ id: String, _ context: Context) async throws -> ExitCode {
     var timeline = SagaTimeline()
     var last: Saga?
@@ -256,7 +257,8 @@ enum SagaCommands {
   private static func ending(_ saga: Saga) -> ExitCode {
     switch saga.state {
     case .completed: .ok
-    // A person has to look at what it left, or had to.
+    // A resolved saga also exits with 9, because it needed an operator and may have left partial
+    // effects.
     case .stuck, .resolved: .stuck
     case .running, .compensating, .ending, .compensated: .compensated
     }

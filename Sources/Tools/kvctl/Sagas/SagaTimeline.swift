@@ -2,13 +2,13 @@ internal import KVBase
 internal import KVClient
 internal import KVCommandLine
 
-/// What has happened to a saga, in words, with the time since it was started.
+/// Formats the events of a saga, each with the time elapsed since the saga started.
 struct SagaTimeline {
   private var told: Set<Saga.Event> = []
-  /// It has begun anew before: that is told once, however often it does.
+  /// Whether a restart has already been reported. Only the first restart is printed.
   private var waits = false
 
-  /// Lines about what is new since the last time.
+  /// Returns a line for each event that has not been reported yet.
   mutating func news(in saga: Saga) -> [String] {
     var lines: [String] = []
     for event in saga.events where told.insert(event).inserted {
