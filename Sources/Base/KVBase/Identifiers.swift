@@ -1,7 +1,8 @@
-/// The ids of the system. Each is a type of its own, so that a term is never taken for an index.
-/// All are written big-endian with the width of their raw value.
+/// Identifier types. Each is a distinct type, so that a term cannot be mistaken for an index. All
+/// are encoded big-endian with the width of their raw value.
 
-/// A `kvnode` process with one data directory. Chosen by the operator, 1 to 65,535.
+/// Identifies a node: a `kvnode` process with one data directory. The operator chooses the ID, from
+/// 1 to 65,535.
 @frozen
 @usableFromInline
 package struct NodeID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -12,8 +13,9 @@ package struct NodeID: RawRepresentable, Hashable, Comparable, Sendable, CustomS
   @usableFromInline package var description: String { "n\(rawValue)" }
 }
 
-/// One node's copy of a partition. New each time a copy is added, so that a message meant for an
-/// earlier copy is told apart. Low 32 bits: the node; high 32 bits: how often it was added before.
+/// Identifies one node's replica of a partition. Every added replica gets a new ID, so that
+/// messages for an earlier replica on the same node can be recognized. The low 32 bits are the node
+/// ID. The high 32 bits are an ordinal that distinguishes successive replicas on that node.
 @frozen
 @usableFromInline
 package struct ReplicaID: RawRepresentable, Hashable, Comparable, Sendable,
@@ -32,7 +34,7 @@ package struct ReplicaID: RawRepresentable, Hashable, Comparable, Sendable,
   }
 }
 
-/// The Raft group of a partition. Group 0 is the meta group; partition p is group p + 1.
+/// Identifies a Raft group. Group 0 is the meta group; partition p is group p + 1.
 @frozen
 @usableFromInline
 package struct GroupID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -49,7 +51,7 @@ package struct GroupID: RawRepresentable, Hashable, Comparable, Sendable, Custom
   @usableFromInline package var description: String { "g\(rawValue)" }
 }
 
-/// One of Q equal ranges of the ring.
+/// Identifies a partition: one of the equal-sized token ranges of the hash ring.
 @frozen
 @usableFromInline
 package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable,
@@ -62,7 +64,8 @@ package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable,
   @usableFromInline package var description: String { "p\(rawValue)" }
 }
 
-/// A named set of keys. Ids are never reused. 0 is the meta group's own; 1 is `default`.
+/// Identifies a keyspace, a named set of keys. IDs are never reused. ID 0 is reserved for the meta
+/// group, and ID 1 is the keyspace `default`.
 @frozen
 @usableFromInline
 package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
@@ -73,9 +76,11 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package init(_ rawValue: UInt32) { self.rawValue = rawValue }
   @inlinable package static var system: KeyspaceID { KeyspaceID(0) }
   @inlinable package static var `default`: KeyspaceID { KeyspaceID(1) }
-  /// Of every cluster, and in no map: the sagas by their ids, each in its home.
+  /// Built-in keyspace that stores each saga under its ID, in the saga's coordinator partition. It
+  /// exists in every cluster but is not listed in the cluster map.
   @inlinable package static var sagas: KeyspaceID { KeyspaceID(.max - 1) }
-  /// What sagas have left at a group's keys; nobody but the group reads it.
+  /// Built-in keyspace for the state that sagas keep at a group's keys. Only the group itself reads
+  /// it.
   @inlinable package static var sagaState: KeyspaceID { KeyspaceID(.max) }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
   @usableFromInline package var description: String { "k\(rawValue)" }
@@ -89,13 +94,12 @@ package struct Term: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
   @inlinable package init(rawValue: UInt64) { self.rawValue = rawValue }
   @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   @inlinable package static var zero: Term { Term(0) }
-  /// The term after this one.
   @inlinable package var next: Term { Term(rawValue + 1) }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
   @usableFromInline package var description: String { "\(rawValue)" }
 }
 
-/// A place in a group's log; the first entry has index 1, and 0 stands for "before the log".
+/// The index of an entry in a group's log. The first entry has index 1; 0 means "before the log".
 @frozen
 @usableFromInline
 package struct LogIndex: RawRepresentable, Hashable, Comparable, Sendable,
@@ -105,12 +109,11 @@ package struct LogIndex: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package init(rawValue: UInt64) { self.rawValue = rawValue }
   @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   @inlinable package static var zero: LogIndex { LogIndex(0) }
-  /// The index after this one.
   @inlinable package var next: LogIndex { LogIndex(rawValue + 1) }
-  /// The index before this one; that before 0 is 0.
+  /// The preceding index, or 0 if this index is 0.
   @inlinable package var previous: LogIndex { LogIndex(rawValue == 0 ? 0 : rawValue - 1) }
   @inlinable package static func + (a: Self, b: Int) -> Self { LogIndex(a.rawValue + UInt64(b)) }
-  /// How many indexes lie between the two; negative where `a` is the lower.
+  /// Returns the distance from `b` to `a`, which is negative if `a` is lower.
   @inlinable package static func - (a: Self, b: Self) -> Int {
     Int(Int64(bitPattern: a.rawValue &- b.rawValue))
   }
@@ -129,7 +132,7 @@ package struct Epoch: RawRepresentable, Hashable, Comparable, Sendable, CustomSt
   @usableFromInline package var description: String { "\(rawValue)" }
 }
 
-/// XXH3-64 of a key's routing part.
+/// A position on the hash ring: the XXH3-64 hash of a key's routing part.
 @frozen
 @usableFromInline
 package struct Token: RawRepresentable, Hashable, Comparable, Sendable {
@@ -138,7 +141,8 @@ package struct Token: RawRepresentable, Hashable, Comparable, Sendable {
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// A replica's data on its node: installing a snapshot starts a new generation.
+/// Numbers the successive versions of a replica's data on its node. Installing a snapshot starts a
+/// new generation.
 @frozen
 @usableFromInline
 package struct Generation: RawRepresentable, Hashable, Comparable, Sendable,
@@ -152,19 +156,20 @@ package struct Generation: RawRepresentable, Hashable, Comparable, Sendable,
   @usableFromInline package var description: String { "\(rawValue)" }
 }
 
-/// Who sends a mutation: when the client was created and 64 random bits. The creation time lets a
-/// partition forget a client for good and still answer honestly (ARCHITECTURE.md, "Exactly once").
+/// Identifies the client that sends a mutation: its creation time plus 64 random bits. The creation
+/// time lets a partition discard a client's session permanently and still tell an expired client
+/// from a new one (see docs/internals/client-sessions.md).
 @frozen
 @usableFromInline
 package struct ClientID: Hashable, Comparable, Sendable, CustomStringConvertible {
-  /// Milliseconds since 1970 on the client's clock.
+  /// The creation time, in milliseconds since 1970 on the client's clock.
   @usableFromInline package let createdMilliseconds: UInt64
   @usableFromInline package let random: UInt64
   @inlinable package init(createdMilliseconds: UInt64, random: UInt64) {
     self.createdMilliseconds = createdMilliseconds
     self.random = random
   }
-  /// What the system itself uses where a command needs no session.
+  /// The ID used for internal commands that need no client session.
   @inlinable package static var none: ClientID { ClientID(createdMilliseconds: 0, random: 0) }
   @inlinable package static func < (a: Self, b: Self) -> Bool {
     a.createdMilliseconds != b.createdMilliseconds

@@ -1,217 +1,233 @@
 #if PlantedFaults
-  /// A fault that is built in on purpose (package trait `PlantedFaults`), so that a check can prove
-  /// that it would catch it. Each is of a kind that a real system had. At most one at a time; never
-  /// part of a release build.
+  /// A deliberate bug, compiled in only with the package trait `PlantedFaults`, that proves that a
+  /// check can detect it. Each is a kind of bug that has occurred in a real system. At most one is
+  /// active at a time, and none is part of a release build.
   package enum PlantedFault: String, Sendable, CaseIterable {
     // Elections.
 
-    /// A vote is given before it is durable: after a crash the replica may vote twice in one term.
+    /// A replica sends its vote before the vote is durable, so it may vote twice in one term after
+    /// a crash.
     case voteBeforePersist
-    /// A node that starts again knows the term, and not whom it voted for in it.
+    /// A restarted node remembers its term but forgets its vote in that term.
     case voteForgottenOnRestart
-    /// A vote is given to whoever asks, however short its log is.
+    /// A replica votes for any candidate, no matter how short the candidate's log is.
     case voteWithoutComparingLogs
-    /// A candidate leads as soon as it has its own vote.
+    /// A candidate becomes leader with only its own vote.
     case electionWithoutMajority
-    /// A replica votes again in a term, for whoever asks next.
+    /// A replica that has already voted in a term also votes for the next candidate.
     case votesTwice
-    /// A replica that has asked for pre-votes in vain does not ask again.
+    /// A replica does not retry after a failed pre-vote.
     case campaignsOnce
-    /// A replica campaigns, and says that it would vote, while its last vote waits for the disk.
+    /// A replica campaigns and grants pre-votes while its last vote is not yet durable.
     case campaignsBeforeDurable
 
     // Commit.
 
-    /// A leader counts an entry as its own copy before it is durable.
+    /// A leader counts its own copy of an entry toward the majority before that copy is durable.
     case countLeaderBeforeDurable
-    /// A leader commits entries of earlier terms by counting copies (Raft paper figure 8).
+    /// A leader commits entries of earlier terms by counting replicas (Raft paper figure 8).
     case commitOldTermByCounting
-    /// A leader commits what the furthest replica holds, not what a majority does.
+    /// A leader commits up to the highest match index instead of the majority's match index.
     case commitAtHighestMatch
-    /// A client is told that its write is done when it has only been proposed.
+    /// A write is acknowledged to the client as soon as it is proposed.
     case acknowledgeBeforeCommit
-    /// A follower says that it holds entries before they are durable there.
+    /// A follower acknowledges entries before they are durable in its log.
     case acknowledgeBeforeDurable
-    /// A follower truncates its log after every append, not only where there is a conflict.
+    /// A follower truncates its log after every append, even if there is no conflict.
     case truncateOnEveryAppend
-    /// A leader writes the last entry before a new one to its log a second time.
+    /// When a leader appends an entry, it writes the preceding entry to its log a second time.
     case leaderRewritesEntry
-    /// Appends that got lost on their way to a follower are not sent again.
+    /// A leader does not resend appends that were lost in transit.
     case lostAppendNotRepeated
-    /// What is committed is applied before it is durable in the node's own log.
+    /// Committed entries are applied before they are durable in the node's own log.
     case appliedBeforeDurable
-    /// A follower that can't apply goes on taking entries.
+    /// A follower that cannot apply entries keeps accepting new ones.
     case backlogUnbounded
 
     // Disk.
 
-    /// The log reports what it wrote as durable, and never syncs.
+    /// The log reports writes as durable but never syncs.
     case skippedSync
-    /// A failed sync of the log is taken for a good one.
+    /// A failed log sync is treated as successful.
     case failedSyncIgnored
-    /// The interpreter says that writes are durable before they are.
+    /// The driver reports log writes as durable before they are synced.
     case persistedBeforeSync
-    /// A segment of the log is recycled although a replica still needs a position in it: recycling
-    /// goes by the furthest of the replicas, not by the one furthest back.
+    /// A log segment is recycled while a replica still needs it, because recycling follows the most
+    /// advanced replica instead of the least advanced.
     case neededSegmentRecycled
-    /// Only the first record of a group's entries is rewritten at the log's end.
+    /// When a group's entries are rewritten at the end of the log, only the first record is copied.
     case rewriteCutShort
-    /// The log forgets what is applied, although the state is not durable that far.
+    /// The log is compacted up to the applied index, although the state is not yet flushed that
+    /// far.
     case compactedPastFlush
-    /// An installed snapshot becomes a replica's state before it is durable.
+    /// An installed snapshot is activated before it is durable.
     case installBeforeDurable
 
-    // Members.
+    // Membership.
 
-    /// Nobody compares incarnations: a node that has lost its disk is let in under its id.
+    /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
+    /// node ID.
     case lostDiskAdmitted
-    /// A data directory is judged by the number of its starts alone.
+    /// Rollback detection compares only the number of starts of a data directory.
     case copyJudgedByStartCount
-    /// A node forgets at a restart how far the logs of others had come.
+    /// A restarted node forgets the log positions that other nodes reported.
     case positionsForgotten
-    /// A blank node takes part without asking anybody.
+    /// A node with an empty data directory participates without waiting for admission by its peers.
     case formsWithoutAsking
-    /// A snapshot names one voter too few.
+    /// The configuration in a snapshot omits one voter.
     case snapshotLacksVoter
 
     // Reads.
 
-    /// A leader serves lease reads although its lease has run out.
+    /// A leader serves lease reads after its lease has expired.
     case leaseReadAfterLease
-    /// Whoever thinks that it leads serves reads without asking a majority.
+    /// A replica that believes it is the leader serves reads without confirming that with a
+    /// majority.
     case readWithoutMajority
     /// A new leader serves reads before an entry of its own term is committed.
     case readBeforeOwnTermCommit
-    /// A follower serves linearizable reads from what it has.
+    /// A follower serves linearizable reads from its local state.
     case readFromFollower
-    /// A replica serves a session's read before it has applied what the session has seen.
+    /// A replica serves a `session` read before it has applied everything that the session has
+    /// seen.
     case sessionReadTooEarly
-    /// A follower takes what its leader says for as fresh as when it came.
+    /// A follower measures its staleness from when the leader's message arrived, which ignores
+    /// delays.
     case ageFromArrival
-    /// A leader gives stamps back at once: nobody has confirmed that it still leads, and that it
-    /// knows what was committed.
+    /// A leader echoes follower timestamps immediately, before a majority has confirmed that it is
+    /// still the leader and knows the latest commit index.
     case echoBeforeConfirmation
 
-    // State.
+    // State machine.
 
-    /// A condition of a write is not looked at.
+    /// The condition of a conditional write is ignored.
     case conditionIgnored
-    /// A retry is carried out again: sessions are kept, and not looked at.
+    /// A retry is executed again: client sessions are recorded but never checked.
     case sessionsIgnored
-    /// A session is evicted and the floor stays: its client is taken for a new one.
+    /// A client session is evicted without raising the session floor, so its client is treated as
+    /// new.
     case evictedWithoutFloor
-    /// When a session was last used is forgotten in a restart: replicas evict different ones.
+    /// A restart loses the last-use times of client sessions, so replicas evict different sessions.
     case lastUseForgotten
-    /// A leader proposes whatever creation time a client names.
+    /// A leader accepts any client creation time without checking it.
     case creationTimeUnchecked
-    /// A retry is known by its sequence number alone: another command gets the first one's result.
+    /// Retries are matched by sequence number alone, so a different command gets the first
+    /// command's result.
     case fingerprintIgnored
-    /// A snapshot is made without the sessions: a retry after it takes effect twice.
+    /// A snapshot omits the client sessions, so a later retry takes effect twice.
     case forgetSessionsInSnapshot
-    /// A snapshot lacks some of the records.
+    /// A snapshot omits some records.
     case snapshotMissesRecords
-    /// A transfer goes on from what was received of an earlier one, whichever image that was of:
-    /// nobody compares indexes or digests.
+    /// A snapshot transfer resumes from the data of any earlier transfer, without comparing indexes
+    /// or digests.
     case snapshotsMixed
-    /// Every eighth entry is carried out twice.
+    /// Every eighth entry is applied twice.
     case appliedTwice
-    /// One replica leaves the effect of some entries out.
+    /// One replica skips the effect of some entries.
     case entrySkippedOnOneReplica
-    /// One replica leaves the effect of exactly one entry out: see `PlantedEntry`.
+    /// One replica skips the effect of exactly one entry; see `PlantedEntry`.
     case oneEffectLost
-    /// Deletes that a node carries out again after its start are passed over.
+    /// Deletes are skipped when a node replays its log after a restart.
     case deleteLostOnRestart
 
     // Links.
 
-    /// A link that has failed once is never dialed again.
+    /// A link never reconnects after its first failure.
     case linkNeverReconnects
-    /// A link that fails is dialed again at once, every time.
+    /// A failed link always reconnects immediately, without back-off.
     case linkWithoutBackoff
-    /// A link on which nothing is heard any more is kept.
+    /// A link stays open although the peer has gone silent.
     case silentPeerUnnoticed
-    /// A link waits for HELLO much longer than its settings say.
+    /// A link waits for HELLO much longer than its configured timeout.
     case helloAwaitedTooLong
-    /// A node says HELLO again where it should send PING.
+    /// A node sends a second HELLO instead of a PING.
     case helloInsteadOfPing
 
-    // Ap keyspaces.
+    // Leaderless replication (ap keyspaces).
 
-    /// A replica that is owed a write counts as one that has it.
+    /// A hint for a replica is counted as that replica's acknowledgement of the write.
     case hintCountedAsCopy
-    /// Deletions are forgotten when they are two seconds old, whoever has not heard of them.
+    /// Tombstones are purged after two seconds, even if some replica has not received them.
     case deletionForgottenByAge
-    /// A stable time is committed while replicas still lack what the exchange gives them.
+    /// An anti-entropy round commits a stable time before all replicas have the exchanged records.
     case committedBeforeExchange
-    /// A replica takes updates first-hand at or below its fence.
+    /// A replica accepts updates from their coordinator at or below its write barrier.
     case fenceIgnored
-    /// A replica says that it keeps a fence before that is durable.
+    /// A replica acknowledges a write barrier before the barrier is durable.
     case fencedBeforeDurable
-    /// What the log holds is judged again at a start, against the last fence.
+    /// During log replay, updates are checked again, against the latest write barrier.
     case fenceJudgedAtReplay
-    /// A mark lies above versions that are on their way.
+    /// A replica proposes a stable time above the versions of writes that are still in flight.
     case markAboveOpenWrite
-    /// What a round gives says that all up to the new stable time was seen: what one lacks is gone.
+    /// Records exchanged in an anti-entropy round claim to have seen everything up to the new
+    /// stable time, so values that the sender lacks are deleted.
     case exchangeDeletes
-    /// A clock begins anew after a start, and gives times that no ceiling covers.
+    /// The hybrid clock is reset at a restart and assigns timestamps above its durable ceiling.
     case versionGivenAgain
-    /// A context counts as having seen all that its coordinator has.
+    /// A write's causal context is treated as covering every version that the coordinator has.
     case contextCoversUnseen
-    /// An update claims all versions that its coordinator ever gave the key.
+    /// An update claims to supersede all versions that its coordinator ever assigned to the key.
     case claimCoversUnseen
-    /// What lies below a sender's stable time does not count as seen.
+    /// Versions below the sender's stable time are not treated as seen by the sender.
     case floorNotSeen
-    /// A higher stable time that is heard of is not taken over before what came with it.
+    /// A replica does not adopt a higher stable time before it processes the message that carries
+    /// it.
     case commitNotTakenFirst
     /// The last value of a record is merged as if it were the whole record.
     case pieceMergedAsWhole
-    /// A write at `quorum` takes its version without asking for clocks.
+    /// A `quorum` write is assigned its version without first querying the other replicas' clocks.
     case writeWithoutClocks
-    /// A read is answered before a majority holds what it found.
+    /// A read returns before its result has been written back to a majority.
     case readWithoutWriteBack
-    /// A read does not wait for what was acknowledged before it was applied.
+    /// A read does not wait for writes that were acknowledged but are not yet applied.
     case readBeforeApplied
-    /// What was counted of an update that a replica never answered is counted for ever.
+    /// An update that a replica never acknowledges stays in the in-flight accounting forever.
     case updateCountedForever
-    /// Clocks and versions are taken however far they are ahead.
+    /// Clocks and versions are accepted no matter how far in the future they are.
     case futureClockAccepted
-    // Moves.
+    // Replica moves.
 
-    /// A replica that got a snapshot from before it joined takes itself for the one before it.
+    /// A replica that installs a snapshot from before it joined adopts the ID of its predecessor on
+    /// that node.
     case replicaTakenForAnother
-    /// Replicas are made and removed by whatever map a node has after a crash.
+    /// After a crash, a node creates and removes replicas according to a possibly stale cluster
+    /// map.
     case staleMapObeyed
-    /// Replicas heed coordinators that do not know who replicates the partition by now.
+    /// Replicas accept requests from coordinators that use an outdated replica set.
     case epochIgnored
-    /// The replicas from before go before the new one has what they hold.
+    /// The old replicas leave before the new replica has copied their data.
     case joinerNotFilled
-    /// A new disk makes the replicas that the lost one had.
+    /// A node with a replacement disk creates the replicas that the lost disk held.
     case lostReplicasMadeAnew
-    /// Elections go by the last configuration that was applied, not the last one appended.
+    /// Elections use the last applied configuration instead of the last appended one.
     case configurationAtApply
-    /// A replica that was removed is still asked for its vote, and the vote counts.
+    /// A removed replica is still asked for its vote, and the vote counts.
     case removedReplicaVotes
     /// Members that gossip reports as down are left out of the replica sets of ap partitions.
     case gossipDecidesOwnership
-    /// Nobody compares cluster ids: a node of another cluster at a member's address is let in.
+    /// Cluster IDs are not compared, so a node of another cluster at a member's address is
+    /// accepted.
     case clustersMerged
-    /// While ap replicas move, a quorum of the old replicas is enough in the joint phase.
+    /// In the joint stage of an ap replica move, a quorum of the old replicas alone is accepted.
     case jointQuorumIgnored
 
     // Sagas.
 
-    /// A home's leader says which sagas have ended before it knows all of them.
+    /// The leader of a coordinator partition reports which sagas have ended before it knows all of
+    /// its sagas.
     case sagasJudgedEarly
-    /// The group of a key does not remember which steps of sagas it has carried out.
+    /// A participant does not remember which saga steps it has already executed.
     case sagaStepRepeated
 
-    /// Whether nodes compare their starts. Other faults are left to their own checks: a log that
-    /// loses what was acknowledged would be refused as an older copy first.
+    /// Whether rollback detection stays enabled with this fault. It is disabled for the other
+    /// faults so that their own checks catch them. Otherwise a log that loses acknowledged writes
+    /// would first be rejected as a rolled-back data directory.
     package var comparesStarts: Bool {
       self == .copyJudgedByStartCount || self == .positionsForgotten
     }
 
-    /// Whether a node is to have it: a divergence needs one that differs from the others.
+    /// Whether the fault is active on `node`. Faults that make replicas diverge are planted on only
+    /// one node, so that it differs from the others.
     package func isPlanted(in node: NodeID) -> Bool {
       switch self {
       case .entrySkippedOnOneReplica, .oneEffectLost: node.rawValue == 2
@@ -220,7 +236,7 @@
     }
   }
 
-  /// The entry that a fault of one entry is about.
+  /// The log entry affected by a planted fault that targets a single entry.
   package struct PlantedEntry: Hashable, Sendable {
     package var group: GroupID
     package var index: LogIndex

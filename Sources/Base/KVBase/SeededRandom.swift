@@ -1,5 +1,5 @@
-/// A small, fast generator whose whole state is its seed: xoshiro256** by Blackman and Vigna,
-/// seeded through SplitMix64. The same seed gives the same sequence on every machine.
+/// A small, fast random number generator that is fully determined by its seed: xoshiro256** by
+/// Blackman and Vigna, seeded through SplitMix64. A seed yields the same sequence on every machine.
 @frozen
 @usableFromInline
 package struct SeededRandom: RandomNumberGenerator, Sendable {
@@ -38,20 +38,20 @@ package struct SeededRandom: RandomNumberGenerator, Sendable {
     return result
   }
 
-  /// A number in `0..<bound`. `bound` must be positive.
+  /// Returns a random number in `0..<bound`. `bound` must be positive.
   @inlinable
   package mutating func below(_ bound: UInt64) -> UInt64 {
     precondition(bound > 0, "below(\(bound)): the bound must be positive")
     return next().multipliedFullWidth(by: bound).high
   }
 
-  /// True with probability `numerator` / `denominator`.
+  /// Returns true with probability `numerator` / `denominator`.
   @inlinable
   package mutating func chance(_ numerator: UInt64, in denominator: UInt64) -> Bool {
     below(denominator) < numerator
   }
 
-  /// A length of time in `low...high`.
+  /// Returns a random duration in `low...high`.
   @inlinable
   package mutating func amount(from low: TimeAmount, to high: TimeAmount) -> TimeAmount {
     precondition(low <= high, "amount(from: \(low), to: \(high))")
@@ -59,7 +59,7 @@ package struct SeededRandom: RandomNumberGenerator, Sendable {
       nanoseconds: low.nanoseconds + below(high.nanoseconds - low.nanoseconds + 1))
   }
 
-  /// A generator of its own, independent of what this one gives later.
+  /// Returns a new generator that is independent of this generator's later output.
   @inlinable
   package mutating func fork() -> SeededRandom { SeededRandom(seed: next()) }
 }

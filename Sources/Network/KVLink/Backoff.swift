@@ -1,14 +1,13 @@
 package import KVBase
 
-/// How long to wait before the next try.
+/// Exponential back-off with jitter.
 ///
-/// Exponential back-off with jitter: each failure doubles the length, from `shortest` to `longest`,
-/// and the wait is drawn from the upper half of that length, so that those that failed together do
-/// not come back together.
+/// Each failure doubles the interval, from `shortest` up to `longest`. The actual delay is drawn
+/// from the upper half of the interval, so that parties that failed together do not retry together.
 package struct Backoff: Sendable {
   package let shortest: TimeAmount
   package let longest: TimeAmount
-  /// The length of the last wait before its jitter; zero after a success.
+  /// The current interval before jitter, or zero after a success.
   private var length: TimeAmount = .zero
   private var random: SeededRandom
 
@@ -20,16 +19,16 @@ package struct Backoff: Sendable {
     self.random = random
   }
 
-  /// The wait after one more failure.
+  /// Records a failure and returns the delay before the next attempt.
   package mutating func next() -> TimeAmount {
     length = min(max(length * 2, shortest), longest)
     let half = TimeAmount(nanoseconds: length.nanoseconds / 2)
     return random.amount(from: half, to: length)
   }
 
-  /// A try succeeded: the next failure waits for the shortest length.
+  /// Records a success. The next failure uses the shortest interval again.
   package mutating func reset() { length = .zero }
 
-  /// Nothing failed since the last success. For tests: what shows that `reset` did it.
+  /// For tests: whether no failure has been recorded since the last `reset`.
   package var isReset: Bool { length == .zero }
 }

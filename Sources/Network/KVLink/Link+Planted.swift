@@ -1,6 +1,7 @@
 internal import KVBase
 
-/// What a planted fault takes away; nothing in a build without them.
+/// The link behaviors that planted faults can disable. In a build without planted faults they are
+/// always enabled.
 extension Link {
   var reconnects: Bool {
     #if PlantedFaults
@@ -18,7 +19,7 @@ extension Link {
     #endif
   }
 
-  /// For how long a link that was dialed waits for HELLO.
+  /// How long an outbound link waits for HELLO.
   var greetingLimit: TimeAmount {
     #if PlantedFaults
       if plantedFault == .helloAwaitedTooLong { return settings.helloTimeout * 100 }

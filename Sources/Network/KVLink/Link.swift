@@ -1,43 +1,42 @@
 package import KVBase
 package import KVWire
 
-/// One connection, as a value: who speaks first, whether the other side is alive, when to try
-/// again, and how to part. Both directions between two nodes, a node's clients, and the client
-/// library use it; an interpreter opens and closes transports, moves bytes, and keeps one timer.
+/// The state machine of one connection: handshake, liveness, reconnection and shutdown. It is used
+/// between nodes in both directions, for a node's clients, and in the client library. A driver
+/// opens and closes transports, moves bytes, and keeps one timer.
 ///
-/// A link *dials* (this side opens the transport, HELLO goes out first) or is *accepted* (the other
-/// side opened it, and speaks first). It goes through these states:
+/// A link either *dials* (this side opens the transport and sends HELLO first) or is *accepted*
+/// (the other side opened it and sends HELLO first). It has these states:
 ///
-/// | state | transport | what it waits for | ends by itself after |
+/// | state | transport | waits for | times out after |
 /// | --- | --- | --- | --- |
 /// | `idle` | none | `dial`; an accepted link is finished | – |
-/// | `connecting` | asked for | `opened` or `closed` | `connectTimeout` |
+/// | `connecting` | requested | `opened` or `closed` | `connectTimeout` |
 /// | `greeting` | open | HELLO, then the owner's `accept` or `refuse` | `helloTimeout` |
-/// | `ready` | open | frames, which are the owner's | `silenceLimit`, where watched |
-/// | `draining` | open | `drained`: one of the sides has said GOAWAY | `drainLimit` |
-/// | `backingOff` | none | the end of the wait, or `otherSideAppeared` | the wait |
+/// | `ready` | open | frames, which go to the owner | `silenceLimit`, if monitored |
+/// | `draining` | open | `drained`, after either side sent GOAWAY | `drainLimit` |
+/// | `backingOff` | none | the end of the delay, or `otherSideAppeared` | the delay |
 ///
-/// The owner gives an event with the time and carries out the one action that comes back. It calls
-/// `tick` at `nextDeadline` or soon after. From a transport that an action has told it to close it
-/// gives no further event.
+/// The owner passes in each event with the current time and executes the single action returned. It
+/// calls `tick` at or soon after `nextDeadline`. After an action tells it to close a transport, it
+/// passes in no further events from that transport.
 ///
-/// **HELLO.** A dialer sends it as soon as the transport is open, an accepted link after it has
-/// accepted the other side's. The link checks what is the same for everybody (the frame, its
-/// payload, the versions); whether that node or client may be talked with is the owner's decision
-/// (`judge`), and a refusal goes out as GOAWAY.
+/// **HELLO.** A dialer sends HELLO as soon as the transport is open. An accepted link sends it
+/// after accepting the other side's. The link checks the frame, its payload and the versions. The
+/// owner decides whether to accept that node or client (`validate`); a rejection is sent as GOAWAY.
 ///
-/// **Liveness.** While a link is *watched* (always between nodes, and in a client while a request
-/// has no answer) it sends PING after `pingInterval` of silence and closes after `silenceLimit`,
-/// since the time-outs of TCP are long. Any frame, or part of one in either direction, ends it.
+/// **Liveness.** A link is *monitored* always between nodes, and in a client while a request is
+/// unanswered. It then sends PING after `pingInterval` of silence and closes after `silenceLimit`,
+/// because TCP's timeouts are long. Any frame, or part of one in either direction, ends a silence.
 ///
-/// **Reconnecting.** A dialer that `staysConnected` opens the next transport by itself; another one
-/// when it is dialed. A link that was stable and broke does so at once: whether that is refused
-/// tells a process that is gone from a hiccup of the network. After every other end it backs off,
-/// longer with each failure, unless the other side shows itself. GOAWAY and refusals are failures:
-/// the other side has just said that it does not want the connection.
+/// **Reconnecting.** A dialer with `staysConnected` reconnects by itself; others wait for `dial`. A
+/// stable link that breaks reconnects at once, because a refused connection distinguishes a dead
+/// process from a network glitch. In all other cases the link backs off, longer after each failure,
+/// unless the other side shows a sign of life. GOAWAY and refusals count as failures, because the
+/// other side has just declined the connection.
 ///
-/// **Frames without a place.** What a state has no use for is a protocol violation: the sender is
-/// told by GOAWAY, and the connection is closed. No frame is looked at that comes before HELLO.
+/// **Unexpected frames.** A frame that is invalid in the current state is a protocol violation: the
+/// link sends GOAWAY and closes the connection. No frame is processed before HELLO.
 package struct Link: Sendable {
   package enum Side: Hashable, Sendable {
     case dialsAsClient
@@ -57,23 +56,23 @@ package struct Link: Sendable {
   package let side: Side
   package let settings: LinkSettings
   package private(set) var state: State
-  /// The owner wants it connected.
+  /// Whether the owner wants the link to be connected.
   private var isWanted: Bool
   private(set) var backoff: Backoff
   #if PlantedFaults
     package var plantedFault: PlantedFault?
   #endif
 
-  /// A link that this side dials. It does nothing before `dial`.
+  /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
     precondition(side != .accepted, "a link that dials as \(side)")
     self.init(side, settings, .idle, random)
   }
 
-  /// A link on a transport that the other side has opened.
+  /// Creates a link for a transport that the other side has opened.
   package init(acceptedAt now: Instant, settings: LinkSettings = .accepted) {
     let greeting = Greeting(giveUpAt: now + settings.helloTimeout)
-    // It never backs off.
+    // An accepted link never backs off, so the random seed is unused.
     self.init(.accepted, settings, .greeting(greeting), SeededRandom(seed: 0))
   }
 
@@ -86,14 +85,14 @@ package struct Link: Sendable {
       shortest: settings.shortestBackoff, longest: settings.longestBackoff, random: random)
   }
 
-  // MARK: Questions
+  // MARK: Queries
 
-  /// Frames may be sent.
+  /// Whether frames may be sent.
   package var isReady: Bool {
     if case .ready = state { true } else { false }
   }
 
-  /// There is a transport, or one was asked for.
+  /// Whether a transport is open or being opened.
   package var hasTransport: Bool {
     switch state {
     case .idle, .backingOff: false
@@ -101,12 +100,12 @@ package struct Link: Sendable {
     }
   }
 
-  /// It failed, and the wait before the next try is not over.
+  /// Whether the link has failed and is still waiting before its next attempt.
   package func isBackingOff(_ now: Instant) -> Bool {
     if case .backingOff(let until) = state { now < until } else { false }
   }
 
-  /// When `tick` is to be called next; `nil` where nothing is due.
+  /// When `tick` must be called next, or `nil` if there is no deadline.
   package var nextDeadline: Instant? {
     switch state {
     case .idle: return nil
@@ -128,7 +127,7 @@ package struct Link: Sendable {
 
   // MARK: Dialing
 
-  /// The owner wants a connection. Nothing where there is one, or while the link backs off.
+  /// Requests a connection. Opens none if a transport exists or the link is still backing off.
   package mutating func dial(now: Instant) -> LinkAction {
     precondition(side != .accepted, "an accepted link was dialed in the state \(state)")
     isWanted = true
@@ -139,7 +138,7 @@ package struct Link: Sendable {
     }
   }
 
-  /// The other side has shown itself on another connection: waiting longer is of no use.
+  /// Ends the back-off early because the other side has shown a sign of life on another connection.
   package mutating func otherSideAppeared(now: Instant) -> LinkAction {
     switch state {
     case .backingOff where settings.staysConnected && reconnects:
@@ -154,9 +153,9 @@ package struct Link: Sendable {
     return .open
   }
 
-  // MARK: The transport
+  // MARK: Transport events
 
-  /// The transport that was asked for is open.
+  /// Reports that the requested transport is open.
   package mutating func opened(now: Instant) -> LinkAction {
     switch state {
     case .connecting:
@@ -166,7 +165,7 @@ package struct Link: Sendable {
     }
   }
 
-  /// The transport has ended, or could not be opened. `isRefused`: nobody listens there.
+  /// Reports that the transport closed or failed to open. `isRefused` means "connection refused".
   package mutating func closed(isRefused: Bool, now: Instant) -> LinkAction {
     switch state {
     case .connecting, .greeting, .ready: return end(isRefused ? .refused : .lost, .gone, now)
@@ -177,8 +176,8 @@ package struct Link: Sendable {
 
   // MARK: HELLO
 
-  /// The owner's decision on `judge`: it will talk with the other side. `isWatched`: its silence
-  /// ends the link.
+  /// Accepts the other side's HELLO in response to the `validate` action. If `isMonitored` is true,
+  /// the link is closed when the other side goes silent.
   package mutating func accept(isWatched: Bool, now: Instant) -> LinkAction {
     guard case .greeting(let greeting) = state, let role = greeting.judged else { return .none }
     let traffic: Traffic =
@@ -193,7 +192,7 @@ package struct Link: Sendable {
     return side == .accepted ? .sendHello : .none
   }
 
-  /// The owner's decision on `judge`: it will not.
+  /// Rejects the other side's HELLO in response to the `validate` action.
   package mutating func refuse(_ goaway: Goaway, now: Instant) -> LinkAction {
     guard case .greeting(let greeting) = state, greeting.judged != nil else { return .none }
     return end(.rejected(goaway), .closeAfter(goaway), now)
@@ -201,7 +200,7 @@ package struct Link: Sendable {
 
   // MARK: Frames
 
-  /// A frame has come. What is in it is looked at only where it is HELLO, PING or GOAWAY.
+  /// Handles a received frame. Only the payloads of HELLO, PING and GOAWAY are inspected.
   package mutating func receive(
     _ type: FrameType, _ payload: Bytes, now: Instant
   ) -> LinkAction {
@@ -217,7 +216,7 @@ package struct Link: Sendable {
     case .greeting(let greeting):
       let reception = Reception(greeting: type, payload, isFirst: greeting.judged == nil)
       return act(on: reception, now)
-    // Of a transport that was closed.
+    // The frame came from a transport that has already been closed.
     case .idle, .connecting, .backingOff: return .none
     }
   }
@@ -248,8 +247,7 @@ package struct Link: Sendable {
     }
   }
 
-  /// The transport brought bytes that are no frame, or a frame whose payload the owner can't
-  /// decode.
+  /// Reports bytes that are not a valid frame, or a frame whose payload the owner cannot decode.
   package mutating func protocolViolation(_ error: WireError, now: Instant) -> LinkAction {
     switch state {
     case .greeting, .ready, .draining: return violation(.unreadable(error), now)
@@ -265,15 +263,15 @@ package struct Link: Sendable {
 
   // MARK: Liveness
 
-  /// Part of a frame has come, or the other side has taken part of what it was sent: it is alive,
-  /// however long a whole frame takes.
+  /// Reports that part of a frame arrived, or that the other side consumed some of the sent data.
+  /// Either shows that the other side is alive, however long a whole frame takes.
   package mutating func progressed(now: Instant) {
     guard case .ready(var ready) = state else { return }
     ready.silentSince = now
     state = .ready(ready)
   }
 
-  /// From now on somebody waits for the other side: its silence ends the link.
+  /// Starts monitoring liveness: from now on, the link closes if the other side goes silent.
   package mutating func watch(now: Instant) {
     guard case .ready(var ready) = state, !ready.isWatched else { return }
     ready.isWatched = true
@@ -281,14 +279,14 @@ package struct Link: Sendable {
     state = .ready(ready)
   }
 
-  /// Nobody waits for the other side.
+  /// Stops monitoring liveness, because no response from the other side is pending.
   package mutating func unwatch() {
     guard case .ready(var ready) = state else { return }
     ready.isWatched = false
     state = .ready(ready)
   }
 
-  // MARK: Time
+  // MARK: Timers
 
   package mutating func tick(now: Instant) -> LinkAction {
     switch state {
@@ -319,9 +317,9 @@ package struct Link: Sendable {
     return end(.helloTimeout, .closeAfter(goaway), now)
   }
 
-  // MARK: Parting
+  // MARK: Closing
 
-  /// The owner parts in good order: what is in flight may still be answered.
+  /// Closes the link gracefully. Requests in flight may still receive their responses.
   package mutating func leave(_ goaway: Goaway, now: Instant) -> LinkAction {
     isWanted = false
     switch state {
@@ -344,7 +342,7 @@ package struct Link: Sendable {
         cause: cause))
   }
 
-  /// The owner closes the connection at once, and wants no other.
+  /// Closes the connection immediately and does not reconnect.
   package mutating func hangUp(now: Instant) -> LinkAction {
     isWanted = false
     switch state {
@@ -355,15 +353,15 @@ package struct Link: Sendable {
     }
   }
 
-  /// Nothing is in flight any more on a link that drains.
+  /// Reports that a draining link has nothing left in flight.
   package mutating func drained(now: Instant) -> LinkAction {
     guard case .draining(let draining) = state else { return .none }
     return end(draining.cause, .close, now)
   }
 
-  // MARK: Ends
+  // MARK: Termination
 
-  /// Ends the connection, or the attempt, and decides what comes next.
+  /// Ends the connection or the connection attempt, and decides whether and when to reconnect.
   private mutating func end(
     _ cause: LinkEnd.Cause, _ transport: LinkEnd.Transport, _ now: Instant
   ) -> LinkAction {

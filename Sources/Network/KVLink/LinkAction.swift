@@ -1,77 +1,79 @@
 package import KVBase
 package import KVWire
 
-/// What the owner of a `Link` must do after an event. One for each event.
+/// The action that the owner of a `Link` must execute after an event. Each event yields exactly
+/// one.
 package enum LinkAction: Hashable, Sendable {
   case none
-  /// Open a transport to the other side. Answer with `opened`, or with `closed` where it fails.
+  /// Open a transport to the other side. Call `opened` on success and `closed` on failure.
   case open
   /// Send HELLO.
   case sendHello
-  /// Judge who the other side is. Answer with `accept` or `refuse`.
+  /// Validate the other side's identity, then call `accept` or `refuse`.
   indirect case judge(Hello)
-  /// The frame that was received is for the owner.
+  /// Process the received frame, which is meant for the owner.
   case deliver
   /// Send an empty PING.
   case sendPing
-  /// Send the payload and stream of the PING that was received back as PONG.
+  /// Reply with a PONG that has the received PING's payload and stream.
   case sendPong
-  /// Send this, then nothing new. Answer with `drained` once nothing is in flight any more.
+  /// Send this GOAWAY and start nothing new. Call `drained` once nothing is in flight.
   indirect case sendGoaway(Goaway)
-  /// The other side is about to close the connection: send nothing new. Answer with `drained` once
-  /// nothing is in flight any more.
+  /// The other side is about to close the connection, so start nothing new. Call `drained` once
+  /// nothing is in flight.
   indirect case drain(Goaway)
-  /// The connection is no more.
+  /// The connection has ended.
   indirect case end(LinkEnd)
 }
 
-/// How a connection, or the attempt to make one, ended.
+/// Describes how a connection or a connection attempt ended.
 package struct LinkEnd: Hashable, Sendable {
   package enum Cause: Hashable, Sendable {
-    /// Nobody listens at the other side's address.
+    /// The TCP connection was refused: nothing is listening at the other side's address.
     case refused
     /// The transport failed, or the other side closed it.
     case lost
-    /// The transport was not open within `connectTimeout`.
+    /// The transport did not open within `connectTimeout`.
     case connectTimeout
-    /// The other side said no HELLO within `helloTimeout`.
+    /// The other side sent no HELLO within `helloTimeout`.
     case helloTimeout
-    /// Nothing was heard for `silenceLimit`.
+    /// Nothing was received for `silenceLimit`.
     case silence
-    /// The other side said so.
+    /// The other side sent GOAWAY.
     case goaway(Goaway)
-    /// The owner refused the other side.
+    /// The owner rejected the other side's HELLO.
     case rejected(Goaway)
-    /// The other side speaks other versions of the protocol.
+    /// The other side supports only other protocol versions.
     case version(lowest: UInt16, highest: UInt16)
-    /// Protocol violation: bytes that are no frame, or a payload that can't be decoded.
+    /// Protocol violation: an invalid frame, or a payload that cannot be decoded.
     case unreadable(WireError)
-    /// Protocol violation: a frame that has no place in the link's state.
+    /// Protocol violation: a frame type that is not allowed in the link's current state.
     case unexpected(FrameType)
-    /// The owner asked for it.
+    /// The owner closed the link.
     case requested
   }
 
-  /// What remains to be done with the transport. In any case it gives the link no further event.
+  /// The cleanup that the transport needs. In every case, the owner passes no further events from
+  /// that transport to the link.
   package enum Transport: Hashable, Sendable {
-    /// It has ended by itself.
+    /// Nothing; the transport has already closed.
     case gone
-    /// Close it, or give up opening it.
+    /// Close the transport, or cancel the attempt to open it.
     case close
-    /// Send this, and close it when that has left, or soon after.
+    /// Send this GOAWAY, and close the transport after it has been sent or after a short timeout.
     case closeAfter(Goaway)
   }
 
   package var cause: Cause
   package var transport: Transport
-  /// HELLO had been accepted: what is in flight has no answer.
+  /// Whether the handshake had completed. If so, requests in flight will get no response.
   package var wasReady: Bool
-  /// Open a new transport now, as for `LinkAction.open`.
+  /// Whether the owner must open a new transport now, as for `LinkAction.open`.
   package var reopens: Bool
 }
 
 extension LinkEnd.Cause {
-  /// Neither side wanted it.
+  /// Whether the link ended because of a network failure and not by either side's decision.
   var isOfTheNetwork: Bool {
     switch self {
     case .lost, .silence: true

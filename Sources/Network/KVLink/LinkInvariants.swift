@@ -1,15 +1,17 @@
 package import KVBase
 
 extension Link {
-  /// What does not hold in this link; `nil` where all does. Cheap: for every step of a simulation.
+  /// Describes the first violated invariant of this link, or `nil` if all hold. Cheap enough to run
+  /// after every simulation step.
   ///
-  /// - Parameter isAfterTick: its owner has just ticked every link at `now`, so that no deadline
-  ///   may have passed: one would be missed for good where the owner forgets the link.
+  /// - Parameter isAfterTick: The owner has just ticked every link at `now`, so no deadline may be
+  ///   in the past. This catches an owner that forgets a link and would miss its deadline forever.
   package func brokenInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
     brokenState(now: now) ?? (isAfterTick ? missedDeadline(now: now) : nil)
   }
 
-  /// Asks the states themselves, and not `nextDeadline`, which may be what is wrong.
+  /// Inspects the state directly instead of using `nextDeadline`, because `nextDeadline` itself may
+  /// be wrong.
   private func missedDeadline(now: Instant) -> String? {
     switch state {
     case .idle: return nil

@@ -1,29 +1,30 @@
 package import KVBase
 
-/// What bounds a `Link` in time.
+/// The timeouts and reconnection settings of a `Link`.
 package struct LinkSettings: Hashable, Sendable {
-  /// From `open` until the transport is open.
+  /// Maximum time from the `open` action until the transport is open.
   package var connectTimeout: TimeAmount = .seconds(1)
-  /// From the open transport until the other side's HELLO.
+  /// Maximum time from the opening of the transport until the other side's HELLO arrives.
   package var helloTimeout: TimeAmount = Limits.helloTimeout
-  /// The wait after a failure: doubled with each, with jitter.
+  /// The bounds of the delay after a failure. The delay doubles with each failure and has jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(20)
   package var longestBackoff: TimeAmount = .milliseconds(500)
-  /// A link that was ready for so long is stable: its loss is followed by a new transport at once,
-  /// and its earlier failures no longer count.
+  /// A link that has been ready for this long is stable. If a stable link is lost, it reconnects
+  /// immediately and its back-off is reset.
   package var stableAfter: TimeAmount = .seconds(1)
-  /// A watched link that has heard nothing for this long sends PING. Zero: never.
+  /// A monitored link sends PING after this much silence. Zero disables pings.
   package var pingInterval: TimeAmount = Limits.peerPingInterval
-  /// A watched link that has heard nothing for this long is closed.
+  /// A monitored link is closed after this much silence.
   package var silenceLimit: TimeAmount = Limits.peerSilenceLimit
-  /// From GOAWAY until the connection is closed, whatever is still in flight.
+  /// Maximum time from GOAWAY until the connection is closed, even if requests are still in flight.
   package var drainLimit: TimeAmount = .seconds(10)
-  /// Whether the link keeps itself connected once it was dialed, or dials only when it is told to.
+  /// Whether the link reconnects by itself after the first `dial`. If false, it connects only on
+  /// `dial`.
   package var staysConnected = false
 
   package init() {}
 
-  /// From one node to another.
+  /// Settings for an outbound link to another node.
   package static var toNode: LinkSettings {
     var settings = LinkSettings()
     settings.helloTimeout = Limits.peerSilenceLimit
@@ -31,7 +32,7 @@ package struct LinkSettings: Hashable, Sendable {
     return settings
   }
 
-  /// From a client to a node: connected when a call needs it.
+  /// Settings for a client's link to a node, which connects on demand.
   package static var toServer: LinkSettings {
     var settings = LinkSettings()
     settings.helloTimeout = .seconds(1)
@@ -40,6 +41,6 @@ package struct LinkSettings: Hashable, Sendable {
     return settings
   }
 
-  /// Of a connection that somebody opened to this node.
+  /// Settings for an inbound connection.
   package static var accepted: LinkSettings { LinkSettings() }
 }

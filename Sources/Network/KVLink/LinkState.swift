@@ -1,20 +1,21 @@
 package import KVBase
 package import KVWire
 
-/// What a link knows in the states that last.
+/// The data associated with the `greeting`, `ready` and `draining` states of a link.
 extension Link {
   package struct Greeting: Hashable, Sendable {
     package var giveUpAt: Instant
-    /// The role in the other side's HELLO, which the owner judges; `nil` before it has come.
+    /// The role in the other side's HELLO, which the owner validates. `nil` until the HELLO
+    /// arrives.
     package var judged: Hello.Role?
   }
 
   package struct Ready: Hashable, Sendable {
     package var since: Instant
     package var traffic: Traffic
-    /// Whether silence is noticed.
+    /// Whether liveness is monitored, so that silence closes the link.
     package var isWatched: Bool
-    /// Since when nothing was heard; at the earliest, since the link is watched.
+    /// The time of the last sign of life or the start of monitoring, whichever is later.
     package var silentSince: Instant
     package var pingedAt: Instant
   }
@@ -23,7 +24,7 @@ extension Link {
     package var since: Instant
     package var giveUpAt: Instant
     package var traffic: Traffic
-    /// What the end will be put down to.
+    /// The cause to report when the link ends.
     package var cause: LinkEnd.Cause
   }
 }

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVWire
 
-/// What a frame that is not the owner's means to a link, by where the link stands.
+/// Classifies a received frame that is not delivered to the owner, based on the link's state.
 enum Reception {
   case ignore
   case ping
@@ -10,8 +10,8 @@ enum Reception {
   /// A protocol violation.
   indirect case violation(LinkEnd.Cause)
 
-  /// A frame while the link greets: the first one must be HELLO, and the next ones wait for the
-  /// answer to it.
+  /// Classifies a frame during the handshake. The first frame must be HELLO, and the sender must
+  /// wait for the response before it sends anything but GOAWAY.
   init(greeting type: FrameType, _ payload: Bytes, isFirst: Bool) {
     switch type {
     case .hello where isFirst: self = Self.hello(decoding: payload)
@@ -22,7 +22,7 @@ enum Reception {
     }
   }
 
-  /// A frame on a link that carries `traffic`.
+  /// Classifies a frame on an established link that carries `traffic`.
   init(_ type: FrameType, _ payload: Bytes, on traffic: Traffic) {
     switch type {
     case .ping where payload.count > Limits.pingBytes:
@@ -59,7 +59,8 @@ enum Reception {
 }
 
 extension Goaway {
-  /// What the other side is told of a protocol violation. `isFirst`: it was the first frame.
+  /// Creates the GOAWAY that reports a protocol violation to the other side. `isFirst` is true if
+  /// the offending frame was the first on the connection.
   init(violation: LinkEnd.Cause, isFirst: Bool) {
     switch violation {
     case .version(let lowest, let highest):

@@ -1,18 +1,18 @@
 internal import KVWire
 
-/// What a link that is ready carries, seen from this side: the frames that have a place on it.
+/// This side's role on an established link, which determines the frame types that are allowed.
 package enum Traffic: UInt8, Hashable, Sendable {
-  /// This side is a client: it sends REQUEST, and receives RESPONSE.
+  /// This side is a client. It sends REQUEST and receives RESPONSE.
   case client
   /// The other side is a client.
   case server
-  /// This side dialed another node: it sends PEER, GOSSIP and POSITION, and receives only
-  /// PONG and GOAWAY.
+  /// This side dialed another node. It sends PEER, GOSSIP and POSITION, and receives only PONG and
+  /// GOAWAY.
   case peerSender
   /// Another node dialed this one.
   case peerReceiver
 
-  /// Whether a frame of this type is for the owner of the link.
+  /// Whether a frame of this type is delivered to the owner of the link.
   @inline(__always)
   func delivers(_ type: FrameType) -> Bool {
     switch self {
@@ -23,6 +23,7 @@ package enum Traffic: UInt8, Hashable, Sendable {
     }
   }
 
-  /// Reserved for streams of answers: a sender of a later version may use it unasked.
+  /// Whether a frame of this type is ignored. WINDOW is reserved for streamed responses, and a
+  /// newer sender may send it unsolicited.
   func ignores(_ type: FrameType) -> Bool { self == .client && type == .window }
 }

@@ -1,17 +1,18 @@
 package import KVBase
 package import KVWire
 
-/// What a data directory keeps so that copies are recognized: its own starts, and how far the
-/// directories of other nodes had come. It is the file `history`.
+/// The contents of the file `history`, which is used to detect rolled-back or duplicated data
+/// directories. It records this directory's own starts and the last known progress of other nodes'
+/// directories.
 package struct DirectoryHistory: Hashable, Sendable {
-  /// The latest that is known of another node's data directory.
+  /// The last known state of another node's data directory.
   package struct Peer: Hashable, Sendable {
     package var node: NodeID
     package var incarnation: UInt64
-    /// The number of its latest start, and that start's nonce.
+    /// The sequence number and the nonce of the directory's latest start.
     package var start: UInt64
     package var nonce: UInt64
-    /// Its log was durable up to here.
+    /// The position up to which the directory's log was durable.
     package var position: LogPosition
   }
 
@@ -19,13 +20,14 @@ package struct DirectoryHistory: Hashable, Sendable {
 
   package var starts = StartHistory()
   package internal(set) var peers: [Peer] = []
-  /// Why this directory must never take part again; `nil`: it may.
+  /// The reason why this directory must never participate again, or `nil` if it is not fenced.
   package internal(set) var fencedBecause: String?
 
   package init() {}
 
-  /// u8 format, the starts, u16 count of peers, each as u32 node, u64 incarnation, start, nonce and
-  /// position; short reason of the fence; u64 XXH3-64 of all that.
+  /// Encoding: u8 format, the starts, u16 peer count, the peers, the fence reason (u16 length and
+  /// text), then a u64 XXH3-64 checksum of all preceding bytes. Each peer is a u32 node ID followed
+  /// by data directory ID, start, nonce and position as u64.
   package var encoded: [UInt8] {
     var writer = ByteWriter()
     writer.append(Self.format)

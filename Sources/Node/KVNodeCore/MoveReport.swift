@@ -1,10 +1,12 @@
 package import KVBase
 
-/// How far an ap replica is with a move, for the leader of the meta group.
+/// An ap replica's progress in a replica move, as reported to the leader of the meta group.
 package struct QuorumStanding: Hashable, Sendable {
-  /// It heeds nobody any more who knows of less than this version of the replicas.
+  /// The replica set epoch that the replica has joined. It ignores coordinators with an older
+  /// epoch.
   package var joined: Epoch
-  /// No version that it took from such a coordinator before is later.
+  /// An upper bound on the versions that the replica accepted from coordinators with an older
+  /// epoch.
   package var since: HybridTime
   package var stable: HybridTime
 
@@ -15,16 +17,18 @@ package struct QuorumStanding: Hashable, Sendable {
   }
 }
 
-/// What replicas tell the leader of the meta group of a move, until the map says so.
+/// A progress report on a replica move. Replicas resend it to the leader of the meta group until
+/// the cluster map reflects it.
 package struct MoveReport: Hashable, Sendable {
   package enum Fact: Hashable, Sendable {
-    /// The group's Raft configuration is that of the move.
+    /// The Raft group has reached the move's target configuration.
     case concluded
-    /// An ap replica.
+    /// The progress of an ap replica.
     case standing(QuorumStanding)
   }
 
-  /// Of an ap replica its id, else only the node counts.
+  /// The sender. For an ap replica this is its replica ID; otherwise only the node part is
+  /// meaningful.
   package var from: ReplicaID
   package var to: ReplicaID
   package var group: GroupID
@@ -41,8 +45,8 @@ package struct MoveReport: Hashable, Sendable {
     self.fact = fact
   }
 
-  /// u8 kind (1: concluded, 2: standing), u32 group, u32 number of the move; of a standing, u64
-  /// joined epoch, u64 since, u64 stable time.
+  /// Encoding: u8 kind (1: concluded, 2: ap progress), u32 group, u32 move number. Kind 2 continues
+  /// with u64 joined epoch, u64 `since` and u64 stable time.
   func encode(into writer: inout ByteWriter) {
     func head(_ kind: UInt8) {
       writer.append(kind)

@@ -2,12 +2,12 @@ package import KVBase
 package import KVCommand
 package import KVRaft
 
-/// What a node is started with. `members`, `partitions`, `replication` and `defaultMode` form a
-/// cluster, once; afterwards the map says what they are.
+/// The startup configuration of a node. `members`, `partitions`, `replication` and `defaultMode`
+/// are used only once, to bootstrap a cluster. After that, the cluster map is authoritative.
 package struct NodeConfiguration: Sendable {
   package struct Member: Hashable, Sendable {
     package var node: NodeID
-    /// `host:port`.
+    /// The member's address as `host:port`.
     package var address: String
     package var zone: String
 
@@ -18,10 +18,10 @@ package struct NodeConfiguration: Sendable {
     }
   }
 
-  /// A cluster that was there before this node, as its map has it.
+  /// Describes the existing cluster that this node joins, as read from that cluster's map.
   package struct Joining: Hashable, Sendable {
     package var clusterID: UInt64
-    /// The replica of the meta group that the map has this node make.
+    /// The ID that the cluster map assigns to this node's replica of the meta group.
     package var replica: ReplicaID
 
     package init(clusterID: UInt64, replica: ReplicaID) {
@@ -33,42 +33,49 @@ package struct NodeConfiguration: Sendable {
   package enum LinearizableReads: UInt8, Sendable { case readIndex, lease }
 
   package var node: NodeID
-  /// Of the cluster to be formed, this node included; by id.
+  /// The members of the cluster to bootstrap, including this node, sorted by ID.
   package var members: [Member]
-  /// Of a node that is new, where `members` are those of a cluster that it joins.
+  /// Set if this is a new node that joins an existing cluster. `members` then lists that cluster's
+  /// members.
   package var joining: Joining?
   package var partitions: Int = 32
   package var replication: Int = 3
   package var defaultMode: KeyspaceMode = .cp
-  /// Of the keyspace `default`, where its mode is ap.
+  /// The settings of the keyspace `default` if its mode is ap.
   package var defaultQuorum = QuorumSettings()
   package var linearizableReads: LinearizableReads = .readIndex
   package var raft = RaftSettings()
-  /// Random, made with the data directory.
+  /// A random ID that is generated when the data directory is created.
   package var incarnation: UInt64
-  /// What the data directory's identity file says; 0: not known yet.
+  /// The cluster ID from the data directory's identity file, or 0 if it is not known yet.
   package var clusterID: UInt64 = 0
-  /// The highest number under which the node may have announced itself: `NodeOutputs.announcement`.
+  /// The highest gossip incarnation number that the node may have used. See
+  /// `NodeOutputs.incarnation`.
   package var announcement: UInt64 = 0
-  /// Durable, with the present start as its latest.
+  /// The data directory's history. It is already durable and includes the current start as its
+  /// latest.
   package var history = DirectoryHistory()
-  /// Where this node serves, as others are told.
+  /// The address that this node advertises to other nodes.
   package var address: String
-  /// The creation digest that the data directory was made with; `nil`: it is new.
+  /// The creation digest recorded when the data directory was created, or `nil` for a new
+  /// directory.
   package var recordedDigest: UInt64?
   package var software: String = ""
-  /// Where some of the other nodes are reached from here, whatever else says where they are.
+  /// Addresses at which this node reaches specific peers. They override all other sources of
+  /// addresses.
   package var peerAddresses: [(node: NodeID, address: String)] = []
-  /// Connections of clients; one more is refused.
+  /// Maximum number of client connections. Further clients are refused.
   package var clientLimit: Int = 4096
-  /// Log bytes since the last flush of the state that ask for the next one.
+  /// The state store is flushed after this many bytes have been written to the log since the last
+  /// flush.
   package var flushBytes: Int = 32 << 20
-  /// Log bytes kept for followers that lag; beyond them they get a snapshot.
+  /// Bytes of log retained for lagging followers. A follower that lags further gets a snapshot.
   package var logKeepBytes: Int = 64 << 20
-  /// Bytes of ap records that a node is owed; beyond them they are left to a round.
+  /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
+  /// anti-entropy.
   package var hintKeepBytes: Int = Limits.hintBytes
-  /// Entry bytes that a follower holds committed and not applied before it takes no more. Smaller
-  /// in simulation only.
+  /// Maximum bytes of committed but unapplied entries before a follower stops accepting entries.
+  /// Only the simulator lowers it.
   package var backlogBytes: Int = Limits.backlogBytes
 
   package init(node: NodeID, members: [Member], incarnation: UInt64) {
@@ -78,8 +85,8 @@ package struct NodeConfiguration: Sendable {
     address = members.first { $0.node == node }?.address ?? ""
   }
 
-  /// Of what creates a cluster: ids, partitions, replication, mode; not addresses. Nodes compare it
-  /// while their cluster is not formed.
+  /// A hash of the settings that define a new cluster: node IDs, zones, partitions, replication and
+  /// mode, but not addresses. Nodes compare digests until their cluster is bootstrapped.
   package var creationDigest: UInt64 {
     if let recordedDigest { return recordedDigest }
     var writer = ByteWriter()

@@ -4,20 +4,21 @@ internal import KVGossip
 internal import KVState
 internal import KVWire
 
-/// A whole node as a value: inputs in, outputs out. The server and the simulator run this same
-/// code.
+/// A whole node as a pure state machine that turns inputs into outputs. The server and the
+/// simulator run this same code.
 ///
-/// It is made of parts: the `Host` has what a node has once (links, membership, the log's writes,
-/// maintenance), the `Shard` what a worker has (router, engines, timers). They know nothing of each
-/// other: this type gives each input to the part that it is for, and carries what the host decides
-/// to the shard (`ShardInput`) and what the shard reports to the host.
+/// A node has two parts. The `Host` owns everything that exists once per node: links, membership,
+/// log writes and maintenance. The `Shard` owns the per-worker state: request router, engines and
+/// timers. The parts do not reference each other. This type routes each input to the right part,
+/// passes the host's decisions to the shard as `ShardInput`s, and passes the shard's status to the
+/// host.
 ///
-/// The interpreter gives inputs, each with `now`, and at the end of every turn calls `finishTurn`,
-/// carries out the outputs, and empties them. It gives `tick` at least every
-/// `NodeCore.tickInterval`. What follows a durable write (a vote, an acknowledgement, an answer)
-/// waits inside until the interpreter says `persisted`.
+/// The driver calls `step` with each input and the current time. At the end of every event loop
+/// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
+/// `tick` at least every `NodeCore.tickInterval`. Anything that depends on a durable write (a vote,
+/// an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
 package struct NodeCore: Sendable {
-  /// How often `tick` must be given.
+  /// The maximum interval between two `tick` inputs.
   package static var tickInterval: TimeAmount { .milliseconds(10) }
 
   private var host: Host
@@ -26,7 +27,7 @@ package struct NodeCore: Sendable {
   private let incarnation: UInt64
   private let software: String
   private let startedAt: Instant
-  /// Reused, and empty between inputs.
+  /// The host's pending commands for the shard. The buffer is reused and is empty between inputs.
   private var orders: [ShardInput] = []
 
   package init(
@@ -50,11 +51,12 @@ package struct NodeCore: Sendable {
   // MARK: Inputs
 
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
-    // Before anything is said to others.
+    // Refresh the bootstrap state before this input can cause any message to a peer.
     if host.standing != .begun { host.update(shard.standing) }
     switch input {
     case .tick(let gauges):
-      // Replicas come and go by it: it must be as recent as it is said to be.
+      // Give the host the latest applied cluster map first. Replicas are created and removed based
+      // on the map, so it must be as fresh as `metaStatus` claims.
       updateMap(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &orders, &outputs)
       #if PlantedFaults
@@ -102,7 +104,8 @@ package struct NodeCore: Sendable {
     switch host.receive(frame, on: connection, now: now.instant, &orders, &outputs) {
     case .none, .report: return
     case .judge(let hello):
-      // The map that it is judged by must be as recent as it is said to be.
+      // The HELLO is validated against the host's cluster map, which must be as fresh as
+      // `metaStatus` claims.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
       host.judge(hello, on: connection, mapAsOf: asOf, now: now.instant, &orders, &outputs)
@@ -142,7 +145,8 @@ package struct NodeCore: Sendable {
     carryOutOrders(now: now, &outputs)
   }
 
-  /// Ends a turn: what the groups gathered becomes one log write and one frame for each peer.
+  /// Ends an event loop iteration. The output of all groups is combined into one log write and one
+  /// frame per peer.
   package mutating func finishTurn(now: Now, into outputs: inout NodeOutputs) {
     shard.finishTurn(now: now, &outputs)
     updateMap(now: now, &outputs)
@@ -152,22 +156,23 @@ package struct NodeCore: Sendable {
     host.dismissClientsIfDue(hasHandedOver: hasHandedOver, now: now.instant, &outputs)
   }
 
-  /// There are as many connections as there may be, and one more wants in. True where one has been
-  /// given up for it.
+  /// Called when the connection limit is reached and another connection arrives. Returns true if an
+  /// existing connection was closed to make room.
   package mutating func makeRoom(now: Now, into outputs: inout NodeOutputs) -> Bool {
     host.makeRoom(now: now.instant, &outputs)
   }
 
-  // MARK: What it says of itself
+  // MARK: Status
 
-  /// After `shutdown`: nothing is left to do.
+  /// Whether the node has finished all work after `shutdown` and can exit.
   package var isDrained: Bool { hasHandedOver && host.haveClientsLeft }
   private var hasHandedOver: Bool { host.isShuttingDown && shard.isDrained }
 
-  /// To be made durable when the process ends.
+  /// The directory history, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
 
-  /// `NodeOutputs.fatal` is the orderly end of a removal.
+  /// Whether the node was removed from the cluster. If so, `NodeOutputs.fatal` is a normal exit and
+  /// not an error.
   package var hasLeft: Bool { host.hasLeft }
 
   var clusterView: ClusterView {
@@ -198,31 +203,32 @@ package struct NodeCore: Sendable {
       ))
   }
 
-  /// Bytes of values of ap keyspaces that reads hold until other replicas have answered: above
-  /// `Limits.quorumReadBytes` no further one should begin.
+  /// Bytes of values that ap reads hold while they wait for other replicas. The driver should start
+  /// no further reads above `Limits.apReadBytes`.
   package var heldReadBytes: Int { shard.heldReadBytes }
 
-  /// The map as the node has it.
+  /// The node's current cluster map.
   package var map: ClusterMap { host.map }
 
-  /// The other members that gossip reports in this state. For simulations.
+  /// Returns the other members that gossip reports in the given state. For simulations.
   package func members(thatAre liveness: Liveness, now: Instant) -> [NodeID] {
     host.peerReports(now: now).filter { $0.member.liveness == liveness }.map(\.node)
   }
 
-  /// Has the meta group decide on a change, where its leader is here. For simulations.
+  /// Proposes a command to the meta group if this node is its leader. For simulations.
   package mutating func propose(_ command: MetaCommand, now: Now, into outputs: inout NodeOutputs) {
     shard.step(.propose(command), now: now, &outputs)
   }
 
-  /// What is still counted of operations of ap keyspaces; `nil`: nothing, as it must be where none
-  /// is in progress. For simulations.
+  /// Describes resources that are still attributed to ap operations, or `nil` if there are none.
+  /// Must be `nil` when no operation is in progress. For simulations.
   package var leftOver: String? { shard.leftOver }
 
-  /// Stops where a part finds itself broken: too much for every turn of a real node.
+  /// Traps if any component's invariants are violated. Too expensive to run in every event loop
+  /// iteration of a real node.
   package mutating func checkInvariants() { shard.checkInvariants() }
 
-  /// What does not hold in one of its links; `nil` where all does. For simulations.
+  /// Describes the first violated link invariant, or `nil` if all hold. For simulations.
   package mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
     host.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)
   }
@@ -239,7 +245,7 @@ package struct NodeCore: Sendable {
       orders.append(.map(map))
     }
 
-    /// Builds a fault into this node and every part of it.
+    /// Enables a planted fault in this node and all of its components.
     package mutating func plant(_ fault: PlantedFault) {
       plantedFault = fault
       shard.plant(fault)

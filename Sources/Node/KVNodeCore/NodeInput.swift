@@ -3,72 +3,74 @@ package import KVQuorum
 package import KVState
 package import KVWire
 
-/// What a node's interpreter tells its core. Both interpreters, the server and the simulator, feed
-/// this; what each asks for in return stands in `NodeOutputs`.
+/// An input from a node's driver to its core. Both drivers, the server and the simulator, use this
+/// type. The core's requests to the driver are in `NodeOutputs`.
 package enum NodeInput: Sendable {
-  /// Time has passed: at least every `NodeCore.tickInterval`.
+  /// A timer tick, delivered at least every `NodeCore.tickInterval`.
   case tick(NodeGauges)
-  /// Somebody has opened a transport to this node, from this address.
+  /// An inbound connection was accepted from the given address.
   case accepted(ConnectionID, from: String)
-  /// A transport that was asked for is open.
+  /// An outbound connection that the core requested is now open.
   case opened(ConnectionID)
-  /// A frame has come. Its payload must stay as it is.
+  /// A frame arrived. The driver must not modify its payload afterward.
   case frame(ConnectionID, Frame)
-  /// Part of a frame has come, or the other side has taken part of what it was sent.
+  /// Part of a frame arrived, or the other side consumed part of the data sent to it.
   case progressed(ConnectionID)
-  /// What has come is no frame.
+  /// The received bytes are not a valid frame.
   case unreadable(ConnectionID, WireError)
-  /// A transport has ended, or could not be opened. `isRefused`: nobody listens there. `because`:
-  /// what a person should know of it beyond that.
+  /// A connection closed or could not be opened. `isRefused` is true if the TCP connection was
+  /// refused. `because` is additional detail for the operator.
   case closed(ConnectionID, isRefused: Bool, because: String? = nil)
-  /// Answers `NodeOutputs.persists`: everything up to and including this one is durable.
-  /// `end`: where the log ends with it.
+  /// Response to `NodeOutputs.persists`: all writes up to and including this number are durable.
+  /// `end` is the end of the log after that write.
   case persisted(UInt64, end: LogPosition = LogPosition(0))
-  /// Answers `NodeOutputs.applies`.
+  /// Response to `NodeOutputs.applies`.
   case applied([ApplyResult])
-  /// Answers `NodeOutputs.quorumApplies`.
+  /// Response to `NodeOutputs.apApplies`.
   case quorumApplied([QuorumStatus])
-  /// Answers `NodeOutputs.quorumReads`.
+  /// Response to `NodeOutputs.apReads`.
   case quorumRead(UInt64, StateAnswer)
-  /// Answers `NodeOutputs.reads`; `nil` where there is no state of the group any more.
+  /// Response to `NodeOutputs.reads`. The result is `nil` if the group's state no longer exists.
   case readDone(UInt64, AppliedRead?)
-  /// Answers `NodeOutputs.logReads`; `nil` where the entries are no longer kept.
+  /// Response to `NodeOutputs.logReads`. The result is `nil` if the entries have been compacted.
   case logRead(UInt64, [LogEntry]?)
-  /// Answers `NodeOutputs.snapshots`.
+  /// Response to `NodeOutputs.snapshots`.
   indirect case snapshot(TransferID, SnapshotStep)
-  /// Answers `NodeOutputs.flushState`: see `NodeConfiguration.flushed`.
+  /// Response to `NodeOutputs.flushState`; see `NodeConfiguration.flushed`.
   case stateFlushed([FlushedGroup])
-  /// A datagram has come to the node's address.
+  /// A datagram arrived at the node's address.
   case datagram(Bytes)
-  /// Answers `NodeOutputs.announcement`.
+  /// Response to `NodeOutputs.incarnation`: the gossip incarnation number is durable.
   case announced(UInt64)
-  /// Answers `NodeOutputs.history`.
+  /// Response to `NodeOutputs.history`: the history is durable.
   case historySaved
-  /// Refuse new work, hand over leaderships, finish what runs: until `NodeCore.isDrained`.
+  /// Starts a graceful shutdown. The node rejects new work, transfers its leaderships, and finishes
+  /// work in progress until `NodeCore.isDrained` is true.
   case shutdown
 }
 
-/// A step of a snapshot's transfer that the interpreter has carried out.
+/// The result of a snapshot transfer step that the driver has executed.
 package enum SnapshotStep: Sendable {
-  /// The image is open; what it holds.
+  /// The snapshot is open. The status describes its contents.
   case opened(GroupStatus)
-  /// A chunk of it, and where the next one begins; `nil`: it was the last.
+  /// A chunk of the snapshot and the cursor of the next chunk. `next` is `nil` for the last chunk.
   case chunk(Bytes, next: Bytes?)
-  /// A step of an installation is done; `nil`, or why the chunk was refused.
+  /// An installation step completed. `problem` is the reason if the chunk was rejected, otherwise
+  /// `nil`.
   case stepDone(problem: String?)
-  /// The installation is whole and durable; `nil`: it was not whole.
+  /// The installation is complete and durable. The status is `nil` if the snapshot was incomplete.
   case installed(GroupStatus?)
 }
 
-/// What the interpreter measures and tells with every tick.
+/// Measurements that the driver passes to the core with every tick.
 package struct NodeGauges: Sendable {
   package var logRetainedBytes: Int
   /// Bytes written to the log since the node started.
   package var logWrittenBytes: UInt64
   package var disk: DiskUsage
-  /// The state store is about to slow its writers down.
+  /// Whether the state store is about to throttle writes.
   package var isUnderPressure: Bool
-  /// Of a thousand parts of time, those in which the loop's thread was busy.
+  /// Event loop utilization, 0 to 1000.
   package var load: UInt16
 
   package init(
@@ -83,7 +85,7 @@ package struct NodeGauges: Sendable {
   }
 }
 
-/// What the state takes on the disk, and what is left: see `ReplicaReport`.
+/// Disk space used by the state store, and free space; see `ReplicaReport`.
 package struct DiskUsage: Sendable {
   package var stateBytes = 0
   package var partitionBytes: [UInt64] = []

@@ -5,32 +5,39 @@ package import KVQuorum
 package import KVState
 package import KVWire
 
-/// A client's connection, named by the interpreter; never reused.
+/// Identifies a connection. The driver assigns the IDs of inbound connections, and the core those
+/// of outbound ones. IDs are never reused.
 package struct ConnectionID: Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// One transfer of a snapshot, as sender or receiver; never reused by a node.
+/// Identifies one snapshot transfer, outgoing or incoming. A node never reuses an ID.
 package struct TransferID: Hashable, Comparable, Sendable {
   package var rawValue: UInt64
   package init(_ rawValue: UInt64) { self.rawValue = rawValue }
   package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// What a `NodeCore` asks its interpreter for, answered by `NodeInput`s. Carried out in this order:
-/// persists; frames of links, frames of peers, and replies (never reordered on one connection),
-/// then connections; removals, creations and snapshots (a group that is removed and added again in
-/// one turn begins empty, and a generation must be there before what belongs to it is applied or
-/// read), applies, reads, then all else in any order.
+/// The actions that a `NodeCore` requests from its driver. Results come back as `NodeInput`s.
+///
+/// The driver executes the actions in this order:
+/// 1. Persists.
+/// 2. Link frames, peer frames and replies (never reordered within a connection), then connection
+///    actions.
+/// 3. Removals, creations and snapshots. A group that is removed and added again in one event loop
+///    iteration must start empty, and a generation must exist before it is applied to or read.
+/// 4. Applies, then reads.
+/// 5. Everything else, in any order.
 package struct NodeOutputs: Sendable {
-  /// Append these records to the log as one batch, sync it, then tell `persisted(number)`. Several
-  /// may be gathered under one sync; numbers rise by one.
+  /// Append these records to the log as one batch, sync, then report `persisted(number)`. Several
+  /// persists may share one sync. Numbers are consecutive.
   package struct Persist: Sendable {
     package var number: UInt64
     package var records: [LogRecord]
-    /// Encoded size of the records: at most `Limits.logWriteBytes`, or a single record.
+    /// The encoded size of the records. At most `Limits.logWriteBytes`, unless there is only one
+    /// record.
     package var bytes: Int
 
     package init(number: UInt64, records: [LogRecord], bytes: Int) {
@@ -40,7 +47,8 @@ package struct NodeOutputs: Sendable {
     }
   }
 
-  /// The payload of a RESPONSE frame on `stream` is `replyBytes[start..<end]`.
+  /// A reply to a client. The payload of its RESPONSE frame on `stream` is
+  /// `replyBytes[start..<end]`.
   package struct Reply: Sendable {
     package var connection: ConnectionID
     package var stream: UInt32
@@ -48,7 +56,7 @@ package struct NodeOutputs: Sendable {
     package var end: Int
   }
 
-  /// A frame of the links themselves: HELLO, PING, PONG, GOAWAY.
+  /// A link-level control frame, such as HELLO, PING, PONG or GOAWAY.
   package struct LinkFrame: Sendable {
     package var connection: ConnectionID
     package var type: FrameType
@@ -56,60 +64,61 @@ package struct NodeOutputs: Sendable {
     package var payload: Bytes
   }
 
-  /// May get lost.
+  /// A UDP datagram to send. Delivery is not guaranteed.
   package struct Datagram: Sendable {
     package var to: NodeID
-    /// `host:port`.
+    /// The destination as `host:port`.
     package var address: String
     package var payload: Bytes
   }
 
-  /// What is to be done with a transport. Of one that was closed nothing more is told to the core.
+  /// An action on a connection. After the core closes a connection, the driver reports no further
+  /// events for it.
   package enum ConnectionOrder: Sendable {
-    /// Open one to `host:port`: `opened`, or `closed` where it fails.
+    /// Connect to `host:port`. Report `opened` on success and `closed` on failure.
     case open(ConnectionID, address: String)
-    /// Close it, or give up opening it.
+    /// Close the connection, or cancel the attempt to open it.
     case close(ConnectionID)
-    /// Close it when everything sent on it has left, or soon after.
+    /// Close the connection after its pending output has been sent, or after a short timeout.
     case closeWhenSent(ConnectionID)
   }
 
-  /// Make the state of a new replica: empty, of this generation and configuration. No answer.
+  /// Create the empty state of a new replica with this generation and configuration. No response.
   package struct Creation: Sendable {
     package var group: GroupID
     package var generation: Generation
     package var configuration: GroupConfiguration
-    /// What the state of the meta group begins with; `nil` for all other groups.
+    /// The initial cluster map if this is the meta group, otherwise `nil`.
     package var map: ClusterMap?
   }
 
-  /// Read the group's state, then tell `readDone(number, …)`.
+  /// Read from the group's state, then report `readDone(number, …)`.
   package struct Read: Sendable {
     package var number: UInt64
     package var group: GroupID
     package var command: ReadCommand
-    /// Of the client that waits for it.
+    /// The connection of the client that waits for the result.
     package var connection: ConnectionID
   }
 
-  /// Ask the state of an ap replica, then tell `quorumRead(number, …)`.
+  /// Query the state of an ap replica, then report `apRead(number, …)`.
   package struct QuorumRead: Sendable {
     package var number: UInt64
     package var partition: PartitionID
     package var query: QuorumQuery
-    /// Where it is part of a client's read.
+    /// Set if the query is part of a client's read.
     package var client: ReadingClient?
     package var connection: ConnectionID? { client?.connection }
   }
 
-  /// Who waits for what a question to an ap state finds.
+  /// The client that waits for the result of an ap state query.
   package struct ReadingClient: Sendable {
     package var connection: ConnectionID
-    /// It is held here until other replicas have answered, too.
+    /// Whether this node holds the result in memory until other replicas have responded.
     package var isHeld: Bool
   }
 
-  /// Read the log, then tell `logRead(number, …)`.
+  /// Read entries from the log, then report `logRead(number, …)`.
   package struct LogRead: Sendable {
     package var number: UInt64
     package var group: GroupID
@@ -118,30 +127,31 @@ package struct NodeOutputs: Sendable {
     package var maxBytes: Int
   }
 
-  /// Work on snapshots, each answered by a step of the transfer (`SnapshotStep`).
+  /// A snapshot operation. The driver reports its result as a `SnapshotStep`.
   package enum Snapshot: Sendable {
-    /// Open an image of the group's state: `opened`.
+    /// Open a snapshot of the group's state. Response: `opened`.
     case open(TransferID, GroupID)
-    /// Read a chunk of it: `chunk`.
+    /// Read one chunk of the snapshot. Response: `chunk`.
     case read(TransferID, cursor: Bytes, maxBytes: Int)
-    /// Release it. No answer.
+    /// Release the snapshot. No response.
     case close(TransferID)
-    /// Begin to install: `stepDone`.
+    /// Start installing a snapshot. Response: `stepDone`.
     case beginInstall(TransferID, GroupID, Generation)
-    /// Install a chunk: `stepDone`.
+    /// Install one chunk. Response: `stepDone`.
     case installChunk(TransferID, GroupID, Generation, Bytes)
-    /// Check that it is whole and make it durable: `installed`.
+    /// Verify that the snapshot is complete and make it durable. Response: `installed`.
     case finishInstall(TransferID, GroupID, Generation)
-    /// Answer from this generation from now on. No answer.
+    /// Serve the group from this generation from now on. No response.
     case activate(GroupID, Generation)
-    /// Delete what was installed of this generation: it is given up. No answer.
+    /// Abort the installation and delete this generation's partial data. No response.
     case abandonInstall(GroupID, Generation)
   }
 
   package var persists: [Persist] = []
   package var replies: [Reply] = []
   package var replyBytes = ByteWriter()
-  /// To what the node asked itself. None are left when the turn ends.
+  /// Replies to requests that this node issued internally. Empty by the end of each event loop
+  /// iteration.
   var ownReplies: [(stream: UInt32, reply: KVWire.Reply)] = []
   package var frames: [LinkFrame] = []
   package var connections: [ConnectionOrder] = []
@@ -149,35 +159,35 @@ package struct NodeOutputs: Sendable {
   /// The payloads of PEER frames.
   package var peerFrames = PeerFrames()
   package var creations: [Creation] = []
-  /// Delete the state of these groups: their replicas have left the node. No answer.
+  /// Delete the state of these groups, whose replicas were removed from this node. No response.
   package var removals: [GroupID] = []
-  /// Apply these, then tell `applied`.
+  /// Apply these entries, then report `applied`.
   package var applies: [ApplyRequest] = []
   package var reads: [Read] = []
-  /// Apply these to the ap plane, then tell `quorumApplied`.
+  /// Apply these entries to the ap replicas, then report `apApplied`.
   package var quorumApplies: [QuorumApplyRequest] = []
   package var quorumReads: [QuorumRead] = []
   package var logReads: [LogRead] = []
   package var snapshots: [Snapshot] = []
-  /// The log may forget these entries.
+  /// Compact each group's log through the given index.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
-  /// After those: these groups hold the log back with entries that they must keep. See
-  /// `LogStore.rewrite`. No answer.
+  /// After the compactions, rewrite these groups' remaining entries at the end of the log, because
+  /// they block segment recycling. See `LogStore.rewrite`. No response.
   package var rewrites: [GroupID] = []
-  /// Close the log with a cover, unless more was written meanwhile. No answer.
+  /// Seal the log, unless more has been written in the meantime. No response.
   package var coversLog = false
-  /// Make the state durable, then tell `stateFlushed`.
+  /// Flush the state store, then report `stateFlushed`.
   package var flushState = false
-  /// The cluster id became known: write it to the identity file.
+  /// The node has learned its cluster ID. Write the ID to the identity file.
   package var clusterID: UInt64?
-  /// Make this number durable, then tell `announced`: it is `NodeConfiguration.announcement` at the
-  /// next start.
+  /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
+  /// `NodeConfiguration.incarnation` at the next start.
   package var announcement: UInt64?
-  /// Make this durable, then tell `historySaved`: it is `NodeConfiguration.history` at the next
-  /// start.
+  /// Make this history durable, then report `historySaved`. It becomes `NodeConfiguration.history`
+  /// at the next start.
   package var history: DirectoryHistory?
   package var events: [NodeEvent] = []
-  /// The node must stop: why, and what to do.
+  /// If set, the node must stop. The text gives the reason and the remedy.
   package var fatal: String?
 
   package init() {}

@@ -4,7 +4,8 @@ internal import KVQuorum
 package import KVState
 
 extension NodeRecovery {
-  /// Opens the state of each ap replica that the log knows, and applies what the log has beyond it.
+  /// Opens the state of each ap replica in the log and replays the log records that the state does
+  /// not yet contain.
   package mutating func openPartitions<Store>(
     _ log: borrowing some LogStore, _ states: QuorumStates<Store>
   ) throws(StorageError) {
@@ -27,7 +28,8 @@ extension NodeRecovery {
     }
   }
 
-  /// What the log has was judged when it was appended.
+  /// Returns the batches to replay, unchanged. Their entries were validated when they were appended
+  /// and must not be validated again.
   private static func replayed<Store>(
     _ batches: [QuorumEntries], by states: QuorumStates<Store>
   ) -> [QuorumEntries] {
@@ -46,7 +48,7 @@ extension NodeRecovery {
         for at in batch.entries.indices {
           guard case .update(let keyed, _, _) = batch.entries[at], keyed.record.latest <= fence
           else { continue }
-          // An entry without effect: positions within the batch must stay.
+          // Replace the update with a no-op, because positions within the batch must not change.
           batch.entries[at] = .fence(.zero)
         }
         return batch

@@ -3,8 +3,8 @@ internal import KVCommand
 package import KVLog
 package import KVState
 
-/// What a node found on its disk: for each group of which it holds a replica, the log and the
-/// state. Read by the interpreter, before the core is made.
+/// The state that a node recovered from disk: the log and the state machine status of each group
+/// that it has a replica of. The driver loads this before it creates the core.
 package struct NodeRecovery: Sendable {
   package struct Group: Sendable {
     package var group: GroupID
@@ -17,7 +17,7 @@ package struct NodeRecovery: Sendable {
       self.status = status
     }
 
-    /// A replica that begins empty.
+    /// Creates the recovery state of a new, empty replica.
     init(
       new group: GroupID, generation: Generation, configuration: GroupConfiguration,
       map: ClusterMap?
@@ -35,11 +35,11 @@ package struct NodeRecovery: Sendable {
     }
   }
 
-  /// By group.
+  /// The recovered Raft groups, sorted by group ID.
   package var groups: [Group]
-  /// The replicas of the ap plane, with all of the log applied.
+  /// The ap replicas, after the whole log has been applied to them.
   package var partitions: [QuorumStatus]
-  /// See `StateMachines.removeLeft`.
+  /// State left behind by replicas that are no longer on this node; see `StateMachines.removeLeft`.
   package var left: [LeftState] = []
 
   package init(groups: [Group], partitions: [QuorumStatus] = []) {
@@ -47,7 +47,8 @@ package struct NodeRecovery: Sendable {
     self.partitions = partitions
   }
 
-  /// What `LogStore.recovered` holds, with the state that the interpreter opens for each group.
+  /// Combines the logs in `LogStore.recovered` with each group's state, which the driver loads in
+  /// `open`.
   package init(
     _ recovered: [(group: GroupID, log: RecoveredLog)],
     open: (GroupID, RecoveredLog) throws(StorageError) -> GroupStatus
@@ -59,16 +60,17 @@ package struct NodeRecovery: Sendable {
     }
   }
 
-  /// The node holds no replica: it is new, or its disk was lost.
+  /// Whether the node holds no replica, because it is new or its disk was lost.
   package var isBlank: Bool { groups.isEmpty }
 }
 
 extension NodeRecovery.Group {
-  /// The id of this node's replica: the highest that any configuration of the log has for the node.
+  /// Returns the ID of this node's replica: the highest ID for `node` in any configuration in the
+  /// log.
   ///
-  /// The latest configuration does not suffice. A new replica catches up through entries from
-  /// before it was added, and those may name an earlier replica of the same node. The log's base
-  /// names the new one meanwhile (see `LogRetention`).
+  /// The latest configuration alone is not enough. A new replica catches up through entries from
+  /// before it was added, and those may list an earlier replica on the same node. Meanwhile the
+  /// configuration at the log's base lists the new replica (see `LogRetention`).
   func identity(on node: NodeID) -> ReplicaID {
     log.configurations.flatMap(\.configuration.members).filter { $0.node == node }.max()
       ?? ReplicaID(node: node)

@@ -1,22 +1,22 @@
 internal import KVBase
 
-/// For how long a leader waits for work that stands still before it gives up leadership.
+/// An adaptive timeout for stalled work, after which a leader steps down.
 ///
-/// It doubles whenever it has run out, since where everybody is that slow giving up must not be all
-/// that is done. Good work halves it again, down to what it was: `steadyTime` of steps none of
-/// which took more than a quarter of the limit, so that after the halving there is still twice as
-/// much room as they need.
+/// The timeout doubles each time it expires. Otherwise, if all nodes were that slow, they would do
+/// nothing but step down. It halves again, down to its initial value, after `steadyTime` in which
+/// no step took more than a quarter of the timeout. The halved timeout is then still twice as long
+/// as those steps need.
 struct Patience: Sendable {
-  /// Of good steps, until the limit is halved.
+  /// How long steps must stay fast before the timeout is halved.
   private static let steadyTime = TimeAmount.milliseconds(500)
-  /// Good steps in that time that say enough.
+  /// The minimum number of fast steps before the timeout is halved.
   private static let steadySteps = 4
 
   private let shortest: TimeAmount
   private let longest: TimeAmount
-  /// Work that takes longer than this stands still.
+  /// The current timeout. Work that takes longer counts as stalled.
   private(set) var limit: TimeAmount
-  /// Since when all steps have been good, and how many they were.
+  /// The start and the step count of the current series of fast steps.
   private var steady: (since: Instant, steps: Int)?
 
   init(from shortest: TimeAmount, to longest: TimeAmount) {
@@ -30,7 +30,7 @@ struct Patience: Sendable {
     steady = nil
   }
 
-  /// A step of the work is done that took so long.
+  /// Records that a step of work completed and took `duration`.
   mutating func stepDone(after duration: TimeAmount, now: Instant) {
     guard limit > shortest else { return }
     guard duration * 4 <= limit else {

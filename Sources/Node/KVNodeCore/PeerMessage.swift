@@ -1,8 +1,8 @@
 package import KVBase
 package import KVRaft
 
-/// What replicas of one group send each other, as it stands in a PEER frame after its envelope: u8
-/// kind, u32 group, u64 term, and what the kind has.
+/// A message between replicas of one Raft group. In a PEER frame it follows its envelope and is
+/// encoded as u8 kind, u32 group, u64 term, then the fields of that kind.
 package struct PeerMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case raft(RaftMessage.Body)
@@ -24,14 +24,15 @@ package struct PeerMessage: Hashable, Sendable {
   }
 }
 
-/// The conversation of one snapshot transfer; `transfer` is the sender's id of it.
+/// The messages of a snapshot transfer. `transfer` is the sender's ID for the transfer.
 package enum SnapshotMessage: Hashable, Sendable {
-  /// Leader to follower: an image up to (index, term) is ready.
+  /// Leader to follower: a snapshot up to (index, term) is available.
   case offer(transfer: UInt64, index: LogIndex, term: Term)
-  /// Follower to leader: the next chunk wanted, and the digest of what is there before it.
+  /// Follower to leader: requests the next chunk and gives the digest of the chunks received so
+  /// far.
   case request(transfer: UInt64, SnapshotPlace)
   case chunk(transfer: UInt64, sequence: UInt64, isLast: Bool, bytes: Bytes)
-  /// Follower to leader: installed durably, or given up.
+  /// Follower to leader: the snapshot was installed durably, or the installation was aborted.
   case done(transfer: UInt64, succeeded: Bool)
 }
 
@@ -52,8 +53,8 @@ extension PeerMessage {
 
   private var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
-  /// Appends the message. `last`: the envelope of the message before it in the frame, and then this
-  /// one's.
+  /// Appends the encoded message. `last` is the envelope of the previous message in the frame, and
+  /// is updated to this message's envelope.
   package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     envelope.encode(after: &last, into: &writer)
     writer.append(kind.rawValue)
@@ -193,7 +194,7 @@ extension PeerMessage {
     }
   }
 
-  /// u64; 0: none.
+  /// Decodes a u64 follower stamp, in which 0 means none.
   private static func stamp(from reader: inout ByteReader) throws(WireError) -> FollowerStamp? {
     let raw = try reader.read(UInt64.self)
     return raw == 0 ? nil : FollowerStamp(rawValue: raw)

@@ -1,6 +1,6 @@
 package import KVBase
 
-/// Which part of a node a message is for.
+/// The component of the receiving node that a peer message is addressed to.
 package enum PeerService: UInt8, Sendable {
   case raft = 1
   case quorum = 2
@@ -9,17 +9,17 @@ package enum PeerService: UInt8, Sendable {
   case move = 5
 }
 
-/// What messages of one node to another have in common, and what is said once in a frame: u8
-/// service, u64 from, u64 to.
+/// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8
+/// service, u64 sender, u64 recipient.
 package struct PeerEnvelope: Hashable, Sendable {
-  /// Stands where a message's kind does: an envelope comes first.
+  /// The byte that appears in place of a message kind to signal that an envelope follows.
   static let mark: UInt8 = 0
 
   var service: PeerService
   var from: ReplicaID
   var to: ReplicaID
 
-  /// Appends the envelope, unless it is that of the message before.
+  /// Appends the envelope, unless it equals the previous message's envelope.
   func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     guard last != self else { return }
     writer.append(Self.mark)
@@ -46,8 +46,8 @@ package struct PeerEnvelope: Hashable, Sendable {
   }
 }
 
-/// What a PEER frame holds any number of: messages of the services, each after its envelope, marked
-/// by a kind of 0, where that is not the one of the message before it in the frame.
+/// One message in a PEER frame. A frame holds any number of messages. A message is preceded by its
+/// envelope, introduced by kind 0, unless the previous message in the frame has the same envelope.
 package enum PeerPayload: Hashable, Sendable {
   case group(PeerMessage)
   case partition(QuorumMessage)
@@ -55,7 +55,7 @@ package enum PeerPayload: Hashable, Sendable {
   case saga(SagaPost)
   case move(MoveReport)
 
-  /// Who sends it.
+  /// The sending replica.
   var from: ReplicaID {
     switch self {
     case .group(let message): message.from
@@ -66,8 +66,8 @@ package enum PeerPayload: Hashable, Sendable {
     }
   }
 
-  /// Appends the message. `last`: the envelope of the message before it in the frame, and then this
-  /// one's.
+  /// Appends the encoded message. `last` is the envelope of the previous message in the frame, and
+  /// is updated to this message's envelope.
   package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     switch self {
     case .group(let message):
@@ -91,15 +91,15 @@ package enum PeerPayload: Hashable, Sendable {
     }
   }
 
-  /// Reads the next message of a frame. `envelope`: that of the message before it, and then this
-  /// one's; `nil` at the begin of a frame.
+  /// Decodes the next message of a frame. `envelope` is the previous message's envelope, or `nil`
+  /// at the start of a frame. It is updated to this message's envelope.
   package init(
     from reader: inout ByteReader, after envelope: inout PeerEnvelope?
   ) throws(WireError) {
     if try reader.read(UInt8.self) == PeerEnvelope.mark {
       envelope = try PeerEnvelope(from: &reader)
     } else {
-      // The message's own kind.
+      // The byte was the message's kind and not an envelope marker, so put it back.
       reader.offset -= 1
     }
     guard let envelope else { throw .invalid("peer message: no envelope before it") }
@@ -113,12 +113,12 @@ package enum PeerPayload: Hashable, Sendable {
   }
 }
 
-/// Nodes ask each other for their hybrid clocks: before versions are given, and to know how far
-/// apart their physical clocks are.
+/// A query or response for a node's hybrid clock. Nodes query each other's clocks before they
+/// assign versions, and to measure the offsets between their physical clocks.
 package struct ClockMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case request(round: UInt64)
-    /// The clock, and the physical one in milliseconds since 1970.
+    /// The responder's hybrid clock, and its physical clock in milliseconds since 1970.
     case answer(round: UInt64, HybridTime, physical: UInt64)
   }
 
@@ -132,7 +132,8 @@ package struct ClockMessage: Hashable, Sendable {
     self.body = body
   }
 
-  /// u8 kind (1: request, 2: answer), u64 round; of an answer, u64 clock and u64 physical clock.
+  /// Encoding: u8 kind (1: request, 2: response), u64 round. A response continues with u64 hybrid
+  /// clock and u64 physical clock.
   fileprivate func encode(into writer: inout ByteWriter) {
     switch body {
     case .request(let round):

@@ -1,11 +1,12 @@
 package import KVBase
 
-/// An entry about a saga on its way to whoever leads a group. It may be lost: it is sent again.
+/// Carries a saga log entry to the current leader of a group. Delivery is unreliable, so the sender
+/// retries.
 package struct SagaPost: Hashable, Sendable {
   package var from: ReplicaID
   package var to: ReplicaID
   package var group: GroupID
-  /// How often it has been passed on.
+  /// The number of times that this envelope has been forwarded.
   var hops: UInt8
   package var entry: Bytes
 
@@ -19,7 +20,7 @@ package struct SagaPost: Hashable, Sendable {
     self.entry = entry
   }
 
-  /// u8 kind 1, u32 group, u8 hops, sized entry.
+  /// Encoding: u8 kind 1, u32 group, u8 hops, then the entry with a u32 length.
   func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(1))
     writer.append(group.rawValue)

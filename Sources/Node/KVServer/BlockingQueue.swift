@@ -1,8 +1,8 @@
 internal import Dispatch
 internal import KVBase
 
-/// Hands work from the loop to a thread that may block. What is put in while the thread is busy is
-/// taken out together: that is group commit.
+/// Passes work from the event loop to a thread that may block. Elements appended while that thread
+/// is busy are taken as one batch, which implements group commit.
 final class BlockingQueue<Element: Sendable>: Sendable {
   private struct State {
     var elements: [Element] = []
@@ -13,7 +13,8 @@ final class BlockingQueue<Element: Sendable>: Sendable {
   private let state = Locked(State())
   private let wakeUp = DispatchSemaphore(value: 0)
 
-  /// Puts an element in, unless so many wait; else whoever puts in bounds how many there are.
+  /// Appends an element, or drops it if `limit` elements are already queued. Without a limit, the
+  /// caller is responsible for bounding the queue.
   func append(_ element: Element, limit: Int = .max) {
     let mustWake = state.withLock { state in
       guard state.elements.count < limit else { return false }
@@ -33,7 +34,8 @@ final class BlockingQueue<Element: Sendable>: Sendable {
     if mustWake { wakeUp.signal() }
   }
 
-  /// Everything that was put in, waiting for the first; `nil` once it is closed and empty.
+  /// Blocks until the queue is not empty, then removes and returns all elements. Returns `nil` once
+  /// the queue is closed and empty.
   func takeAll() -> [Element]? {
     while true {
       let (taken, isClosed) = state.withLock { state -> ([Element], Bool) in

@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeCore
 
-/// What differs between two starts that would create a cluster, of which one is known by its digest
-/// alone: found by trying what the other may have been started with, one setting at a time.
+/// Finds the bootstrap setting that differs between this start and an earlier start of which only
+/// the creation digest is known. It varies one setting at a time until the digests match.
 struct CreationDifference {
   private var present: NodeConfiguration
 
@@ -12,8 +12,8 @@ struct CreationDifference {
     self.present.recordedDigest = nil
   }
 
-  /// `--partitions 4, and this one has 8`; `nil` where more than one setting differs, or the one
-  /// that does is out of what is tried.
+  /// Returns a description such as `--partitions 4, but this start has 8`. Returns `nil` if more
+  /// than one setting differs or the original value is not among those tried.
   func sentence(of digest: UInt64) -> String? {
     for replication in 1...7 {
       var tried = present
@@ -43,7 +43,7 @@ struct CreationDifference {
     var tried = present
     tried.members = present.members.map { .init(node: $0.node, address: $0.address) }
     if tried.creationDigest == digest { return "no --zones, and this one has some" }
-    // The ids that people give: 1 to n, or the node alone.
+    // Try the most common ID lists: 1 to n, or this node alone.
     let others = (1...9).map { count in (1...UInt32(count)).map { NodeID($0) } }
     for nodes in [[present.node]] + others {
       tried.members = nodes.map { .init(node: $0, address: "") }

@@ -3,10 +3,10 @@ internal import KVFiles
 internal import KVNodeCore
 
 extension DataDirectory {
-  /// More than the limits of a `DirectoryHistory` allow.
+  /// Maximum size of the `history` file, in bytes. A valid `DirectoryHistory` is always smaller.
   private static let historyBytes = 64 << 10
 
-  /// Empty where there is no such file yet.
+  /// Reads the `history` file. Returns an empty history if the file does not exist yet.
   func history() throws(StorageError) -> DirectoryHistory {
     guard let bytes = try Files.read(path + "/history", limit: Self.historyBytes) else {
       return DirectoryHistory()

@@ -5,20 +5,23 @@ internal import KVNodeCore
 internal import KVRocks
 internal import KVState
 
-/// What the state takes on the disk, and the space of partitions that have moved away.
+/// Measures the disk usage of the state store and selects partitions that have moved away, so that
+/// their space can be reclaimed.
 struct DiskSpace: Sendable {
-  /// Less of a partition is not worth a compaction.
+  /// A partition that uses fewer bytes than this is not worth a compaction.
   private static let leastReclaimedBytes: UInt64 = 4 << 20
   private static let idleLoad: UInt16 = 100
 
-  /// As it was last measured.
+  /// The most recent measurement.
   var usage = DiskUsage()
   var isMeasuring = false
   var isReclaiming = false
-  /// What a partition took when it was last compacted: where that freed nothing, it is left alone.
+  /// The size of each partition at its last compaction. If the size has not changed since, the
+  /// partition is not compacted again.
   private var compactedAt: [PartitionID: UInt64] = [:]
 
-  /// May look into files. `loaded`: by partition, what is on its way into the store.
+  /// Measures disk usage; may block on file I/O. `loaded` has, per partition, the bytes that are
+  /// still being loaded into the store.
   static func measure(_ machines: StateMachines<RocksStore>, loaded: [Int], at path: String)
     -> DiskUsage
   {
@@ -31,9 +34,10 @@ struct DiskSpace: Sendable {
     return usage
   }
 
-  /// A partition that takes space here and neither has nor gets a replica here. A compaction
-  /// deletes nothing that is live, so any map will do. It takes the disk from clients and moves for
-  /// seconds, so it waits until the node is idle, unless space is short. `load`: see `NodeGauges`.
+  /// Returns a partition to compact: one that uses disk space although this node neither holds nor
+  /// is receiving a replica of it. Compaction deletes no live data, so an outdated cluster map is
+  /// harmless. It takes disk bandwidth from clients and moves for seconds, so it waits until the
+  /// node is idle, unless space is short. For `load`, see `NodeGauges`.
   mutating func nextToReclaim(_ map: ClusterMap, own: NodeID, load: UInt16) -> PartitionID? {
     let isIdle = load < Self.idleLoad && !map.isChangingMembers
     guard !isReclaiming, isIdle || usage.freeBytes < usage.stateBytes else { return nil }

@@ -3,8 +3,8 @@ internal import KVBase
 internal import KVLoop
 
 extension EventLoop {
-  /// Posts from a thread that may block, once the loop has room. False where the loop has ended, or
-  /// has had no room for `Limits.postTimeout`.
+  /// Posts `body` to the event loop, blocking the calling thread while the loop's queue is full.
+  /// Returns false if the loop has stopped or its queue stayed full for `Limits.postTimeout`.
   func postBlocking(_ body: @escaping @Sendable () -> Void) -> Bool {
     let retryMilliseconds: UInt64 = 1
     for _ in 0..<Limits.postTimeout.milliseconds / retryMilliseconds {

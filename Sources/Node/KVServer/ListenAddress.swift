@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVLoop
 
-/// Where a node is to listen, and why it can't: each cause with what to do about it.
+/// Resolves a node's listen address and turns failures into error messages with a remedy.
 enum ListenAddress {
   static func find(_ text: String) throws(Server.StartError) -> HostPort {
     guard let address = HostPort(parsing: text) else {

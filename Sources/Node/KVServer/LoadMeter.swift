@@ -1,10 +1,10 @@
 internal import Glibc
 internal import KVBase
 
-/// How busy the thread is that asks.
+/// Measures the CPU utilization of the calling thread.
 struct LoadMeter {
   private var last: (at: Instant, cpu: UInt64)?
-  /// Of a thousand parts of the time between the last two measurements, those in which it ran.
+  /// The thread's CPU utilization between the last two measurements, 0 to 1000.
   private(set) var load: UInt16 = 0
 
   mutating func measure(now: Instant) {

@@ -4,8 +4,8 @@ internal import KVLog
 internal import KVLoop
 internal import KVNodeCore
 
-/// The thread that writes the log. Everything that turns of the loop asked for while it was in a
-/// sync becomes the next write, with one sync.
+/// The thread that writes the log. All work that the event loop queues during one sync is combined
+/// into the next write and shares one sync (group commit).
 final class LogThread: Sendable {
   enum Work: Sendable {
     case persist(NodeOutputs.Persist)
@@ -17,23 +17,25 @@ final class LogThread: Sendable {
   private let queue = BlockingQueue<Work>()
   private let thread: NamedThread
 
-  /// The last persist that is durable, and where the log ends with it.
+  /// The number of the last durable persist, and the end of the log after it.
   struct Durable: Sendable {
     var number: UInt64
     var end: LogPosition
   }
 
-  /// `done` is called on the log thread with what is durable, or with the error that ends the node.
+  /// Starts the thread. `done` is called on the log thread after each sync, or with an error that
+  /// stops the node.
   init(log: SegmentedLog, done: @escaping @Sendable (Result<Durable, StorageError>) -> Void) {
     let queue = queue
-    // The log's contract: append, sync and compact come from one thread, which is this one.
+    // This is safe because the log requires only that append, sync and compact are called from a
+    // single thread, and only this thread calls them.
     let log = Unchecked(log)
     thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, done) }
   }
 
   func append(_ work: Work) { queue.append(work) }
 
-  /// Finishes what was asked for, closes the log with a cover, and ends the thread.
+  /// Finishes the queued work, seals the log, and joins the thread.
   func stop() {
     queue.close()
     thread.join()
@@ -55,7 +57,7 @@ final class LogThread: Sendable {
         return done(.failure(error))
       }
     }
-    // Nothing is lost without it: only damage of the last batch would go unnoticed.
+    // A failed seal loses no data. It only means that damage to the last batch would go undetected.
     _ = try? log.cover()
   }
 
@@ -67,13 +69,13 @@ final class LogThread: Sendable {
     }
   #endif
 
-  /// Writes all of `work`. What has gathered during a sync may be more than one batch should be:
-  /// then it is several, and much of it is synced in steps, so that the node hears of progress.
+  /// Executes all of `work`. If more has accumulated than fits in one batch, it is written as
+  /// several batches. A large amount is also synced in steps, so that the node sees progress.
   static func carryOut(
     _ work: [Work], _ log: SegmentedLog, durable: (Durable) -> Void
   ) throws(StorageError) {
-    // Before what is written: a compaction is of entries that were durable when it was asked for,
-    // and the group may be made anew by a later record.
+    // Compact before writing. A compaction refers to entries that were durable when it was
+    // requested, and a later record may recreate the group.
     for item in work {
       guard case .compact(let group, let through) = item else { continue }
       try log.compact(group, through: through)
@@ -106,7 +108,8 @@ final class LogThread: Sendable {
       durable(Durable(number: last, end: end))
     }
     for case .rewrite(let group) in work { try log.rewrite(group) }
-    // Where more is written after it, that is what tells.
+    // Seal only if no write was queued after the request. A later write itself records which
+    // batches are durable.
     let writes = work.last { item in
       switch item {
       case .persist, .cover: true

@@ -1,16 +1,16 @@
 internal import CMalloc
 
-/// How the process's allocator holds on to memory. A busy node takes and gives back some megabytes
-/// with each flush of its state: memory tables, and the tails of the groups' logs. glibc's defaults
-/// return them to the system each time, so that taking them again costs a system call and a page
-/// fault for every few KiB, a twentieth of the loop's time under puts.
+/// Tunes glibc's allocator to retain freed memory. With each state flush, a busy node allocates and
+/// frees several megabytes of memtables and cached log entries. By default glibc returns that
+/// memory to the kernel each time. Allocating it again costs a system call and a page fault every
+/// few KiB, about 5% of the event loop's time under a put workload.
 enum ProcessMemory {
-  /// Free bytes at the top of an arena beyond which they are given back.
+  /// Free bytes at the top of an arena above which memory is returned to the kernel.
   private static let trimThreshold: Int32 = 64 << 20
-  /// Blocks of at least these bytes are mapped and unmapped on their own; glibc takes no more.
-  /// Below it are those of RocksDB's memory tables.
+  /// Blocks of at least this many bytes are mapped and unmapped individually. This is the highest
+  /// value that glibc accepts, and RocksDB's memtable blocks are smaller.
   private static let mapThreshold: Int32 = 32 << 20
-  /// Bytes by which the main arena grows at least.
+  /// The minimum number of bytes by which the main arena grows.
   private static let growth: Int32 = 1 << 20
 
   static func configure() {

@@ -3,8 +3,9 @@ internal import KVCommand
 internal import KVNodeCore
 internal import KVQuorum
 
-/// Reads that clients wait for and that have not begun, since there is no room for more answers: in
-/// the turn, on the way to a client that does not take them, or on the threads that read files.
+/// Client reads that are deferred because there is no room for more replies. A read waits if this
+/// event loop iteration has produced too many reply bytes, if its client is not reading replies, or
+/// if the disk read threads are busy.
 struct ReadQueue {
   enum Read {
     case group(NodeOutputs.Read)
@@ -17,7 +18,7 @@ struct ReadQueue {
       }
     }
 
-    /// With a buffer of its own, since it may wait for long.
+    /// A copy with its own buffer, so that a long wait does not keep the request's buffer alive.
     fileprivate var detached: Read {
       switch self {
       case .group(var read):
@@ -30,16 +31,17 @@ struct ReadQueue {
     }
   }
 
-  /// What files are read for: single records, and everything longer. Neither waits for the other.
+  /// Limits the concurrent disk reads of one class. Single-record reads and larger reads are
+  /// separate classes, so that neither waits for the other.
   struct Files {
     private let limit: Int
     private var running = 0
-    /// The core has no more reads open than that, in keyspaces of both modes.
+    /// The queue cannot overflow, because its limit is the core's limit on open cp and ap reads.
     private var waiting = RingQueue<Read>(limit: Limits.openReads + Limits.queries)
 
     init(limit: Int) { self.limit = limit }
 
-    /// False where it has to wait for another one's end.
+    /// Returns true if the read may start now. Otherwise queues it until another read ends.
     mutating func begin(_ read: Read) -> Bool {
       guard running < limit else {
         waiting.append(read.detached)
@@ -51,8 +53,8 @@ struct ReadQueue {
 
     mutating func end() { running -= 1 }
 
-    /// The next one that waited, while there is room. It may need no file any more: so this is
-    /// asked until there is none.
+    /// Returns the next queued read if a slot is free. That read may no longer need the disk and so
+    /// may not take the slot. Call this repeatedly until it returns `nil`.
     mutating func next() -> Read? {
       running < limit ? waiting.popFirst() : nil
     }
@@ -60,19 +62,21 @@ struct ReadQueue {
 
   private struct Congestion {
     var reads: [Read] = []
-    /// When it was last seen to take anything.
+    /// When the connection last made progress in sending.
     var since: Instant
   }
 
   var records = Files(limit: Limits.recordReads)
   var pages = Files(limit: Limits.pageReads)
-  /// Of ap keyspaces, while others hold as much as they may until other replicas have answered.
+  /// Reads of ap keyspaces that wait because other ap reads already hold the maximum number of
+  /// bytes while they wait for replicas.
   var quorums = RingQueue<Read>(limit: Limits.queries)
   private var ofNextTurn: [Read] = []
-  /// Connections that are congested. For look-up only.
+  /// The congested connections. Dictionary order is not deterministic, so sort the keys before
+  /// iterating.
   private var congestions: [ConnectionID: Congestion] = [:]
 
-  /// Those that waited for this turn.
+  /// Removes and returns the reads that were deferred to this event loop iteration.
   mutating func takeHeld() -> [Read] {
     defer { ofNextTurn = [] }
     return ofNextTurn
@@ -82,13 +86,15 @@ struct ReadQueue {
 
   mutating func holdForOthers(_ read: Read) { quorums.append(read.detached) }
 
-  /// The connection does not take what it is sent: its reads wait.
+  /// Marks a connection as congested because its client is not reading replies. Its reads are
+  /// deferred.
   mutating func congested(_ connection: ConnectionID, now: Instant) {
     if congestions[connection] == nil { congestions[connection] = Congestion(since: now) }
   }
 
-  /// Connections that have taken nothing for long: whoever is there does not read, and would hold
-  /// its reads for ever. `hasDrained`: since it was last asked.
+  /// Returns the connections that have been congested without progress for too long. Their clients
+  /// are not reading and would otherwise hold their reads forever. `hasDrained` returns whether a
+  /// connection has made progress since the last call.
   mutating func stalled(
     now: Instant, _ hasDrained: (ConnectionID) -> Bool
   ) -> [ConnectionID] {
@@ -99,7 +105,7 @@ struct ReadQueue {
     }
   }
 
-  /// Holds a read whose connection is congested; false where it is not.
+  /// Defers the read if its connection is congested, and returns whether it did.
   mutating func holds(_ read: Read) -> Bool {
     guard !congestions.isEmpty, let connection = read.connection,
       congestions[connection] != nil
@@ -108,7 +114,7 @@ struct ReadQueue {
     return true
   }
 
-  /// The connection takes what it is sent again, or is gone.
+  /// Releases the deferred reads of a connection that is no longer congested or has closed.
   mutating func release(_ connection: ConnectionID) {
     ofNextTurn += congestions.removeValue(forKey: connection)?.reads ?? []
   }

@@ -9,30 +9,33 @@ internal import KVRocks
 internal import KVState
 internal import KVWire
 
-/// A running node: its loop, its threads, its stores.
+/// A running node with its event loop, threads and stores.
 package final class Server: Sendable {
   private let loop: EventLoop
   private let loopThread: NamedThread
   private let worker: Worker
-  /// Where it listens, as a numeric address.
+  /// The numeric address that the node listens on.
   package let address: String
 
-  /// Why a node can't start, in one sentence.
+  /// A one-sentence explanation of why a node cannot start.
   package struct StartError: Error, CustomStringConvertible {
     package let description: String
     init(_ description: String) { self.description = description }
   }
 
-  /// Opens the data directory and begins to serve. Blocks while it does. `log` is given a line of
-  /// text now and then; `onStop` is called once, on the loop's thread, when the node has stopped:
-  /// with `nil` where it was asked to, else with the reason, which `log` has been given.
+  /// Opens the data directory and starts serving. Blocks until the node has started.
+  ///
+  /// `log` is called with each log line. `onStop` is called once when the node has stopped. Its
+  /// argument is `nil` after a requested stop. Otherwise it is the reason, which has already been
+  /// passed to `log`.
   package init(
     _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
     onStop: @escaping @Sendable (String?) -> Void
   ) throws {
     ProcessMemory.configure()
     var configuration = configuration
-    // Before the data directory is made: a start that can't listen leaves nothing.
+    // Check the listen address before creating the data directory, so that a failure leaves nothing
+    // behind.
     let listen = try ListenAddress.find(configuration.listen)
     address = listen.description
     let opened = try OpenedStores(&configuration, log: log)
@@ -69,26 +72,28 @@ package final class Server: Sendable {
     for notice in notices.all { log(notice) }
   }
 
-  /// Finds what would keep a new node from starting here, before a cluster is told of it.
+  /// Checks that a new node could start with this configuration. Call it before adding the node to
+  /// a cluster.
   package static func checkStart(_ configuration: ServerConfiguration) throws {
     _ = try ListenAddress.find(configuration.listen)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
-  /// Refuses new work, hands over leaderships, finishes what runs, and stops.
+  /// Starts a graceful shutdown: the node rejects new work, transfers its leaderships, finishes
+  /// work in progress, and stops.
   package func beginShutdown() {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.beginShutdown() } }
   }
 
-  /// Says a last line, before the process ends.
+  /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }
 
-  /// Returns when the loop's thread has ended.
+  /// Blocks until the event loop thread has exited.
   package func join() { loopThread.join() }
 }
 
-/// What is opened before anything is served.
+/// The data directory and stores, which are opened before the node starts serving.
 struct OpenedStores: Sendable {
   let directory: DataDirectory
   let log: SegmentedLog
@@ -96,11 +101,12 @@ struct OpenedStores: Sendable {
   let quorums: Unchecked<QuorumStates<RocksStore>>
   let recovery: NodeRecovery
 
-  /// As it was last flushed.
+  /// The cluster map as of the last flush.
   var map: ClusterMap? { recovery.groups.first { $0.group == .meta }?.status.meta }
 
-  /// Fills in what the directory says of the node. Nothing is written before identity and log were
-  /// found to be this node's and whole.
+  /// Opens the stores and fills `configuration` with the identity stored in the data directory.
+  /// Nothing is written until the identity and the log have been verified as intact and belonging
+  /// to this node.
   init(
     _ configuration: inout ServerConfiguration, log report: (String) -> Void
   ) throws(StorageError) {
@@ -127,8 +133,9 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("the log ended in \(log.tornTailBytes) bytes that were never acknowledged: dropped")
     }
-    // The log's contract lets another thread read while one writes; the state machines are used by
-    // the loop, and by other threads only where they say that any thread may.
+    // Sharing across threads is safe. The log allows one thread to read while another writes. The
+    // state machines are used by the event loop, and by other threads only through methods
+    // documented as callable from any thread.
     var state = RocksOptions()
     if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
@@ -152,7 +159,7 @@ struct OpenedStores: Sendable {
     self.directory = directory
   }
 
-  /// Makes this start durable, before any other node can hear of it.
+  /// Durably records this start in the directory history, before any other node can learn of it.
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
     var history = try directory.history()
     if let reason = history.fencedBecause {
@@ -168,7 +175,7 @@ struct OpenedStores: Sendable {
   }
 }
 
-/// Hands the result of the start from the loop's thread to the one that waits.
+/// Passes the startup result from the event loop thread to the thread that waits for it.
 private final class Started: Sendable {
   private let queue = BlockingQueue<String?>()
   func finish(_ problem: String?) { queue.append(problem) }

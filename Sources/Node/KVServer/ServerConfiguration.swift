@@ -5,23 +5,27 @@ package import KVNodeCore
   package import KVBase
 #endif
 
-/// What `kvnode` was told, beyond what its core needs to know.
+/// The settings of `kvnode`: the core's configuration plus the settings that only the server needs.
 package struct ServerConfiguration: Sendable {
-  /// `incarnation` and `clusterID` are filled in from the data directory.
+  /// The core's configuration. Its `directoryID` and `clusterID` are filled in from the data
+  /// directory.
   package var node: NodeConfiguration
   package var dataDirectory: String
-  /// `host:port`; this node's entry in `node.members` is what others are told.
+  /// The listen address as `host:port`. Other nodes use this node's entry in `node.members`
+  /// instead.
   package var listen: String
   package var eventsFile: String?
-  /// The state store's block cache; `nil`: its default.
+  /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?
-  /// What a person gave of what forms a cluster; `nil`: nothing. Of no effect once it is formed.
+  /// Bootstrap settings that the operator specified explicitly, or `nil` if not specified. They
+  /// have no effect once the cluster is bootstrapped.
   package var givenPartitions: Int?
   package var givenReplication: Int?
   package var givenMode: KeyspaceMode?
-  /// The node is meant to be in a cluster that others have formed.
+  /// Whether `--join` was specified, meaning that the node should belong to a cluster that other
+  /// nodes created.
   package var isJoinGiven = false
-  /// Segment size of the log; small ones are for tests.
+  /// Size of a log segment in bytes. Small segments are for tests.
   package var segmentBytes: Int = 16 << 20
   #if PlantedFaults
     package var plantedFault: PlantedFault?

@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVFiles
 internal import KVNodeCore
 
-/// What a person is told at the start that is allowed and may not be what was meant.
+/// Startup warnings about configurations that are valid but may be unintended.
 struct StartNotices: Sendable {
   let all: [String]
 
@@ -11,7 +11,8 @@ struct StartNotices: Sendable {
     self.init(configuration, map: opened.map, clusterID: opened.directory.identity.clusterID)
   }
 
-  /// `map`: as the data directory has it. `clusterID`: 0 where no cluster is formed.
+  /// `map` is the cluster map stored in the data directory. `clusterID` is 0 if no cluster has been
+  /// bootstrapped.
   init(_ configuration: ServerConfiguration, map: ClusterMap?, clusterID: UInt64) {
     let directory = configuration.dataDirectory
     let given = configuration.node.members
@@ -21,7 +22,8 @@ struct StartNotices: Sendable {
         "forming a cluster of one node in \(directory), since --peers names no other. Records will "
           + "have one copy until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
-    // After a change of members the flags of the first start are as good as any.
+    // Warn only if no replica has ever moved. After a membership change, `--peers` is expected to
+    // differ from the cluster map.
     if let map, map.isFormed, map.lastMove == 0, given.count > 1,
       given.map(\.node) != map.members.map(\.node)
     {
@@ -33,7 +35,7 @@ struct StartNotices: Sendable {
     }
     if let map, map.isFormed { all += Self.ignored(configuration, map) }
     let member = map?.member(configuration.node.node)
-    // Without --peers a node does not say where it serves, so that the map keeps what it has.
+    // Without `--peers` the node advertises no address, so the cluster map keeps the old one.
     if map?.isFormed == true, let member, configuration.node.address.isEmpty,
       member.address != configuration.listen
     {
@@ -44,7 +46,7 @@ struct StartNotices: Sendable {
     self.all = all
   }
 
-  /// Flags that form a cluster, and say something else than the cluster that there is.
+  /// Returns a warning about bootstrap flags that differ from the existing cluster's settings.
   private static func ignored(
     _ configuration: ServerConfiguration, _ map: ClusterMap
   ) -> [String] {
@@ -53,7 +55,7 @@ struct StartNotices: Sendable {
     if let given = configuration.givenPartitions, given != map.partitions {
       ignored.append("--partitions \(given) (it has \(map.partitions))")
     }
-    // With fewer nodes than that, each of them has a replica.
+    // A cluster with fewer nodes than `--replication` has one replica per node.
     if let given = configuration.givenReplication, min(given, map.members.count) != replication {
       ignored.append("--replication \(given) (it has \(replication))")
     }

@@ -2,8 +2,8 @@ internal import Dispatch
 internal import KVBase
 internal import KVLoop
 
-/// Threads for what may wait for a file, in the order in which it was asked for; each piece of work
-/// runs on whichever thread is free. Who puts work in bounds how much there is.
+/// A pool of threads for work that may block on file I/O. Jobs start in submission order on any
+/// free thread. The queue is unbounded, so callers must limit the number of jobs.
 final class ThreadPool: Sendable {
   private struct State {
     var work = RingQueue<@Sendable () -> Void>(limit: .max)
@@ -29,8 +29,8 @@ final class ThreadPool: Sendable {
     wakeUp.signal()
   }
 
-  /// Ends the threads when each has done what it does now. What waits is left undone: nobody is
-  /// told of it any more.
+  /// Stops the threads after their current jobs finish. Queued jobs are discarded, because their
+  /// results are no longer needed.
   func stop() {
     state.withLock { $0.isClosed = true }
     for _ in threads { wakeUp.signal() }
@@ -49,23 +49,25 @@ final class ThreadPool: Sendable {
   }
 }
 
-/// The threads beside the loop's and the log's: none waits for what another one does.
+/// The node's file I/O threads, other than the log thread. Each kind of work has its own pool, so
+/// that no kind waits for another.
 struct FileThreads: Sendable {
-  /// Flushes, the identity, the size of the state: one at a time.
+  /// Flushes the state, writes the identity and measures the state's size, one job at a time.
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
-  /// Ranges that have left the node, one at a time.
+  /// Compacts the key ranges of partitions that have left the node, one at a time.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
-  /// Images that are sent and installed. One thread: a loader relies on the order of its work.
+  /// Reads and installs snapshots. Has a single thread because a snapshot loader relies on the
+  /// order of its jobs.
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
-  /// Records that entries need before they are applied, and entries that are no longer in memory:
-  /// what a group waits for.
+  /// Reads data that a group is blocked on: records needed to apply entries, and log entries that
+  /// are no longer in memory.
   let lookups = ThreadPool(name: "kv-lookup", threads: Limits.readThreads)
-  /// Single records for clients.
+  /// Reads single records for clients.
   let reads = ThreadPool(name: "kv-read", threads: Limits.readThreads)
-  /// Scans and multi-gets, which may take long.
+  /// Runs scans and multi-gets, which can be slow.
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
 
-  /// But for `compactions`, which can take seconds and is stopped last.
+  /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
     for pool in [flushes, snapshots, lookups, reads, scans] { pool.stop() }
   }

@@ -3,19 +3,19 @@ internal import KVLoop
 internal import KVNodeCore
 internal import KVWire
 
-/// A TCP connection of a node, in either direction: it turns bytes into frames for the core and the
-/// core's frames into bytes. What is said on it, and when it ends, is decided by the core's links.
+/// A node's inbound or outbound TCP connection. It decodes received bytes into frames for the core
+/// and encodes the core's frames. The core's links decide which frames to send and when to close.
 ///
-/// Used on the loop's thread only, which is what makes it safe to hand around.
+/// It is used only on the event loop thread, which makes the unchecked `Sendable` conformance safe.
 final class Transport: ConnectionHandler, @unchecked Sendable {
   let id: ConnectionID
   private var connection: Connection?
   private var decoder: FrameDecoder
   private let worker: Worker
-  /// Where this node has dialed it, by name or number.
+  /// The host name or numeric address that this node dialed, or `nil` for an inbound connection.
   let dialed: HostPort?
 
-  /// One that somebody opened to this node. Before HELLO its frames are small.
+  /// Wraps an inbound connection. Only small frames are allowed until HELLO has been exchanged.
   init(accepted connection: Connection, worker: Worker) {
     id = ConnectionID(connection.id)
     self.connection = connection
@@ -24,28 +24,29 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     decoder = FrameDecoder(limit: Limits.helloFrameBytes)
   }
 
-  /// One that this node opens to another one.
+  /// Opens an outbound connection to another node.
   init(dialing id: ConnectionID, _ target: HostPort, worker: Worker) {
     self.id = id
     self.worker = worker
     dialed = target
     decoder = FrameDecoder(requiresChecksums: true)
-    // The core gives up earlier.
+    // This timeout is only a fallback; the core's connect timeout is shorter.
     let connection = Connection.connect(
       loop: worker.loop, to: target, timeout: .seconds(10), handler: self)
     connection.outputLimit = Limits.peerOutputBytes
     self.connection = connection
   }
 
-  // MARK: What the core asks for
+  // MARK: Actions from the core
 
   func send(_ type: FrameType, stream: UInt32, _ payload: Bytes) {
     guard let connection, connection.isOpen else { return }
-    // It has been silent; perhaps much is still on its way.
+    // A PING means that the peer has been silent. It may still be receiving a large backlog, which
+    // counts as progress.
     if type == .ping, connection.hasDrained() {
       worker.assumeIsolated { $0.give(.progressed(id)) }
     }
-    // Who is greeted may send more than HELLO.
+    // Once this node has sent its HELLO, the other side may send full-size frames.
     if type == .hello { decoder.limit = Limits.frameBytes }
     FrameEncoder.append(
       Frame(type: type, stream: stream, payload: payload), into: &connection.output)
@@ -55,7 +56,8 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   func send(_ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>) {
     guard let connection, connection.isOpen else { return }
     guard range.count <= Frame.payloadLimit else {
-      // Every answer is bounded; one that is not is a fault here, and must not stop the node.
+      // Every reply has a size limit, so an oversized one is a bug in this node. Close only this
+      // connection instead of stopping the node.
       return connection.close()
     }
     let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
@@ -67,30 +69,30 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     }
   }
 
-  /// The other side as a numeric address; `nil`: it is not connected.
+  /// The numeric address of the other side, or `nil` if not connected.
   var remote: HostPort? { connection?.remoteAddress.flatMap { HostPort(parsing: $0) } }
 
   /// See `Connection.hasDrained`.
   var hasDrained: Bool { connection?.hasDrained() ?? false }
 
-  /// Closes it, as if the other side had done so.
+  /// Closes the connection and reports it to the core as if the other side had closed it.
   func cut() { connection?.close() }
 
-  /// Closes it; the core is told nothing more of it.
+  /// Closes the connection without reporting any further events to the core.
   func close() {
     let closed = connection
     connection = nil
     closed?.close()
   }
 
-  /// Closes it when what was sent has left, or soon after.
+  /// Closes the connection after its pending output has been sent, or after a short timeout.
   func closeWhenSent() {
     let closed = connection
     connection = nil
     closed?.closeAfterFlush(within: .milliseconds(500))
   }
 
-  // MARK: What happens to it
+  // MARK: Connection events
 
   func connectionDidOpen(_ connection: Connection) {
     worker.assumeIsolated { $0.give(.opened(id)) }
@@ -98,7 +100,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
     guard self.connection != nil else { return }
-    // One entry for everything that one read brought.
+    // Enter the actor once for all frames of this read.
     worker.assumeIsolated { worker in
       decoder.feed(bytes)
       do throws(WireError) {
@@ -131,7 +133,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   }
 }
 
-/// Takes new connections.
+/// Passes newly accepted connections to the worker.
 final class Acceptor: ListenerHandler {
   private let worker: Worker
 
@@ -153,7 +155,7 @@ final class Acceptor: ListenerHandler {
   }
 }
 
-/// The transports of a node, between its core and the loop.
+/// Manages the node's transports, which connect the core to the event loop.
 extension Worker {
   func accepted(_ connection: Connection) {
     let transport = Transport(accepted: connection, worker: self)
@@ -174,8 +176,9 @@ extension Worker {
     guard core.makeRoom(now: SystemClock.now(), into: &outputs) else { return false }
     reportRefusal(
       "there are as many connections as there may be (\(limit)): closing those that say no HELLO")
-    // The new one takes the place now, and not at the turn's end; what was asked for before keeps
-    // its order after the frames of the turn.
+    // Close the connection now instead of at the end of the event loop iteration, so that the new
+    // connection can take its slot. Earlier connection actions stay queued, because they must run
+    // after this iteration's frames.
     carryOut(Array(outputs.connections[before...]))
     outputs.connections.removeSubrange(before...)
     return true
@@ -222,15 +225,17 @@ extension Worker {
   }
 }
 
-/// Which refusals of connections are logged: those of another reason at most once a second, and
-/// those of the same reason, such as a node that tries again and again, once in a minute.
+/// Rate-limits log messages about refused connections. A new reason is logged at most once per
+/// second. A repeated reason, such as a node that keeps retrying, is logged at most once per
+/// minute.
 struct RefusalReports {
   private var ofAll = RateLimit(every: .seconds(1))
   private var ofOne: [(text: String, limit: RateLimit)] = []
-  /// The reasons that are remembered; with more, the oldest is forgotten.
+  /// Maximum number of reasons tracked. At the limit, the oldest is dropped.
   private static let kept = 16
 
-  /// How many like it were left out since the last one; `nil`: this one is too.
+  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of similar
+  /// messages suppressed since the last one was logged.
   mutating func take(_ text: String, _ now: Instant) -> Int? {
     if let at = ofOne.firstIndex(where: { $0.text == text }) { return ofOne[at].limit.take(now) }
     guard let leftOut = ofAll.take(now) else { return nil }
@@ -242,7 +247,7 @@ struct RefusalReports {
   }
 }
 
-/// At most one report in a while, so that a flood does not fill the log.
+/// Allows at most one message per interval, so that a flood of messages does not fill the log.
 struct RateLimit {
   let interval: TimeAmount
   private var last: Instant?
@@ -250,7 +255,8 @@ struct RateLimit {
 
   init(every interval: TimeAmount) { self.interval = interval }
 
-  /// How many were left out since the last one; `nil`: this one is too.
+  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of messages
+  /// suppressed since the last one was allowed.
   mutating func take(_ now: Instant) -> Int? {
     if let last, now - last < interval {
       leftOut += 1

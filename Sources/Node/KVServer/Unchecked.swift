@@ -1,5 +1,4 @@
-/// Carries a reference to another thread where the type can't say that this is safe. Each use says
-/// why it is.
+/// Passes a non-`Sendable` value to another thread. Each use must explain why that is safe.
 struct Unchecked<Value>: @unchecked Sendable {
   let value: Value
   init(_ value: Value) { self.value = value }

@@ -6,15 +6,16 @@ package import KVQuorum
 internal import KVRocks
 internal import KVState
 
-/// What a stopped node's directory holds of an ap keyspace above the stable time. All replicas had
-/// what lies at or below it, and may have deleted it since.
+/// Reads the records of an ap keyspace that are newer than the stable time from a stopped node's
+/// data directory. Older records are skipped, because all replicas had them and may have deleted
+/// them since.
 package struct UnstableRecords {
   private let stores: OpenedStores
   private let keyspace: KeyspaceID
   private var partitions: ArraySlice<PartitionID>
   private var from = Bytes()
 
-  /// Locks the directory until the process ends. `keyspace`: a name, or an id.
+  /// Opens the directory and locks it until the process exits. `keyspace` is a keyspace name or ID.
   package init(directory: String, node: NodeID, keyspace name: String) throws(StorageError) {
     guard DataDirectory.hasJoined(directory) else {
       throw .foreign("\(directory) is not the data directory of a cluster's member")
@@ -24,7 +25,8 @@ package struct UnstableRecords {
       listen: "")
     stores = try OpenedStores(&configuration) { _ in }
     partitions = stores.recovery.partitions.map(\.partition)[...]
-    // After a crash the map may be older than the records.
+    // After a crash the stored cluster map may be older than the records and lack the keyspace, so
+    // an ID is accepted too.
     let named = stores.recovery.groups.first { $0.group == .meta }?.status.meta?.keyspace(
       named: name)
     guard named?.mode != .cp else {
@@ -38,7 +40,8 @@ package struct UnstableRecords {
     keyspace = id
   }
 
-  /// The next page, which may be empty; `nil`: there is none. A key without values was deleted.
+  /// Returns the next page, which may be empty, or `nil` at the end. A key without values was
+  /// deleted.
   package mutating func next() throws(StorageError) -> [(key: Bytes, values: [VersionedValue])]? {
     guard let partition = partitions.first else { return nil }
     let range = RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)

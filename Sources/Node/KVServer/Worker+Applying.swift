@@ -3,8 +3,9 @@ internal import KVLoop
 internal import KVNodeCore
 internal import KVState
 
-/// Applying: on the loop as far as memory goes. Entries that need records of files wait, with those
-/// of their group after them, until other threads have read those (`ParkedApply`).
+/// Applies Raft entries. Entries are applied on the event loop if the records that they need are in
+/// memory. Otherwise the entry and the later entries of its group wait until a background thread
+/// has read those records (`ParkedApply`).
 extension Worker {
   func apply(_ requests: [ApplyRequest]) {
     orStop { () throws(StorageError) in
@@ -27,7 +28,8 @@ extension Worker {
       try machines.value.lookUp(keys)
     } then: { worker, records in
       guard let request = worker.lookups.received(records, for: group) else { return }
-      // The replica may have gone, or a snapshot have taken the place of its state.
+      // In the meantime the replica may have been removed, or a snapshot may have replaced its
+      // state.
       let isOpen = worker.machines.value.isOpen(request.group, request.generation)
       worker.apply(isOpen ? [request] : [])
     }

@@ -8,7 +8,7 @@ internal import KVRocks
 internal import KVState
 internal import KVWire
 
-/// Carrying out what the core asks for.
+/// Executes the core's outputs.
 extension Worker {
   func carryOut(_ asked: inout NodeOutputs, now: Now) {
     for persist in asked.persists { logThread?.append(.persist(persist)) }
@@ -16,7 +16,8 @@ extension Worker {
     sendFrames(&asked)
     if !asked.connections.isEmpty { carryOut(asked.connections) }
     for datagram in asked.datagrams { send(datagram) }
-    // A group that is removed and added again in one turn begins empty.
+    // Run removals before creations, so that a group that is removed and added again in one
+    // iteration starts empty.
     for group in asked.removals {
       discardLoader(of: group)
       orStop { () throws(StorageError) in try machines.value.remove(group) }
@@ -43,7 +44,7 @@ extension Worker {
     stop(core.hasLeft ? nil : problem)
   }
 
-  /// Runs something that a failing store ends.
+  /// Runs `body` and stops the node if it throws a storage error.
   func orStop(_ body: () throws(StorageError) -> Void) {
     do throws(StorageError) {
       try body()
@@ -52,7 +53,7 @@ extension Worker {
     }
   }
 
-  // MARK: State
+  // MARK: State store
 
   private func create(_ creation: NodeOutputs.Creation) {
     orStop { () throws(StorageError) in
@@ -62,7 +63,8 @@ extension Worker {
     }
   }
 
-  /// Those that waited for this turn, or for their connection.
+  /// Resumes the reads that were deferred to this event loop iteration or until their connection
+  /// drained.
   func beginHeldReads() {
     for read in reads.takeHeld() { begin(read) }
     while core.heldReadBytes < Limits.quorumReadBytes, let read = reads.quorums.popFirst() {
@@ -70,7 +72,7 @@ extension Worker {
     }
   }
 
-  /// Begins a read where there is room for its answer; else it is held.
+  /// Starts a read if there is room for its reply, and defers it otherwise.
   private func begin(_ read: ReadQueue.Read) {
     guard outputs.replyBytes.count < Limits.turnReplyBytes else {
       return reads.holdForNextTurn(read)
@@ -79,7 +81,8 @@ extension Worker {
     switch read {
     case .group(let read): self.read(read)
     case .partition(let asked):
-      // Those of other nodes are bounded there.
+      // This limit applies only to reads that this node coordinates. Other nodes limit their own
+      // reads.
       guard asked.client?.isHeld != true || core.heldReadBytes < Limits.quorumReadBytes else {
         return reads.holdForOthers(read)
       }
@@ -87,7 +90,7 @@ extension Worker {
     }
   }
 
-  /// What is in memory is read here and now, and the rest by other threads.
+  /// Serves the read immediately if the data is in memory, and otherwise on a background thread.
   private func read(_ read: NodeOutputs.Read) {
     orStop { () throws(StorageError) in
       if let found = try machines.value.readInMemory(read.group, read.command) {
@@ -105,9 +108,9 @@ extension Worker {
     _ read: NodeOutputs.Read, on pool: ThreadPool,
     _ files: any WritableKeyPath<ReadQueue, ReadQueue.Files> & Sendable
   ) throws(StorageError) {
-    // A slice would hold on to all that came with the request.
+    // Copy the command, because a slice would keep the request's whole receive buffer alive.
     let command = read.command.detached()
-    // Only that thread uses it from now on.
+    // From now on, only the background thread uses the read.
     let begun = Unchecked(try machines.value.beginRead(read.group, command))
     inBackground(pool) { () throws(StorageError) in
       try begun.value?.finish()
@@ -117,7 +120,7 @@ extension Worker {
     }
   }
 
-  /// There is room for the next one.
+  /// Frees the slot of a finished disk read and starts queued reads.
   func fileReadEnded(_ files: any WritableKeyPath<ReadQueue, ReadQueue.Files> & Sendable) {
     reads[keyPath: files].end()
     while let next = reads[keyPath: files].next() { begin(next) }
@@ -125,7 +128,8 @@ extension Worker {
 
   private func flushState() {
     let machines = machines
-    // Captured first, as with the groups: what is applied meanwhile may or may not be flushed.
+    // Capture the ap log positions before the flush, as for the Raft groups. Entries applied during
+    // the flush may or may not be included in it.
     let released = quorums.value.releasePositions()
     inBackground(threads.flushes) { () throws(StorageError) in
       try machines.value.flush()
@@ -162,7 +166,8 @@ extension Worker {
     }
   }
 
-  /// Does something that may block on another thread, then goes on here.
+  /// Runs the blocking `body` on `pool`, then calls `next` with its result on the event loop. A
+  /// storage error stops the node.
   func inBackground<Value>(
     _ pool: ThreadPool,
     _ body: @escaping @Sendable () throws(StorageError) -> Value,
@@ -175,7 +180,8 @@ extension Worker {
       } catch {
         result = .failure(error)
       }
-      // Handed over once, and not used here any more.
+      // This is safe because the result is passed to the event loop once and this thread does not
+      // use it again.
       let handed = Unchecked(result)
       guard let self else { return }
       let isPosted = self.loop.postBlocking {
@@ -190,10 +196,11 @@ extension Worker {
     }
   }
 
-  // MARK: The rest
+  // MARK: Identity and events
 
-  /// The identity says that the cluster is formed, so that flags no longer matter: only once the
-  /// map is durable, else the next start would have neither.
+  /// Writes the cluster ID to the identity file, after which the bootstrap flags are ignored. The
+  /// cluster map is flushed first. Otherwise the next start could have neither the flags nor the
+  /// map.
   private func name(_ id: UInt64) {
     let machines = machines
     let directory = directory

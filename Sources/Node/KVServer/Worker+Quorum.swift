@@ -3,7 +3,8 @@ internal import KVNodeCore
 internal import KVQuorum
 internal import KVState
 
-/// The ap plane: applying as far as memory goes, and the state's answers.
+/// Applies entries to the ap replicas and queries their state. Work that needs disk reads runs on
+/// background threads.
 extension Worker {
   func apply(_ requests: [QuorumApplyRequest]) {
     orStop { () throws(StorageError) in
@@ -14,7 +15,8 @@ extension Worker {
     }
   }
 
-  /// Upkeep of a partition's state, such as forgetting old deletions, reads files elsewhere.
+  /// Runs one step of a partition's maintenance, such as purging old tombstones. The step reads
+  /// files, so it runs on a background thread.
   private func takeStep(_ partition: PartitionID) {
     let quorums = quorums
     inBackground(threads.scans) { () throws(StorageError) in
@@ -24,7 +26,8 @@ extension Worker {
     }
   }
 
-  /// Entries that need records of files wait, with those of their partition after them.
+  /// Reads from disk the records that parked entries need, then resumes applying. The partition's
+  /// later entries wait until then.
   private func lookUp(_ parked: ParkedQuorumApply) {
     let machines = machines
     inBackground(threads.lookups) { () throws(StorageError) in
@@ -48,7 +51,7 @@ extension Worker {
       inBackground(isRecord ? threads.reads : threads.scans) { () throws(StorageError) in
         try quorums.value.read(read.partition, read.query, tier: .all)
       } then: { worker, answer in
-        // The state is whole in files: every tier suffices there.
+        // A read with `tier: .all` can reach the whole state, so it always produces a result.
         if let answer { worker.give(.quorumRead(read.number, answer)) }
         if isOfClient { worker.fileReadEnded(files) }
       }

@@ -3,7 +3,7 @@ internal import KVNodeCore
 internal import KVRocks
 internal import KVState
 
-/// Images that are read for other nodes, and those that are installed here.
+/// Reads snapshots for other nodes and installs snapshots received from them.
 extension Worker {
   func snapshot(_ step: NodeOutputs.Snapshot) {
     switch step {
@@ -12,7 +12,8 @@ extension Worker {
       inBackground(threads.snapshots) { () throws(StorageError) in
         try machines.value.beginSnapshot(group).map { Unchecked($0) }
       } then: { worker, reader in
-        // Where the group was removed meanwhile, its transfers went with it.
+        // There is no reader if the group was removed in the meantime. Its transfers were cancelled
+        // with it.
         guard let reader else { return }
         worker.snapshotReaders[transfer] = reader
         worker.give(.snapshot(transfer, .opened(reader.value.status)))
@@ -53,7 +54,8 @@ extension Worker {
     }
   }
 
-  /// An installation of the group ends unfinished: its file is not deleted on this thread.
+  /// Discards the group's unfinished snapshot installation. Its file is deleted on the snapshot
+  /// thread, so that the event loop does not block.
   func discardLoader(of group: GroupID) {
     guard let loader = machines.value.loader(of: group).map({ Unchecked($0) }) else { return }
     threads.snapshots.run { loader.value.discard() }
@@ -67,7 +69,8 @@ extension Worker {
       do throws(StorageError) {
         pending = try machines.value.acceptChunk(group, generation: generation, chunk: chunk)
       } catch .damaged(let problem) {
-        // The chunk is at fault, not the store.
+        // The chunk is corrupt but the store is intact, so reject the chunk and keep the node
+        // running.
         return give(.snapshot(transfer, .stepDone(problem: problem)))
       }
       guard let rows = pending.map({ Unchecked($0) }) else {
@@ -93,14 +96,15 @@ extension Worker {
       }
       let machines = machines
       let loader = Unchecked(machines.value.loader(of: group))
-      // Read back here, so that `activate` need not.
+      // Read the installed state back on the background thread, so that `activate` does not have
+      // to.
       inBackground(threads.snapshots) { () throws(StorageError) in
         try loader.value?.ingest()
         try machines.value.store.flush()
         return try machines.value.prepareActivation(group, generation: generation)
       } then: { worker, prepared in
         guard let prepared, machines.value.loader(of: group) === loader.value else {
-          // The replica was removed meanwhile, perhaps before these rows were ingested.
+          // The replica was removed in the meantime, possibly before these rows were ingested.
           return worker.orStop { () throws(StorageError) in
             try machines.value.abandonInstall(group, generation: generation)
           }

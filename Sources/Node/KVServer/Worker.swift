@@ -8,8 +8,9 @@ internal import KVRocks
 internal import KVState
 internal import KVWire
 
-/// The interpreter of one node: an actor on its event loop that owns the core and carries out what
-/// it asks for. It decides nothing.
+/// The production driver of a node. It is an actor that runs on the node's event loop, owns the
+/// `NodeCore`, feeds it inputs and executes its outputs. All protocol decisions are made by the
+/// core.
 actor Worker {
   nonisolated let loop: EventLoop
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }
@@ -18,7 +19,7 @@ actor Worker {
   var core: NodeCore
   var outputs = NodeOutputs()
   var spareOutputs = NodeOutputs()
-  /// Something was given to the core since its last turn.
+  /// Whether the core has received an input since the last `finishTurn`.
   var needsTurn = true
   var reads = ReadQueue()
 
@@ -41,11 +42,11 @@ actor Worker {
   private var loadMeter = LoadMeter()
   var transports: [ConnectionID: Transport] = [:]
   var snapshotReaders: [TransferID: Unchecked<SnapshotReader<RocksView>>] = [:]
-  /// Installed, and not yet activated.
+  /// Snapshots that are installed but not yet activated.
   var prepared: [GroupID: PreparedGeneration] = [:]
 
   private var timer: LoopTimer?
-  /// Begins the next turn where the last one was cut short.
+  /// Schedules the next event loop iteration if the previous one hit its time limit.
   private var nextTurn: LoopTimer?
   private var shutdownDeadline: Instant?
   private var hasStopped = false
@@ -74,7 +75,7 @@ actor Worker {
       }
     #endif
     if let path = configuration.eventsFile {
-      // From here on used by that thread alone.
+      // From now on, only the writer thread uses the file.
       let file = Unchecked(try EventsFile(path: path, node: configuration.node.node))
       events = WriterThread(name: "kv-events", limit: Limits.waitingEvents) {
         file.value.append($0.event, wallMilliseconds: $0.wallMilliseconds)
@@ -89,7 +90,8 @@ actor Worker {
     let loop = loop
     logThread = LogThread(log: log.value) { [weak self] result in
       guard let self else { return }
-      // Never refused: the core has few writes on their way at one time.
+      // The post cannot fail for lack of room, because the core has only a few log writes in
+      // flight.
       _ = loop.post { self.assumeIsolated { $0.logWritten(result) } }
     }
     listener = try Listener(
@@ -105,14 +107,15 @@ actor Worker {
     nextTurn = LoopTimer(loop: loop) { [weak self] in
       self?.assumeIsolated { $0.needsTurn = true }
     }
-    // What the log brought back may want steps in the background.
+    // Start any background work that the ap replicas need after log replay.
     apply([QuorumApplyRequest]())
   }
 
-  /// For whoever runs the node, on any thread.
+  /// Writes a line to the node's log output. Can be called from any thread.
   nonisolated func report(_ line: String) { reports.append(line) }
 
-  /// The last line: it is written, unless nobody takes it.
+  /// Writes a final line and waits for it to be written, unless the reader of the output is
+  /// blocked.
   nonisolated func report(last line: String) {
     reports.append(line)
     reports.stop()
@@ -120,7 +123,8 @@ actor Worker {
 
   // MARK: Datagrams
 
-  /// Without them members are probed over connections, which takes longer.
+  /// Opens the UDP socket for gossip. If that fails, members are probed over TCP connections, which
+  /// is slower.
   private func receiveDatagrams(on address: HostPort) {
     do throws(LoopError) {
       datagrams = try DatagramSocket(loop: loop, on: address) { [weak self] payload in
@@ -131,7 +135,8 @@ actor Worker {
     }
   }
 
-  /// A name stands for what the connection to the same address has found.
+  /// Sends a datagram. A host name is replaced by the numeric address that the TCP connection to
+  /// the same host and port resolved.
   func send(_ datagram: NodeOutputs.Datagram) {
     guard let address = HostPort(parsing: datagram.address), let datagrams,
       !datagrams.send(datagram.payload, to: address),
@@ -140,9 +145,9 @@ actor Worker {
     _ = datagrams.send(datagram.payload, to: numeric)
   }
 
-  // MARK: Turns
+  // MARK: Event loop iterations
 
-  /// Gives the core an input; its turn ends with the loop's.
+  /// Passes an input to the core. `finishTurn` runs at the end of the current event loop iteration.
   func give(_ input: NodeInput) {
     core.step(input, now: SystemClock.now(), into: &outputs)
     needsTurn = true
@@ -150,7 +155,7 @@ actor Worker {
 
   private func tick() {
     ticksSinceGauges += 1
-    // These ask the stores, which is not for every ten milliseconds.
+    // These measurements query the stores, which is too expensive to do on every 10 ms tick.
     if ticksSinceGauges >= 100 {
       ticksSinceGauges = 0
       measureState()
@@ -160,7 +165,8 @@ actor Worker {
       }
       for connection in stalled { transports[connection]?.cut() }
     }
-    // Others may have ended without an output that would begin these.
+    // Other reads may have finished without producing an output that would resume the deferred
+    // reads.
     beginHeldReads()
     let log = log.value.statistics
     give(
@@ -171,7 +177,7 @@ actor Worker {
           load: loadMeter.load)))
   }
 
-  /// The store may look into files for it.
+  /// Measures disk usage on a background thread, because the store may have to read files.
   private func measureState() {
     guard !space.isMeasuring else { return }
     space.isMeasuring = true
@@ -203,9 +209,9 @@ actor Worker {
     }
   }
 
-  /// The loop has read everything that was there: one turn of the core for all of it, and for what
-  /// its outputs bring at once. Where that takes long, as after a stall, the rest waits until the
-  /// loop has looked at its timers and sockets.
+  /// Called after the event loop has read all available input. Calls `finishTurn` and executes the
+  /// outputs, and repeats while those outputs immediately produce new inputs. If that takes too
+  /// long, as after a stall, the rest waits until the loop has serviced its timers and sockets.
   private func endTurn() {
     var began: Instant?
     while needsTurn, !hasStopped {
@@ -225,7 +231,7 @@ actor Worker {
       asked.removeAll()
       swap(&asked, &spareOutputs)
     }
-    // After the turn: its last answers have been given to their connections.
+    // Check for shutdown last, after the final replies have been handed to their connections.
     if let deadline = shutdownDeadline, !hasStopped,
       core.isDrained || SystemClock.instant() >= deadline
     {
@@ -233,7 +239,7 @@ actor Worker {
     }
   }
 
-  // MARK: Stopping
+  // MARK: Shutdown
 
   func beginShutdown() {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
@@ -242,8 +248,9 @@ actor Worker {
     give(.shutdown)
   }
 
-  /// Stops at once; `problem` says why where nobody asked for it. Where somebody did, what was
-  /// applied is made durable first, so that the next start has little to replay.
+  /// Stops the node immediately. `problem` is the reason for an unplanned stop, or `nil` for a
+  /// requested one. A requested stop first flushes the applied state, so that the next start has
+  /// little to replay.
   func stop(_ problem: String?) {
     guard !hasStopped else { return }
     hasStopped = true
@@ -262,7 +269,8 @@ actor Worker {
     let directory = directory
     let history = core.history
     snapshotReaders.removeAll()
-    // Joining threads blocks, and the loop must go on to close its connections.
+    // Use a separate thread, because joining threads blocks and the event loop must keep running to
+    // close its connections.
     _ = NamedThread(name: "kv-stop") {
       logThread?.stop()
       threads.stop()

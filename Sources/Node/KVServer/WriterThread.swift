@@ -1,9 +1,9 @@
 internal import Dispatch
 internal import KVLoop
 
-/// Writes what the loop has to say to a file, a pipe or a terminal, so that the loop does not wait
-/// for any. Where more waits than may, which takes a disk or a reader that stands still, the rest
-/// is left out.
+/// Writes the event loop's output to a file, pipe or terminal on a separate thread, so that the
+/// loop never blocks. If the disk or the reader stalls and the queue reaches its limit, further
+/// elements are dropped.
 final class WriterThread<Element: Sendable>: Sendable {
   private let queue = BlockingQueue<Element>()
   private let limit: Int
@@ -23,7 +23,8 @@ final class WriterThread<Element: Sendable>: Sendable {
 
   func append(_ element: Element) { queue.append(element, limit: limit) }
 
-  /// Writes what waits, and ends the thread. A reader that stands still holds up no end.
+  /// Writes the queued elements and ends the thread. Waits at most one second, so that a stalled
+  /// reader cannot block shutdown.
   func stop() {
     queue.close()
     _ = hasEnded.wait(timeout: .now() + 1)

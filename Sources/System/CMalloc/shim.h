@@ -1,2 +1,2 @@
-// The settings of glibc's allocator, which its module for Swift leaves out.
+// Exposes glibc's allocator settings, which Swift's Glibc module omits.
 #include <malloc.h>

@@ -3,7 +3,8 @@ import KVCommandLine
 import KVQuorum
 import KVServer
 
-/// `kvnode export`: the writes of an ap keyspace that only a fenced directory may hold.
+/// `kvnode export`: prints the writes of an ap keyspace that may exist only in a fenced data
+/// directory.
 enum ExportCommand {
   static let spec = CommandSpec(
     "kvnode export", "print the ap writes that only a stopped node may hold",

@@ -7,21 +7,23 @@ import KVNodeCore
 import KVServer
 import KVWire
 
-/// What a new node does before it serves where `--join` names a node of a cluster that there is: it
-/// is added to the members, and takes from the map what it begins with.
+/// Implements `--join`. Before a new node starts serving, this adds it to the members of an
+/// existing cluster and takes the node's initial configuration from the cluster map.
 struct JoinCluster: Sendable {
   struct Problem: Error, CustomStringConvertible { let description: String }
 
-  /// How long the cluster may take to make room for the node.
+  /// How long to wait for the cluster to assign the node a replica of the meta group.
   private static let patience = Duration.seconds(30)
 
-  /// `HOST:PORT` of any node of the cluster.
+  /// The `HOST:PORT` of any node of the cluster.
   let contact: String
   let member: MemberRecord
-  /// `ID=HOST:PORT`, from `--peer-address`: they take precedence over the addresses in the map.
+  /// The `ID=HOST:PORT` entries of `--peer-address`, which override the addresses in the cluster
+  /// map.
   let overrides: [String]
 
-  /// Fills in what the node begins with. Blocks while the cluster is asked.
+  /// Joins the cluster and fills in the node's initial configuration. Blocks until the cluster has
+  /// responded.
   func prepare(_ configuration: inout ServerConfiguration) throws(Problem) {
     let answer = Locked<Result<ClusterMap, Problem>?>(nil)
     let done = DispatchSemaphore(value: 0)
@@ -46,7 +48,7 @@ struct JoinCluster: Sendable {
     }
   }
 
-  /// The replica of the meta group that the map has the node make.
+  /// Returns the ID of the meta group replica that the cluster map assigns to this node, if any.
   private func replica(in map: ClusterMap) -> ReplicaID? {
     guard let meta = map.replicaSets.first, let record = map.member(member.node),
       let id = meta.move?.replica(on: member.node) ?? meta.replica(on: member.node),
@@ -55,7 +57,8 @@ struct JoinCluster: Sendable {
     return id
   }
 
-  /// The map, once the node has its place in it.
+  /// Adds the node as a member and returns the cluster map once the map assigns the node a meta
+  /// group replica.
   private func map() async -> Result<ClusterMap, Problem> {
     let client: Client
     do { client = try Client(endpoints: overrides + [contact]) } catch {
@@ -72,7 +75,8 @@ struct JoinCluster: Sendable {
     switch outcome {
     case .applied(.done, _): break
     case .applied(.memberRefused(.exists), _):
-      // It may be the node itself, whose first start was interrupted: the others know its disk.
+      // The existing member may be this node, if its first start was interrupted. Continuing is
+      // safe because the other nodes check its data directory.
       break
     default: return .failure(Problem(description: KVError(outcome).message))
     }

@@ -1,6 +1,6 @@
-/// `HOST:PORT` as it is typed in a setting.
+/// Validates a `HOST:PORT` address from a setting.
 enum NodeAddress {
-  /// What is wrong with it and what to write, as the end of a sentence; `nil` where nothing is.
+  /// Returns the problem and its remedy as the end of a sentence, or `nil` if the address is valid.
   static func problem(_ text: String) -> String? {
     guard let colon = text.lastIndex(of: ":") else {
       return UInt16(text) == nil

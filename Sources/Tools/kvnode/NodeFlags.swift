@@ -1,6 +1,6 @@
 import KVCommandLine
 
-/// What `kvnode` can be told.
+/// The flags and help texts of `kvnode`.
 enum NodeFlags {
   static let environmentPrefix = "KVNODE_"
 

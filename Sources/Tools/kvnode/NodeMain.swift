@@ -4,7 +4,7 @@ import KVCommandLine
 import KVNodeCore
 import KVServer
 
-/// `kvnode`: reads the settings, serves until it is told to stop.
+/// The entry point of `kvnode`. Reads the settings and serves until it receives a stop signal.
 enum NodeMain {
   static func run(_ arguments: [String]) -> Never {
     do throws(UsageError) {
@@ -43,7 +43,7 @@ enum NodeMain {
   private static func showConfig(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.config, arguments) else { return }
     var table = Table([.left("setting"), .elastic("value"), .left("from")])
-    // A program, or a person with a pager, wants the whole of a value.
+    // Do not truncate values if the output goes to another program or a pager.
     if !Console.isOutputTerminal { table.width = .max }
     for setting in settings.all where setting.name != "config" {
       var value = setting.values.joined(separator: ",")
@@ -64,7 +64,8 @@ enum NodeMain {
     let id = configuration.node.node.rawValue
     let planted = try NodePlant.plant(in: &configuration, environment: Console.environment)
     let stopped = StopSignal()
-    // Before any thread is made, so that all of them leave these signals to `sigwait`.
+    // Block the stop signals before any thread is created, so that every thread inherits the mask
+    // and only `sigwait` receives them.
     stopped.block()
     let log: @Sendable (String) -> Void = {
       Console.say("\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(id): \($0)")

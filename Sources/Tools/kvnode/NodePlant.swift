@@ -6,12 +6,14 @@ import KVServer
   import KVNodeCore
 #endif
 
-/// A fault that is built in on purpose, named by the environment. Only a build with the package
-/// trait `PlantedFaults` has any; another one refuses to start, so that nobody takes it for faulty.
+/// Enables the planted fault (a deliberate bug) that an environment variable names. Only a build
+/// with the package trait `PlantedFaults` supports this. Any other build refuses to start, so that
+/// it is not mistaken for a node with the fault.
 enum NodePlant {
   static let variable = NodeFlags.environmentPrefix + "PLANT"
 
-  /// What to say of it in the log; `nil` where none is asked for.
+  /// Enables the requested fault. Returns a warning for the log, or `nil` if no fault is requested
+  /// for this node.
   static func plant(
     in configuration: inout ServerConfiguration, environment: [String: String]
   ) throws(UsageError) -> String? {

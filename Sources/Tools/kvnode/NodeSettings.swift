@@ -5,7 +5,8 @@ import KVFiles
 import KVNodeCore
 import KVServer
 
-/// Makes a server's configuration of the settings, or says in a sentence what is wrong with them.
+/// Builds a `ServerConfiguration` from the settings. Invalid settings throw a one-sentence
+/// `UsageError`.
 enum NodeSettings {
   static func configuration(
     _ settings: Settings, version: String
@@ -18,7 +19,8 @@ enum NodeSettings {
     var node = NodeConfiguration(node: NodeID(id), members: members, incarnation: 0)
     node.software = version
     node.peerAddresses = try peerAddresses(settings, id: id)
-    // Where it listens need not be where others reach it.
+    // Without `--peers`, advertise no address, because other nodes may not be able to reach the
+    // listen address.
     if settings.texts("peers").isEmpty { node.address = "" }
     node.partitions = try partitions(settings)
     node.replication = try replication(settings, nodes: members.count)
@@ -45,7 +47,7 @@ enum NodeSettings {
     return configuration
   }
 
-  /// The cluster to join; `nil`: none, or the node has joined before.
+  /// Returns the cluster to join, or `nil` if `--join` is absent or the node has already joined.
   static func join(
     _ settings: Settings, _ configuration: ServerConfiguration
   ) throws(UsageError) -> JoinCluster? {
@@ -56,7 +58,7 @@ enum NodeSettings {
     guard !DataDirectory.hasJoined(configuration.dataDirectory) else { return nil }
     let id = configuration.node.node
     let own = configuration.node.members.first { $0.node == id }
-    // Before the cluster makes room for a node that could not start.
+    // Check this first, so that the cluster does not add a node that then cannot start.
     if DataDirectory.isForeign(configuration.dataDirectory) {
       throw UsageError(
         "--data-dir \(configuration.dataDirectory) has other files in it: a node that joins needs"
@@ -76,8 +78,8 @@ enum NodeSettings {
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
   }
 
-  /// Where the node listens: what `--listen` says, else its own entry of `--peers`, else
-  /// `127.0.0.1:7400+ID`.
+  /// Returns the listen address: `--listen` if given, otherwise the node's own entry in `--peers`,
+  /// otherwise `127.0.0.1:7400+ID`.
   private static func listen(_ settings: Settings, id: UInt32) throws(UsageError) -> String {
     if let given = settings.text("listen") {
       if let problem = NodeAddress.problem(given) {
@@ -96,7 +98,8 @@ enum NodeSettings {
 
   private static let portBase: UInt32 = 7400
 
-  /// What a setting that was not given follows from: its value, and a word for the origin.
+  /// Returns the derived value of a setting that was not specified, and a short description of its
+  /// origin.
   static func derived(
     _ name: String, _ settings: Settings
   ) throws(UsageError) -> (value: String, origin: String)? {
@@ -121,7 +124,7 @@ enum NodeSettings {
     return count
   }
 
-  /// The entries of `--peers`, as they were given.
+  /// Returns the validated entries of `--peers` in their original order.
   private static func peers(
     _ settings: Settings
   ) throws(UsageError) -> [(id: UInt32, text: String)] {
@@ -179,8 +182,9 @@ enum NodeSettings {
     }
   }
 
-  /// Copies of each partition. More than there are nodes are refused where somebody asked for them
-  /// and said which nodes there are; a later start need not name the nodes.
+  /// Returns the number of replicas per partition. A value above the number of nodes is rejected
+  /// only if both `--replication` and `--peers` were specified, because a restart does not have to
+  /// list the nodes.
   private static func replication(
     _ settings: Settings, nodes: Int
   ) throws(UsageError) -> Int {
@@ -204,7 +208,7 @@ enum NodeSettings {
           "--peer-address names node \(id) itself: it says where other nodes are reached, and "
             + "--listen where this one serves")
       }
-      // `--peers` need not name it: it may join later.
+      // The node does not have to be in `--peers`, because it may join later.
       addresses.append((NodeID(node), address))
     }
     return addresses
@@ -223,7 +227,7 @@ enum NodeSettings {
       "\(what) is \(zone.utf8.count) bytes long, and \(Limits.addressBytes) are the limit")
   }
 
-  /// `1=a,2=b`, each id once.
+  /// Parses a list such as `1=a,2=b`. Each ID may appear only once.
   private static func pairs(
     _ settings: Settings, _ name: String, form: String
   ) throws(UsageError) -> [(id: UInt32, text: String)] {

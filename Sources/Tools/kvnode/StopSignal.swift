@@ -22,9 +22,9 @@ struct StopSignal {
   }
 }
 
-/// What each signal to stop asks for. The first begins a shutdown; one that comes soon after it
-/// says the same once more, since timeout(1) and a terminal signal the process and its group; a
-/// later one ends the node at once.
+/// Decides how to handle each stop signal. The first starts a graceful shutdown. A signal soon
+/// after that is ignored as a duplicate, because timeout(1) and terminals signal both the process
+/// and its process group. A later signal stops the node immediately.
 struct StopRequests {
   enum Answer: Hashable { case shutDown, ignore, stopAtOnce }
 

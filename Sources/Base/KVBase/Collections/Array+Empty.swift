@@ -1,6 +1,6 @@
 extension Array {
-  /// Removes all elements and keeps the storage. Nearly all buffers of a turn are empty when they
-  /// are emptied: that costs a comparison, and `removeAll(keepingCapacity:)` a call.
+  /// Removes all elements and keeps the storage. Most per-iteration buffers are already empty, and
+  /// checking for that is cheaper than calling `removeAll(keepingCapacity:)`.
   @inlinable
   package mutating func empty() {
     if !isEmpty { removeAll(keepingCapacity: true) }

@@ -1,5 +1,6 @@
-/// When each slot is next due: a binary heap that knows where each slot stands, so that a slot has
-/// one entry that can be moved and taken out. Ties go to the earlier insertion.
+/// A binary min-heap of deadlines with at most one entry per slot. It tracks the position of each
+/// slot's entry, so that the entry can be updated or removed. Equal deadlines are ordered by
+/// insertion.
 package struct DeadlineHeap: Sendable {
   private struct Item {
     var due: UInt64
@@ -12,7 +13,7 @@ package struct DeadlineHeap: Sendable {
   }
 
   private var items: [Item] = []
-  /// By slot; -1 where it has no entry.
+  /// The index in `items` of each slot's entry, or -1 if the slot has no entry.
   private var positions: [Int32] = []
   private var nextOrder: UInt64 = 0
 
@@ -21,7 +22,7 @@ package struct DeadlineHeap: Sendable {
   package var first: Instant? { items.first.map { Instant(nanoseconds: $0.due) } }
   package var count: Int { items.count }
 
-  /// Gives `slot` the time `due`, instead of any that it had.
+  /// Sets the deadline of `slot`, replacing any previous deadline.
   package mutating func set(_ slot: Int32, due: Instant) {
     while positions.count <= Int(slot) { positions.append(-1) }
     nextOrder += 1
@@ -44,7 +45,8 @@ package struct DeadlineHeap: Sendable {
     if at < items.count { restore(at, last) }
   }
 
-  /// Takes out the earliest slot that is due at `now`.
+  /// Removes and returns the slot with the earliest deadline, if that deadline is at or before
+  /// `now`.
   package mutating func popDue(_ now: Instant) -> Int32? {
     guard let first = items.first, first.due <= now.nanoseconds else { return nil }
     remove(first.slot)

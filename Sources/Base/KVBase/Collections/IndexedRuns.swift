@@ -1,12 +1,12 @@
-/// A value for every index of a log, where neighbours mostly share theirs: runs, each of which
-/// holds from its first index until the next run begins.
+/// A run-length encoded mapping from log indexes to values. Each run extends from its first index
+/// to the start of the next run.
 ///
-/// Terms and configurations of a log are both of this kind, and follow the log through the same
-/// four changes: an entry is appended, the end is truncated, the beginning is compacted, a snapshot
-/// replaces everything (a new value of this type).
+/// A log's terms and configurations are both stored this way. They follow the log through four
+/// operations: append, truncation of the end, compaction of the start, and snapshot installation
+/// (which creates a new `IndexedRuns`).
 ///
-/// Invariants: there is at least one run, so that every index from the first run on has a value,
-/// and first indexes rise strictly.
+/// Invariants: there is at least one run, so every index from the first run on has a value. First
+/// indexes are strictly increasing.
 package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   package struct Run: Hashable, Sendable {
     package var firstIndex: LogIndex
@@ -27,44 +27,43 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   package var first: Run { runs[0] }
   package var last: Run { runs[runs.count - 1] }
 
-  /// The value at `index`; `nil` before the first run. Searches from the end, near which most of
-  /// what is asked for lies.
+  /// Returns the value at `index`, or `nil` before the first run. Searches backward because most
+  /// lookups are near the end.
   package func value(at index: LogIndex) -> Value? {
     var position = runs.count - 1
     while position >= 0 && runs[position].firstIndex > index { position -= 1 }
     return position >= 0 ? runs[position].value : nil
   }
 
-  /// From `index` on, `value` holds.
+  /// Starts a new run with `value` at `index`.
   package mutating func append(_ value: Value, from index: LogIndex) {
     precondition(
       index > last.firstIndex, "a run from \(index) on after one from \(last.firstIndex)")
     runs.append(Run(firstIndex: index, value: value))
   }
 
-  /// Removes the runs that begin after `index`.
+  /// Removes the runs whose first index is greater than `index`.
   package mutating func truncate(after index: LogIndex) {
     precondition(index >= first.firstIndex, "truncation to \(index) before \(first.firstIndex)")
     while last.firstIndex > index { runs.removeLast() }
   }
 
-  /// Forgets what held only before `index`. The run that holds there becomes the first, and keeps
-  /// the index at which it began.
+  /// Removes the runs that end before `index`. The run that contains `index` becomes the first run
+  /// and keeps its original first index.
   package mutating func compact(through index: LogIndex) {
     var keep = 0
     while keep + 1 < runs.count && runs[keep + 1].firstIndex <= index { keep += 1 }
     runs.removeFirst(keep)
   }
 
-  /// As `compact`, and the first run then begins at `index`: where it began before is forgotten
-  /// too.
+  /// Like `compact`, but also moves the start of the first run to `index`.
   package mutating func rebase(to index: LogIndex) {
     precondition(index >= first.firstIndex, "rebased to \(index) before \(first.firstIndex)")
     compact(through: index)
     runs[0].firstIndex = index
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
     if runs.isEmpty { return "no run" }
     for position in 1..<runs.count where runs[position].firstIndex <= runs[position - 1].firstIndex
@@ -76,7 +75,7 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   }
 }
 
-/// The entries of a log from `firstIndex` on, up to the next run, have `term`.
+/// A run of log entries that have the same `term`, from `firstIndex` up to the next run.
 package typealias TermRun = IndexedRuns<Term>.Run
 
 extension IndexedRuns.Run where Value == Term {
@@ -85,7 +84,7 @@ extension IndexedRuns.Run where Value == Term {
   package var term: Term { value }
 }
 
-/// A configuration and the index of the entry that brought it into force.
+/// A configuration and the index of the log entry that introduced it.
 package typealias IndexedConfiguration = IndexedRuns<GroupConfiguration>.Run
 
 extension IndexedRuns.Run where Value == GroupConfiguration {

@@ -1,8 +1,8 @@
-/// A set of keyspace ids as ranges: ids are given in order and never again, so those of dropped
-/// keyspaces lie close together, with a gap for each that lives. So the set is as large as what
-/// lives, however many were dropped.
+/// A set of keyspace IDs, stored as ranges. IDs are assigned in order and never reused, so the IDs
+/// of dropped keyspaces are contiguous except for a gap at each live keyspace. The size of such a
+/// set therefore depends on the number of live keyspaces, not on the number dropped.
 ///
-/// Invariant: the ranges rise, with a gap between any two.
+/// Invariant: the ranges are in ascending order, with a gap between any two.
 package struct KeyspaceIDSet: Hashable, Sendable {
   private var ranges: [ClosedRange<UInt32>] = []
   package private(set) var count = 0
@@ -17,13 +17,13 @@ package struct KeyspaceIDSet: Hashable, Sendable {
     return at < ranges.count && ranges[at].lowerBound <= id.rawValue
   }
 
-  /// One more that needs no range of its own.
+  /// Whether `id` is adjacent to an existing range, so that inserting it needs no new range.
   package func isBesideARange(_ id: KeyspaceID) -> Bool {
     id.rawValue > 0 && contains(KeyspaceID(id.rawValue - 1))
       || id.rawValue < .max && contains(KeyspaceID(id.rawValue + 1))
   }
 
-  /// False where it was there.
+  /// Inserts `id`. Returns false if the set already contained it.
   @discardableResult
   package mutating func insert(_ id: KeyspaceID) -> Bool {
     let value = id.rawValue
@@ -43,7 +43,7 @@ package struct KeyspaceIDSet: Hashable, Sendable {
     return true
   }
 
-  /// The lowest ids that are here and not in `other`: at most `limit`.
+  /// Returns up to `limit` of the lowest IDs that are in this set but not in `other`.
   package func subtracting(_ other: Self, limit: Int) -> [KeyspaceID] {
     var found: [KeyspaceID] = []
     var at = 0
@@ -62,7 +62,7 @@ package struct KeyspaceIDSet: Hashable, Sendable {
     return found
   }
 
-  /// By bisection.
+  /// Uses binary search.
   private func firstRange(endingAtOrAfter value: UInt32) -> Int {
     var low = 0
     var high = ranges.count
@@ -73,7 +73,7 @@ package struct KeyspaceIDSet: Hashable, Sendable {
     return low
   }
 
-  /// u32 count of ranges, and for each: u32 first, u32 last.
+  /// Encoding: u32 range count, then u32 first ID and u32 last ID of each range.
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt32(ranges.count))
     for range in ranges {
@@ -102,7 +102,7 @@ extension KeyspaceIDSet: ExpressibleByArrayLiteral {
 }
 
 extension KeyspaceIDSet: Sequence {
-  /// Every id, in order.
+  /// Iterates over all IDs in ascending order.
   package func makeIterator() -> AnyIterator<KeyspaceID> {
     var at = 0
     var offset: UInt32 = 0

@@ -1,17 +1,18 @@
 internal import Glibc
 
-/// A value that threads share, guarded by a lock of the system: the project's one lock.
+/// A value shared between threads and guarded by a pthread mutex. This is the only lock type in the
+/// project.
 ///
-/// Not `Synchronization.Mutex`: on Linux that hands a contended lock over inside the kernel, which
-/// the thread sanitizer can't see, and a race detector with false alarms is of no use.
+/// `Synchronization.Mutex` is avoided because on Linux it passes a contended lock between threads
+/// inside the kernel. The thread sanitizer cannot see that and reports false races.
 @safe
 @usableFromInline
 package final class Locked<Value>: @unchecked Sendable {
   private let mutex: UnsafeMutablePointer<pthread_mutex_t>
   @usableFromInline var value: Value
 
-  /// - Parameter isFair: a lock given up goes to the thread that waits for it, however soon the one
-  ///   that gave it up asks again. Each hand-over then is a call of the kernel.
+  /// - Parameter isFair: If true, a released lock goes to a waiting thread, even if the releasing
+  ///   thread tries to lock it again immediately. Each such handoff costs a system call.
   package init(_ value: sending Value, isFair: Bool = false) {
     self.value = value
     unsafe mutex = .allocate(capacity: 1)
@@ -19,7 +20,7 @@ package final class Locked<Value>: @unchecked Sendable {
     var status = unsafe pthread_mutexattr_init(&attributes)
     precondition(status == 0, "pthread_mutexattr_init answered \(status)")
     if isFair {
-      // A lock that inherits priority is handed over by the kernel.
+      // The kernel hands a priority-inheritance mutex directly to a waiting thread.
       unsafe pthread_mutexattr_setprotocol(&attributes, Int32(PTHREAD_PRIO_INHERIT))
     }
     status = unsafe pthread_mutex_init(mutex, &attributes)
@@ -32,7 +33,7 @@ package final class Locked<Value>: @unchecked Sendable {
     unsafe mutex.deallocate()
   }
 
-  /// Calls `body` with the value while no other thread has it. Not to be entered twice.
+  /// Calls `body` with exclusive access to the value. The lock is not reentrant.
   @inlinable
   package func withLock<Result, Failure: Error>(
     _ body: (inout Value) throws(Failure) -> Result

@@ -1,5 +1,5 @@
-/// A first-in-first-out queue with a fixed limit. Memory grows by doubling up to the limit and is
-/// kept; what is taken out is released at once.
+/// A bounded first-in, first-out queue. The storage doubles as needed up to the limit and does not
+/// shrink. A removed element is released immediately.
 @frozen
 @usableFromInline
 package struct RingQueue<Element> {
@@ -8,7 +8,7 @@ package struct RingQueue<Element> {
   @usableFromInline package var count: Int
   @usableFromInline package let limit: Int
 
-  /// An empty queue of at most `limit` elements.
+  /// Creates an empty queue that holds at most `limit` elements.
   @inlinable
   package init(limit: Int) {
     precondition(limit > 0, "limit \(limit)")
@@ -38,7 +38,7 @@ package struct RingQueue<Element> {
     }
   }
 
-  /// Appends at the back. False, and nothing is done, where the queue is full.
+  /// Appends `element` at the back. Returns false and changes nothing if the queue is full.
   @inlinable
   @discardableResult
   package mutating func append(_ element: Element) -> Bool {
@@ -49,7 +49,7 @@ package struct RingQueue<Element> {
     return true
   }
 
-  /// Takes the front element.
+  /// Removes and returns the front element.
   @inlinable
   package mutating func popFirst() -> Element? {
     guard count > 0 else { return nil }
@@ -60,7 +60,7 @@ package struct RingQueue<Element> {
     return element
   }
 
-  /// Takes the back element.
+  /// Removes and returns the back element.
   @inlinable
   package mutating func popLast() -> Element? {
     guard count > 0 else { return nil }
@@ -92,7 +92,7 @@ package struct RingQueue<Element> {
 extension RingQueue: Sendable where Element: Sendable {}
 
 extension Optional {
-  /// A slot within `count` always holds an element.
+  /// Unwraps a queue slot. Every slot within the queue's `count` holds an element.
   @inlinable
   var unsafelyUnwrappedInRange: Wrapped {
     guard let value = self else { preconditionFailure("an empty slot within the queue's count") }

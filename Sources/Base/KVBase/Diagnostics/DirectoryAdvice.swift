@@ -1,44 +1,45 @@
-/// What a person can do about a data directory: the end of every message about one.
+/// The remedy that ends every error message about a data directory.
 ///
-/// All such advice stands here, so that none is given that was not tried: `DirectoryAdviceTests`
-/// brings each case about with real nodes, and does what it says. None destroys anything: a message
-/// may be read by someone whose case is another one.
+/// All such advice is defined in this type so that all of it is tested: `DirectoryAdviceTests`
+/// reproduces each case with real nodes and follows the advice. No advice destroys data, because
+/// the operator's actual situation may differ from the diagnosed one.
 package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
-  /// Another process has it open.
+  /// Another process has the directory open.
   case inUse
-  /// It is another node's.
+  /// The directory belongs to another node.
   case otherNode
-  /// It was made with other settings, and no cluster has been formed there yet.
+  /// The directory was created with different settings, and its cluster has not been bootstrapped
+  /// yet.
   case otherSettings
-  /// It holds what is not kvnode's.
+  /// The directory contains files that do not belong to kvnode.
   case notEmpty
-  /// Its identity file is gone or damaged.
+  /// The identity file is missing or damaged.
   case lostIdentity
-  /// Its parts do not belong together.
+  /// The identity file, log and state in the directory do not belong together.
   case mixed
   case newerFormat
   case olderFormat
-  /// It has lost something that the node had promised to keep.
+  /// The directory has lost data that the node had acknowledged as durable.
   case lostData
-  /// The cluster knows the node with another one.
+  /// The cluster has a different data directory registered for this node.
   case lostDisk
-  /// The cluster was there before the node, or before the disk that it has now.
+  /// The cluster is older than this node or its current disk, so the node has to join.
   case joins
-  /// Another one has taken its place.
+  /// The directory has been replaced by another directory.
   case replaced
-  /// It is an older copy, or another process runs on a copy of it.
+  /// The directory is an older copy, or another process is running on a copy of it.
   case wentBack
-  /// It is fenced, and may hold writes of ap keyspaces that no other node has.
+  /// The directory is fenced and may hold ap writes that no other node has.
   case setAside
-  /// The cluster was formed without the node.
+  /// The cluster was bootstrapped without this node.
   case notAMember
-  /// It is of another cluster than the nodes that it meets.
+  /// The directory belongs to a different cluster than the node's peers.
   case otherCluster
-  /// A cluster of one node is being formed there.
+  /// The node is bootstrapping a single-node cluster.
   case clusterOfOne
-  /// It belongs to a cluster, and `--peers` names another one.
+  /// The directory already belongs to a cluster, but `--peers` describes a different cluster.
   case formed
-  /// Nodes of a cluster that has not been formed yet have lost theirs.
+  /// Nodes have lost their data directories before the cluster finished bootstrapping.
   case lostVotes
 
   package var description: String {
@@ -55,7 +56,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     case .mixed:
       "put 'identity', 'log' and 'state' back as they were together when the node last stopped"
     case .newerFormat: "start the newer build again"
-    // One node alone with an empty directory is refused by the cluster that it was a member of.
+    // All nodes have to start empty, because a cluster rejects a single member that returns with an
+    // empty directory.
     case .olderFormat:
       "start the older build again. To go on with this one, 'kvctl export' every keyspace with the "
         + "older build, start all nodes of the new build with empty data directories, and 'kvctl "
@@ -95,7 +97,7 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Whoever took a good directory for one that holds nothing gets it back.
+  /// Keeps the old directory, so that an operator who wrongly assumed it was empty can restore it.
   private static var startAnew: String {
     "move the directory away and start again; keep it until you have seen that nothing is missing, "
       + "and put it back where the cluster refuses the node without it"

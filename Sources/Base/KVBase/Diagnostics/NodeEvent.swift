@@ -1,19 +1,22 @@
-/// A replica's part in its group (Raft paper §5.1; pre-candidate: dissertation §9.6).
+/// A replica's role in its Raft group (Raft paper §5.1; pre-candidate: dissertation §9.6).
 package enum RaftRole: UInt8, Sendable {
   case follower, preCandidate, candidate, leader, learner
 }
 
-/// What happened inside a node: for its log, its `--events` file, and the checks of the harness.
+/// An event inside a node. Events go to the node's log output and `--events` file, and the harness
+/// checks them.
 package enum NodeEvent: Sendable {
   case role(group: GroupID, role: RaftRole, term: Term, leader: ReplicaID?)
   case committed(group: GroupID, index: LogIndex)
   case configuration(group: GroupID, index: LogIndex, GroupConfiguration)
   case snapshotInstalled(group: GroupID, index: LogIndex, term: Term)
-  /// A round of an ap partition was committed. `keys`: listed one by one, since sums of them
-  /// differed. `records`: sent to replicas that lacked them. `bytes`: of sums, lists and records.
+  /// An anti-entropy round of an ap partition was committed.
+  /// - `keys`: the number of keys listed individually because their digests differed.
+  /// - `records`: the number of records sent to replicas that lacked them.
+  /// - `bytes`: the total size of the digests, key lists and records.
   case round(PartitionID, keys: Int, records: Int, bytes: Int, milliseconds: UInt64)
   case peer(NodeID, connected: Bool)
-  /// A connection that somebody opened to this node was closed, and why.
+  /// An inbound connection was closed, with the reason.
   case connectionRefused(remote: String, String)
   case note(Severity, String)
 

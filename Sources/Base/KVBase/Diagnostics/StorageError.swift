@@ -1,14 +1,14 @@
-/// What can be wrong with a store. Every one but `.compacted` is fatal for the node.
+/// An error from the log or the state store. Every error except `.compacted` stops the node.
 package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// The operating system or the library refused: what was tried, and what it said.
+  /// An operating system or library call failed. The text names the operation and the error.
   case io(String)
-  /// A record is damaged and there is something valid after it: where, and what was found.
+  /// A record is corrupt and valid data follows it. The text gives the location and the defect.
   case damaged(String)
-  /// The directory belongs to another node, cluster or format; it was not touched.
+  /// The directory belongs to another node, cluster or format. It was not modified.
   case foreign(String)
-  /// The entries asked for are no longer kept.
+  /// The requested entries have been compacted away.
   case compacted
-  /// A call that makes no sense, such as entries with a gap: a fault in the caller.
+  /// An invalid call, such as appending entries with a gap. This is a bug in the caller.
   case misuse(String)
 
   package var description: String {

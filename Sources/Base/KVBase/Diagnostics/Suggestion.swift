@@ -1,13 +1,14 @@
-/// What a person may have meant.
+/// Finds "did you mean" suggestions for mistyped names.
 package enum Suggestion {
-  /// `: did you mean --x?`, or nothing.
+  /// Returns a suffix such as `: did you mean --x?`, or an empty string if no name is similar.
   package static func sentence(
     for written: String, among known: [String], prefix: String = ""
   ) -> String {
     nearest(to: written, among: known).map { ": did you mean \(prefix)\($0)?" } ?? ""
   }
 
-  /// The nearest by edits, where it is near enough to be a slip.
+  /// Returns the known name with the smallest edit distance, if it is close enough to suggest a
+  /// typo.
   package static func nearest(to written: String, among known: [String]) -> String? {
     var best: (distance: Int, name: String)?
     for name in known {
@@ -19,7 +20,7 @@ package enum Suggestion {
     return best?.name
   }
 
-  /// Levenshtein's distance, where a swap of neighbours counts as one edit.
+  /// Returns the Levenshtein distance, counting a swap of adjacent characters as one edit.
   static func edits(from a: [Character], to b: [Character]) -> Int {
     var before: [Int] = []
     var last = Array(0...b.count)

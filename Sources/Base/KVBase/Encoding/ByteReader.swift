@@ -1,5 +1,5 @@
-/// Reads big-endian integers and slices from a run of bytes; nothing is copied, and every length
-/// is checked before it is believed.
+/// Reads big-endian integers and slices from `Bytes` without copying. Every length is validated
+/// before it is used.
 @frozen
 @usableFromInline
 package struct ByteReader: Sendable {
@@ -33,7 +33,7 @@ package struct ByteReader: Sendable {
     return value == 1
   }
 
-  /// The next `count` bytes.
+  /// Reads the next `count` bytes.
   @inlinable
   package mutating func read(count: Int) throws(WireError) -> Bytes {
     guard count >= 0, remaining >= count else {
@@ -44,7 +44,7 @@ package struct ByteReader: Sendable {
     return slice
   }
 
-  /// A `u32` length of at most `limit`, then the bytes.
+  /// Reads a `u32` length of at most `limit`, then that many bytes.
   @inlinable
   package mutating func readSized(limit: Int, what: StaticName) throws(WireError) -> Bytes {
     let count = Int(try read(UInt32.self))
@@ -52,7 +52,7 @@ package struct ByteReader: Sendable {
     return try read(count: count)
   }
 
-  /// A `u16` length of at most `limit`, then the bytes.
+  /// Reads a `u16` length of at most `limit`, then that many bytes.
   @inlinable
   package mutating func readShort(limit: Int, what: StaticName) throws(WireError) -> Bytes {
     let count = Int(try read(UInt16.self))
@@ -60,13 +60,14 @@ package struct ByteReader: Sendable {
     return try read(count: count)
   }
 
-  /// A `u16` length, then UTF-8.
+  /// Reads a `u16` length, then that many bytes of UTF-8 text.
   package mutating func readText(limit: Int, what: StaticName) throws(WireError) -> String {
     guard let text = try readShort(limit: limit, what: what).text else { throw .invalid(what) }
     return text
   }
 
-  /// A `u32` count of at most `limit` items, each of at least `minimumSize` bytes.
+  /// Reads a `u32` item count of at most `limit`. Checks that enough input remains for that many
+  /// items of `minimumSize` bytes each.
   @inlinable
   package mutating func readCount(
     limit: Int, minimumSize: Int, what: StaticName
@@ -79,7 +80,7 @@ package struct ByteReader: Sendable {
     return count
   }
 
-  /// All that is left.
+  /// Reads all remaining bytes.
   @inlinable
   package mutating func readRest() -> Bytes {
     let slice = bytes[offset..<bytes.count]

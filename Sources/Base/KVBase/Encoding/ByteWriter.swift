@@ -1,4 +1,5 @@
-/// Appends big-endian integers and bytes to a growing array, reused from turn to turn.
+/// Appends big-endian integers and bytes to a growing array. A writer can be reused across event
+/// loop iterations.
 @frozen
 @usableFromInline
 package struct ByteWriter: Sendable {
@@ -12,10 +13,10 @@ package struct ByteWriter: Sendable {
 
   @inlinable package var count: Int { bytes.count }
 
-  /// Empties it and keeps its memory.
+  /// Removes all bytes and keeps the allocated memory.
   @inlinable package mutating func removeAll() { bytes.empty() }
 
-  /// Takes what was written; the writer starts anew.
+  /// Returns the written bytes and resets the writer to empty.
   @inlinable
   package mutating func take() -> Bytes {
     let taken = Bytes(bytes)
@@ -30,7 +31,7 @@ package struct ByteWriter: Sendable {
 
   @inlinable package mutating func append(_ value: Bool) { bytes.append(value ? 1 : 0) }
 
-  /// The bytes alone, without a length.
+  /// Appends the bytes without a length prefix.
   @inlinable
   package mutating func append(raw: Bytes) {
     unsafe raw.withUnsafeBytes { unsafe bytes.append(contentsOf: $0) }
@@ -43,7 +44,7 @@ package struct ByteWriter: Sendable {
     unsafe bytes.append(contentsOf: raw)
   }
 
-  /// `count` bytes that `fill` writes, for headers of many fields.
+  /// Appends `count` bytes that `fill` writes. Intended for headers with many fields.
   @inlinable
   package mutating func append(
     fixed count: Int, _ fill: (UnsafeMutableRawBufferPointer) -> Void
@@ -54,27 +55,27 @@ package struct ByteWriter: Sendable {
     }
   }
 
-  /// Forgets what was written after the first `count` bytes.
+  /// Discards everything after the first `count` bytes.
   @inlinable
   package mutating func truncate(to count: Int) {
     precondition(count >= 0 && count <= bytes.count, "\(count) of \(bytes.count)")
     bytes.removeLast(bytes.count - count)
   }
 
-  /// A part of what another writer holds.
+  /// Appends a range of another writer's bytes.
   @inlinable
   package mutating func append(from other: ByteWriter, _ range: Range<Int>) {
     bytes.append(contentsOf: other.bytes[range])
   }
 
-  /// A `u32` length, then the bytes.
+  /// Appends a `u32` length, then the bytes.
   @inlinable
   package mutating func append(sized value: Bytes) {
     append(UInt32(value.count))
     append(raw: value)
   }
 
-  /// A `u16` length, then the bytes. At most 65,535.
+  /// Appends a `u16` length, then the bytes. `value` must not exceed 65,535 bytes.
   @inlinable
   package mutating func append(short value: Bytes) {
     append(UInt16(value.count))
@@ -83,7 +84,8 @@ package struct ByteWriter: Sendable {
 
   @inlinable package mutating func append(short text: String) { append(short: Bytes(text)) }
 
-  /// Writes over an integer written earlier: a length or a checksum known only at the end.
+  /// Overwrites a previously written integer, such as a length or checksum that is known only at
+  /// the end.
   @inlinable
   package mutating func overwrite<T: FixedWidthInteger>(_ value: T, at offset: Int) {
     let size = MemoryLayout<T>.size
@@ -93,7 +95,7 @@ package struct ByteWriter: Sendable {
     }
   }
 
-  /// XXH3-64 of what was written from `start` on.
+  /// Returns the XXH3-64 hash of the bytes from offset `start` to the end.
   @inlinable
   package func checksum(from start: Int) -> UInt64 {
     unsafe bytes.withUnsafeBytes {

@@ -1,9 +1,10 @@
 internal import Glibc
 
-/// A run of bytes inside a shared, immutable buffer: 16 bytes, and slicing copies nothing.
+/// A slice of a shared, immutable byte buffer. The value occupies 16 bytes, and slicing never
+/// copies.
 ///
-/// A frame, the command in it, the log entry and the append message that carry the command are all
-/// slices of the one buffer that was read from the socket.
+/// A frame, the command in it, and the log entry and append message that carry the command are all
+/// slices of the single buffer that was read from the socket.
 @frozen
 @usableFromInline
 package struct Bytes: Sendable {
@@ -11,7 +12,7 @@ package struct Bytes: Sendable {
   @usableFromInline let start: UInt32
   @usableFromInline let end: UInt32
 
-  /// The whole of `storage`. At most 4 GiB.
+  /// Wraps all of `storage`, which must be smaller than 4 GiB.
   @inlinable
   package init(_ storage: [UInt8]) {
     self.storage = storage
@@ -32,14 +33,14 @@ package struct Bytes: Sendable {
   @inlinable package var count: Int { Int(end - start) }
   @inlinable package var isEmpty: Bool { start == end }
 
-  /// The byte at `offset` from the start of this run.
+  /// The byte at `offset` from the start of this slice.
   @inlinable
   package subscript(offset: Int) -> UInt8 {
     precondition(offset >= 0 && offset < count, "byte \(offset) of \(count)")
     return storage[Int(start) + offset]
   }
 
-  /// A part of this run, by offsets from its start; shares the buffer.
+  /// A subslice that shares the buffer. `range` is relative to the start of this slice.
   @inlinable
   package subscript(range: Range<Int>) -> Bytes {
     precondition(
@@ -49,26 +50,27 @@ package struct Bytes: Sendable {
       end: start + UInt32(range.upperBound))
   }
 
-  /// The bytes as an array of their own, sharing nothing with the buffer.
+  /// A copy of the bytes as a separate array.
   @inlinable package var array: [UInt8] { Array(storage[Int(start)..<Int(end)]) }
 
-  /// A copy in a buffer of its own, for what is kept long and would pin a large buffer.
+  /// Returns a copy with its own buffer. Use it for long-lived data that would otherwise keep a
+  /// large buffer alive.
   @inlinable package func detached() -> Bytes { Bytes(array) }
 
-  /// Bytes of the buffer that this run holds on to.
+  /// The size of the underlying buffer that this slice keeps alive, in bytes.
   @inlinable package var bufferCount: Int { storage.count }
 
-  /// Whether most of the buffer is something else.
+  /// Whether this slice covers less than half of its buffer.
   @inlinable package var isSmallPart: Bool { count * 2 < storage.count }
 
-  /// For tests: whether both hold on to one buffer.
+  /// For tests: whether both slices use the same buffer.
   package func sharesBuffer(with other: Bytes) -> Bool {
     unsafe storage.withUnsafeBufferPointer { mine in
       unsafe other.storage.withUnsafeBufferPointer { unsafe mine.baseAddress == $0.baseAddress }
     }
   }
 
-  /// The big-endian integer at `offset` from the start of this run.
+  /// Returns the big-endian integer at `offset` from the start of this slice.
   @inlinable
   package func load<T: FixedWidthInteger & BitwiseCopyable>(_ type: T.Type, at offset: Int) -> T {
     precondition(
@@ -78,7 +80,7 @@ package struct Bytes: Sendable {
     }
   }
 
-  /// For C calls, which must not keep the pointer.
+  /// Exposes the bytes for C calls, which must not keep the pointer.
   @inlinable
   package func withUnsafeBytes<R, E: Error>(
     _ body: (UnsafeRawBufferPointer) throws(E) -> R
@@ -89,7 +91,7 @@ package struct Bytes: Sendable {
     }
   }
 
-  /// The text, where the bytes are valid UTF-8.
+  /// The bytes as a string, or `nil` if they are not valid UTF-8.
   package var text: String? { String(validating: storage[Int(start)..<Int(end)], as: UTF8.self) }
 
   package func hasPrefix(_ prefix: Bytes) -> Bool {
@@ -104,7 +106,7 @@ extension Bytes: Hashable, Comparable {
     return a.compare(b) == 0
   }
 
-  /// Lexicographic by unsigned byte, as RocksDB orders keys.
+  /// Compares lexicographically by unsigned byte, which matches RocksDB's key order.
   @inlinable package static func < (a: Bytes, b: Bytes) -> Bool { a.compare(b) < 0 }
 
   @usableFromInline
@@ -129,7 +131,7 @@ extension Bytes: Hashable, Comparable {
 extension Bytes: CustomStringConvertible, ExpressibleByStringLiteral {
   @inlinable package init(stringLiteral: String) { self.init(stringLiteral) }
 
-  /// Printable text as it is, anything else as hexadecimal, both cut at 64 bytes.
+  /// The quoted text if it is printable, otherwise hexadecimal. Both forms are cut off at 64 bytes.
   @usableFromInline package var description: String {
     let shown = self[0..<min(count, 64)]
     let more = count > 64 ? "… (\(count) bytes)" : ""
@@ -140,7 +142,7 @@ extension Bytes: CustomStringConvertible, ExpressibleByStringLiteral {
     return "0x" + shown.hexadecimal + more
   }
 
-  /// Two lower-case digits a byte.
+  /// The bytes as lower-case hexadecimal, two digits per byte.
   package var hexadecimal: String {
     let digits = Array("0123456789abcdef".utf8)
     var out: [UInt8] = []

@@ -1,5 +1,5 @@
-/// A JSON value, written on one line. Objects keep the order of their members. Every JSON text that
-/// is written gets its strings from here.
+/// A JSON value that is serialized on one line. Objects keep the order of their members. All JSON
+/// output of the project uses this type to escape strings.
 package enum JSON: Hashable, Sendable {
   case null
   case bool(Bool)
@@ -61,9 +61,9 @@ package enum JSON: Hashable, Sendable {
     }
   }
 
-  // MARK: Texts
+  // MARK: Strings
 
-  /// A text as JSON, with its quotes.
+  /// Returns `text` as an escaped and quoted JSON string.
   package static func quoted(_ text: String) -> String {
     if !text.utf8.contains(where: mustEscape) { return "\"" + text + "\"" }
     var out: [UInt8] = []
@@ -97,10 +97,10 @@ package enum JSON: Hashable, Sendable {
 }
 
 extension JSON {
-  /// How deep arrays and objects may stand in each other; deeper ones are refused.
+  /// Maximum nesting depth of arrays and objects. Deeper input is rejected.
   private static let maximumDepth = 64
 
-  /// The value that `text` is.
+  /// Parses `text` as a single JSON value.
   package init(parsing text: some Sequence<UInt8>) throws(JSONError) {
     let bytes = Array(text)
     var cursor = JSONCursor(bytes, from: 0, to: bytes.count, maximumDepth: Self.maximumDepth)

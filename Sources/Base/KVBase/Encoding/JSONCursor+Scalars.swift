@@ -1,4 +1,4 @@
-/// Strings and numbers.
+/// Lexing of JSON strings and numbers.
 extension JSONCursor {
   @inlinable
   package mutating func string(_ what: String) throws(JSONError) -> String {
@@ -126,7 +126,7 @@ extension JSONCursor {
     return byte == UInt8(ascii: "-") || (0x30...0x39).contains(byte)
   }
 
-  /// An integer. Fractions and exponents are refused.
+  /// Reads an integer. A number with a fraction or an exponent is rejected.
   @inlinable
   package mutating func integer(_ what: String) throws(JSONError) -> Integer {
     guard let first = peek() else { throw unexpected(what) }
@@ -159,7 +159,8 @@ extension JSONCursor {
         || bytes[at] == UInt8(ascii: "E"))
   }
 
-  /// Any number: where it is in the bytes, and whether it has a fraction or an exponent.
+  /// Reads any number. Returns its byte range and whether it has neither a fraction nor an
+  /// exponent.
   package mutating func number() throws(JSONError) -> (bytes: Range<Int>, isWhole: Bool) {
     guard peek() != nil else { throw unexpected("a number") }
     let start = at

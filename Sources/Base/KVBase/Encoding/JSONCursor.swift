@@ -1,7 +1,7 @@
-/// Why a text is not the JSON that was expected.
+/// A JSON syntax error, or a value other than the expected one.
 @usableFromInline
 package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// The offset of the byte that is wrong; nil where it is no single one.
+  /// The offset of the offending byte, or `nil` if the error has no single position.
   package let offset: Int?
   package let text: String
 
@@ -17,15 +17,15 @@ package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// Reads JSON (RFC 8259) from a range of bytes: the project's one lexer. `JSON` makes a tree with
-/// it, and histories are read with it without one. What is wrong is a `JSONError`, never a trap,
-/// and nesting is bounded, so that no input exhausts the stack.
+/// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. `JSON` uses it to
+/// build a tree, and the history reader uses it directly. Invalid input throws a `JSONError` and
+/// never traps. Nesting is bounded, so that no input can overflow the stack.
 @usableFromInline
 package struct JSONCursor {
   @usableFromInline package let bytes: [UInt8]
   @usableFromInline package var at: Int
   @usableFromInline package let end: Int
-  /// How many collections may stand around one, so that no input exhausts the stack.
+  /// Maximum number of arrays and objects that may enclose another one. Prevents stack overflow.
   @usableFromInline let maximumDepth: Int
   @usableFromInline var depth = 0
 
@@ -40,7 +40,7 @@ package struct JSONCursor {
 
   // MARK: Tokens
 
-  /// The next byte that is not space; nil at the end.
+  /// Skips whitespace and returns the next byte without consuming it, or `nil` at the end.
   @inlinable
   package mutating func peek() -> UInt8? {
     while at < end {
@@ -51,7 +51,7 @@ package struct JSONCursor {
     return nil
   }
 
-  /// Steps over the byte where it comes next.
+  /// Consumes `byte` if it comes next, and returns whether it did.
   @inlinable
   package mutating func skip(_ byte: UInt8) -> Bool {
     guard peek() == byte else { return false }
@@ -65,7 +65,7 @@ package struct JSONCursor {
     at += 1
   }
 
-  /// `null`, `true` or `false` in full.
+  /// Consumes the literal `null`, `true` or `false`.
   @inlinable
   package mutating func word(_ word: StaticString) throws(JSONError) {
     let length = word.utf8CodeUnitCount
@@ -80,7 +80,7 @@ package struct JSONCursor {
 
   // MARK: Arrays and objects
 
-  /// An array: `element` reads each of its elements.
+  /// Reads an array, calling `element` to read each element.
   @inlinable
   package mutating func array(
     _ element: (inout JSONCursor) throws(JSONError) -> Void
@@ -96,8 +96,8 @@ package struct JSONCursor {
     depth -= 1
   }
 
-  /// An object: `member` reads each name, with `name()` or in a way of its own up to `colon()`,
-  /// and the value.
+  /// Reads an object, calling `member` for each member. `member` must read the name (with `name()`,
+  /// or by itself followed by `colon()`) and then the value.
   @inlinable
   package mutating func object(
     _ member: (inout JSONCursor) throws(JSONError) -> Void
@@ -134,7 +134,7 @@ package struct JSONCursor {
     at += 1
   }
 
-  /// Steps over any value.
+  /// Skips one value of any type.
   package mutating func skipValue() throws(JSONError) {
     switch peek() {
     case UInt8(ascii: "\""): _ = try string("a string")
@@ -153,12 +153,12 @@ package struct JSONCursor {
     }
   }
 
-  /// The end of the text: nothing but space follows.
+  /// Checks that only whitespace remains.
   package mutating func finish(_ what: String) throws(JSONError) {
     guard peek() == nil else { throw unexpected(what) }
   }
 
-  // MARK: What is wrong
+  // MARK: Errors
 
   @usableFromInline
   package func unexpected(_ expected: String) -> JSONError {
@@ -168,7 +168,7 @@ package struct JSONCursor {
     return JSONError(at: at, text: "\(JSONCursor.name(bytes[at])) stands where \(expected) should")
   }
 
-  /// A byte for a message.
+  /// Formats a byte for an error message.
   package static func name(_ byte: UInt8) -> String {
     guard byte > 0x20 && byte < 0x7F else { return "byte \(byte)" }
     return String(UnicodeScalar(byte))

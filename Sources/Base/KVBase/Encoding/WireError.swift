@@ -1,17 +1,17 @@
-/// What is wrong with bytes from outside.
+/// An error in decoding untrusted bytes.
 @usableFromInline
 package enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// More was announced than is there.
+  /// The input is shorter than its format or a length field requires.
   case truncated(needed: Int, available: Int)
-  /// A length or count above its limit.
+  /// A length or count exceeds its limit.
   case tooLong(what: StaticName, length: Int, limit: Int)
   /// A version, kind or value that this build does not know.
   case unknownValue(what: StaticName, value: UInt64)
-  /// The checksum does not fit the bytes.
+  /// The checksum does not match the data.
   case checksum(expected: UInt64, found: UInt64)
-  /// Something after the end of a value that must be the last.
+  /// Extra bytes follow a value that must be the last.
   case trailing(count: Int)
-  /// Well-formed, but with no meaning.
+  /// The input is well-formed but its content is invalid.
   case invalid(StaticName)
 
   @usableFromInline package var description: String {
@@ -29,7 +29,7 @@ package enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// The name of a field, for an error; costs no allocation.
+/// A field name for use in errors. Creating one does not allocate.
 @frozen
 @usableFromInline
 package struct StaticName: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {

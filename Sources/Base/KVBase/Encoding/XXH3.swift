@@ -1,7 +1,7 @@
 internal import CXXHash
 
-/// XXH3-64 by Yann Collet, from libxxhash: the checksum of frames, log batches and files, and the
-/// hash of the ring.
+/// XXH3-64 by Yann Collet, from libxxhash. Used to checksum frames, log batches and files, and to
+/// hash keys onto the ring.
 @usableFromInline
 package enum XXH3 {
   @inlinable
@@ -18,7 +18,7 @@ package enum XXH3 {
     unsafe XXH3_64bits_withSeed(buffer.baseAddress, buffer.count, seed)
   }
 
-  /// XXH3-128.
+  /// Returns the 128-bit XXH3 hash.
   package static func hash128(_ buffer: UnsafeRawBufferPointer) -> (low: UInt64, high: UInt64) {
     let hash = unsafe XXH3_128bits(buffer.baseAddress, buffer.count)
     return (hash.low64, hash.high64)

@@ -1,21 +1,21 @@
-/// Who votes in a group, and who only learns (Raft paper §6, dissertation §4.2 and §4.3).
+/// The voters and learners of a Raft group (Raft paper §6, dissertation §4.2 and §4.3).
 ///
-/// `outgoing` is empty except in a joint configuration, where a decision needs a majority of
-/// `voters` and a majority of `outgoing`. All lists are sorted and without repeats; a replica is a
-/// voter (of either set) or a learner, never both. One that is to be a learner and is an outgoing
-/// voter until the joint configuration is left is in `learnersNext`.
+/// `outgoing` is empty except in a joint configuration, in which a decision needs a majority of
+/// both `voters` and `outgoing`. All lists are sorted and free of duplicates. A replica is either a
+/// voter (in either set) or a learner, never both. An outgoing voter that will become a learner
+/// after the joint configuration is listed in `learnersNext`.
 package struct GroupConfiguration: Hashable, Sendable {
   package private(set) var voters: [ReplicaID]
   package private(set) var outgoing: [ReplicaID]
   package private(set) var learners: [ReplicaID]
-  /// Outgoing voters that stay as learners once the joint configuration is left.
+  /// Outgoing voters that become learners when the group leaves the joint configuration.
   package private(set) var learnersNext: [ReplicaID]
-  /// The last move of replicas that the group has followed: earlier ones are over, whoever still
-  /// knows of them.
+  /// The number of the latest replica move that the group has acted on. Earlier moves are finished,
+  /// even if some node still considers them active.
   package private(set) var move: UInt32
 
-  /// Of `learners`, those that are outgoing voters learn once the joint configuration is left, and
-  /// those that are voters do not learn.
+  /// Creates a normalized configuration. A replica in `learners` that is also in `voters` is only a
+  /// voter. One that is also in `outgoing` goes to `learnersNext`.
   package init(
     voters: [ReplicaID], outgoing: [ReplicaID] = [], learners: [ReplicaID] = [], move: UInt32 = 0
   ) {
@@ -35,12 +35,14 @@ package struct GroupConfiguration: Hashable, Sendable {
 
   package var isJoint: Bool { !outgoing.isEmpty }
 
-  /// The configuration that a joint one leads to (dissertation §4.3); itself where it is none.
+  /// The configuration that follows this joint configuration (dissertation §4.3). Equal to `self`
+  /// if this configuration is not joint.
   package var afterJoint: GroupConfiguration {
     GroupConfiguration(voters: voters, learners: learners + learnersNext, move: move)
   }
 
-  /// The same with one replica more, which learns; itself where the replica has a place in it.
+  /// Returns this configuration with `learner` added, or unchanged if that replica is already a
+  /// member.
   package func adding(learner: ReplicaID) -> GroupConfiguration {
     guard !contains(learner) else { return self }
     return GroupConfiguration(
@@ -48,7 +50,7 @@ package struct GroupConfiguration: Hashable, Sendable {
       move: move)
   }
 
-  /// Every replica, each once, in order.
+  /// All replicas, sorted and without duplicates.
   package var members: [ReplicaID] { Self.normalised(voters + outgoing + learners) }
 
   package func isVoter(_ replica: ReplicaID) -> Bool {
@@ -59,8 +61,8 @@ package struct GroupConfiguration: Hashable, Sendable {
     isVoter(replica) || learners.contains(replica)
   }
 
-  /// u8 version 2, then three lists, each a u32 count and u64 ids, and u32 move. The third list has
-  /// the learners, and the outgoing voters that are to be learners.
+  /// Encoding: u8 version 2, three lists (each a u32 count and u64 IDs), then u32 move. The lists
+  /// are the voters, the outgoing voters, and the learners together with `learnersNext`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(2))
     for list in [voters, outgoing, learners + learnersNext] {
@@ -89,8 +91,8 @@ package struct GroupConfiguration: Hashable, Sendable {
   }
 }
 
-/// What a replica must remember of elections (Raft paper figure 2, "persistent state"): one record,
-/// written at once, so that a term never stands with another term's vote.
+/// A replica's current term and vote (Raft paper figure 2, "persistent state"). Both are written
+/// atomically in one record, so that a term is never stored with the vote of another term.
 package struct HardState: Hashable, Sendable {
   package var term: Term
   package var vote: ReplicaID?
@@ -100,7 +102,7 @@ package struct HardState: Hashable, Sendable {
     self.vote = vote
   }
 
-  /// u64 term, u8 whether there is a vote, u64 vote.
+  /// Encoding: u64 term, u8 has-vote flag, u64 vote.
   package func encode(into writer: inout ByteWriter) {
     writer.append(term.rawValue)
     writer.append(vote != nil)

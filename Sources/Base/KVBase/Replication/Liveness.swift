@@ -1,11 +1,11 @@
-/// Where a member stands, as far as another one knows.
+/// A member's state according to another node's failure detector.
 package enum Liveness: UInt8, Sendable {
-  /// Nothing was heard of it since the other one has started.
+  /// The observing node has heard nothing about the member since it started.
   case unknown = 0
   case up = 1
-  /// It did not answer somebody, and has not refuted that yet.
+  /// The member failed to answer a probe and has not yet refuted the suspicion.
   case suspect = 2
   case down = 3
-  /// It has said that it stops.
+  /// The member announced that it is shutting down.
   case stopped = 4
 }

@@ -1,22 +1,23 @@
-/// What an entry of a group's log is for.
+/// The type of a Raft log entry.
 @usableFromInline
 package enum EntryKind: UInt8, Sendable {
-  /// A new leader's first entry: it commits what came before (Raft paper §8).
+  /// A new leader's first entry. Committing it also commits all earlier entries (Raft paper §8).
   case noop = 0
-  /// A command of `KVCommand`, for the state machine.
+  /// A `KVCommand` command for the state machine.
   case command = 1
-  /// A `GroupConfiguration`, in force from the moment it is appended (Raft paper §6).
+  /// A `GroupConfiguration`, which takes effect as soon as it is appended (Raft paper §6).
   case configuration = 2
 }
 
-/// One entry of a group's log. The leader's stamp (term, log time) stands before a payload that is
-/// byte for byte what the client sent.
+/// One entry of a group's log. The header that the leader adds (term, log time) is followed by the
+/// payload, which is exactly the bytes that the client sent.
 @usableFromInline
 package struct LogEntry: Hashable, Sendable {
   @usableFromInline package var index: LogIndex
   @usableFromInline package var term: Term
   @usableFromInline package var kind: EntryKind
-  /// Milliseconds since 1970: the larger of the previous entry's and the leader's clock.
+  /// The log time in milliseconds since 1970: the maximum of the previous entry's log time and the
+  /// leader's clock.
   @usableFromInline package var logTimeMilliseconds: UInt64
   @usableFromInline package var payload: Bytes
 
@@ -31,14 +32,15 @@ package struct LogEntry: Hashable, Sendable {
     self.payload = payload
   }
 
-  /// Bytes before the payload in the encoding of log and append message:
-  /// u32 payload length, u8 kind, u64 index, u64 term, u64 log time.
+  /// Size in bytes of the entry header, both in the log and in append messages: u32 payload length,
+  /// u8 kind, u64 index, u64 term, u64 log time.
   @inlinable package static var headerSize: Int { 29 }
   @inlinable package var encodedSize: Int { Self.headerSize + payload.count }
 
   @inlinable
   package func encode(into writer: inout ByteWriter) {
-    // One append for the whole header: this runs for every entry, in log and messages.
+    // Write the header with a single append, because this runs for every entry in the log and in
+    // messages.
     unsafe writer.append(fixed: Self.headerSize) { header in
       unsafe header.storeBytes(of: UInt32(payload.count).bigEndian, as: UInt32.self)
       unsafe header.storeBytes(of: kind.rawValue, toByteOffset: 4, as: UInt8.self)

@@ -1,21 +1,21 @@
-/// What is known of a group's log without its entries: where it begins and ends, the term of every
-/// entry, and the configurations. The Raft log and the recovered log both keep one.
+/// The metadata of a group's log without the entries: its first and last index, the term of every
+/// entry, and the configurations. Both the Raft log and the recovered log keep an outline.
 ///
-/// The base is the last entry that was compacted away (or that a snapshot covers); index 0 where
-/// nothing was. Its term is known, as that of every entry after it.
+/// The base is the last entry that was compacted away or is covered by a snapshot, or index 0 if
+/// there is none. The outline knows the term of the base and of every later entry.
 ///
-/// A configuration is in force from the moment its entry is appended (Raft paper §6), so a
-/// truncated entry takes its configuration along, and the one before it is in force again.
+/// A configuration takes effect as soon as its entry is appended (Raft paper §6). Truncating that
+/// entry therefore restores the previous configuration.
 package struct LogOutline: Hashable, Sendable {
   package private(set) var baseIndex: LogIndex
   package private(set) var lastIndex: LogIndex
-  /// The first run begins at the base. Terms rise.
+  /// The terms of the entries, in increasing order. The first run starts at the base.
   private var terms: IndexedRuns<Term>
-  /// The first run is the configuration in force at the base; where its own entry was compacted
-  /// away, it begins before the base.
+  /// The configurations. The first run is the configuration in effect at the base. It starts before
+  /// the base if its entry was compacted away.
   private var changes: IndexedRuns<GroupConfiguration>
 
-  /// A log without entries.
+  /// Creates the outline of an empty log.
   package init(baseIndex: LogIndex, baseTerm: Term, configuration: GroupConfiguration) {
     self.baseIndex = baseIndex
     lastIndex = baseIndex
@@ -23,11 +23,11 @@ package struct LogOutline: Hashable, Sendable {
     changes = IndexedRuns(configuration, from: baseIndex)
   }
 
-  /// A log of which a store tells. `nil` where that can't be true of any log: indexes or terms that
-  /// fall, or lie beyond the end.
+  /// Creates an outline from the metadata in a log store. Returns `nil` if the metadata is
+  /// inconsistent: indexes or terms decrease, or lie beyond the end of the log.
   ///
-  /// Runs may begin before the base, which overrides them. Without any configuration nobody is a
-  /// member.
+  /// Runs may start before the base; the base takes precedence over them. If `configurations` is
+  /// empty, the group has no members.
   package init?(
     baseIndex: LogIndex, baseTerm: Term, lastIndex: LogIndex, termRuns: [TermRun],
     configurations: [IndexedConfiguration]
@@ -56,12 +56,12 @@ package struct LogOutline: Hashable, Sendable {
 
   package var baseTerm: Term { terms.first.term }
   package var lastTerm: Term { terms.last.term }
-  /// The configuration in force: that of the latest entry appended, committed or not.
+  /// The current configuration: the latest one appended, whether or not it is committed.
   package var configuration: IndexedConfiguration { changes.last }
-  /// The configuration in force at the base, then those of the entries.
+  /// The configuration in effect at the base, followed by those in the log's entries.
   package var configurations: [IndexedConfiguration] { changes.runs }
 
-  /// Where each term begins among the entries after the base.
+  /// The first index of each term among the entries after the base.
   package var termRuns: [TermRun] {
     var runs = terms.runs
     let firstTermEnd = runs.count > 1 ? runs[1].firstIndex.previous : lastIndex
@@ -73,13 +73,14 @@ package struct LogOutline: Hashable, Sendable {
     return runs
   }
 
-  /// The term of an entry; `nil` before the base and after the end.
+  /// Returns the term of the entry at `index`, or `nil` before the base or after the last entry.
   package func term(at index: LogIndex) -> Term? {
     index >= baseIndex && index <= lastIndex ? terms.value(at: index) : nil
   }
 
-  /// The highest index up to `index` whose term is at most `term`: where two logs may agree, given
-  /// that one of them has `term` at `index`. Below the base where no entry from there on qualifies.
+  /// Returns the highest index up to `index` whose term is at most `term`. This is the last index
+  /// at which this log can match a log that has `term` at `index`. The result is below the base if
+  /// no entry from the base on qualifies.
   package func highestIndex(upTo index: LogIndex, termAtMost term: Term) -> LogIndex {
     guard index >= baseIndex else { return index }
     var end = min(index, lastIndex)
@@ -90,8 +91,8 @@ package struct LogOutline: Hashable, Sendable {
     return end
   }
 
-  /// The entry at `index` is appended. `configuration` is what it carries, where it is of that
-  /// kind.
+  /// Records that the entry at `index` was appended. For a configuration entry, pass its
+  /// `configuration`.
   package mutating func append(
     index: LogIndex, term: Term, configuration: GroupConfiguration? = nil
   ) {
@@ -103,7 +104,7 @@ package struct LogOutline: Hashable, Sendable {
     lastIndex = index
   }
 
-  /// Entries after `index` are gone. True where a configuration went with them.
+  /// Removes the entries after `index`. Returns true if that removed a configuration.
   @discardableResult
   package mutating func truncate(after index: LogIndex) -> Bool {
     precondition(
@@ -116,7 +117,7 @@ package struct LogOutline: Hashable, Sendable {
     return rollsBack
   }
 
-  /// Entries up to and including `index` are forgotten.
+  /// Removes the entries up to and including `index`.
   package mutating func compact(through index: LogIndex) {
     precondition(
       index >= baseIndex && index <= lastIndex,
@@ -126,7 +127,7 @@ package struct LogOutline: Hashable, Sendable {
     baseIndex = index
   }
 
-  /// What must always be true of it; `nil` where it is.
+  /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
     if let broken = terms.brokenInvariant ?? changes.brokenInvariant { return broken }
     if lastIndex < baseIndex { return "a log from \(baseIndex) to \(lastIndex)" }

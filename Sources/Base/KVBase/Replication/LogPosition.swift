@@ -1,9 +1,9 @@
-/// A position in the node's log: how many bytes of its segments come before, counted over the whole
-/// life of the log. It goes on rising when segments are recycled and when the node starts again, so
-/// a position at which something durable stands never names anything else. (What was appended and
-/// not synced may be lost with the power; its positions are then given to what is appended next.)
+/// A byte offset in the node's log, counted over the log's entire lifetime. Positions keep
+/// increasing across segment recycling and restarts, so the position of a durable record is never
+/// reused. (Unsynced records may be lost in a power failure. Their positions are then reused for
+/// the next records.)
 ///
-/// The difference of two positions is the number of bytes of log between them. `zero` comes before
+/// The difference between two positions is the number of log bytes between them. `zero` precedes
 /// every record.
 @frozen
 @usableFromInline
@@ -17,7 +17,7 @@ package struct LogPosition: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package static func + (a: Self, b: Int) -> Self {
     LogPosition(a.rawValue + UInt64(b))
   }
-  /// How many bytes lie between the two; negative where `a` is the lower.
+  /// Returns the number of bytes from `b` to `a`, which is negative if `a` is lower.
   @inlinable package static func - (a: Self, b: Self) -> Int {
     Int(Int64(bitPattern: a.rawValue &- b.rawValue))
   }

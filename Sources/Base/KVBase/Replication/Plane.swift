@@ -1,11 +1,11 @@
-/// Which answer to the CAP question a replica gives. A node holds up to two replicas of a
-/// partition, one of each plane. The raw values are the letters `c` and `a`.
+/// A replica's replication mode, which is its CAP trade-off. A node holds up to two replicas of a
+/// partition, one per plane. The raw values are the ASCII letters `c` and `a`.
 @frozen
 @usableFromInline
 package enum Plane: UInt8, Comparable, Sendable, CaseIterable {
-  /// Consistent: entries of a Raft group.
+  /// Consistent: data is replicated through a Raft group's log.
   case cp = 0x63
-  /// Available: records that quorums of replicas agree on, without a leader.
+  /// Available: records are replicated to quorums of replicas, without a leader.
   case ap = 0x61
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }

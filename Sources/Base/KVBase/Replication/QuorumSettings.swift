@@ -1,11 +1,11 @@
-/// What becomes of concurrent writes of a key in an ap keyspace.
+/// How an ap keyspace resolves concurrent writes to a key.
 package enum ConflictPolicy: UInt8, Sendable, CaseIterable {
-  /// The one with the latest version wins.
+  /// The write with the latest version wins.
   case lastWriteWins = 1
-  /// All are kept, until a write says that it has seen them.
+  /// All concurrent values are kept until a later write's causal context covers them.
   case siblings = 2
 
-  /// As commands say it.
+  /// The policy's name on the command line.
   package var name: String {
     switch self {
     case .lastWriteWins: "lww"
@@ -14,18 +14,18 @@ package enum ConflictPolicy: UInt8, Sendable, CaseIterable {
   }
 }
 
-/// How many replicas take part in a read or a write of an ap keyspace.
+/// The consistency level of an ap read or write: how many replicas must respond.
 package enum QuorumLevel: UInt8, Sendable, CaseIterable {
-  /// Whichever one is reached.
+  /// Any one replica.
   case one = 1
-  /// A majority.
+  /// A majority of the replicas.
   case quorum = 2
   case all = 3
 
-  /// As commands say it.
+  /// The level's name on the command line.
   package var name: String { "\(self)" }
 
-  /// Of so many replicas.
+  /// Returns how many of `replicas` replicas must respond at this level.
   package func count(of replicas: Int) -> Int {
     switch self {
     case .one: min(1, replicas)
@@ -35,12 +35,12 @@ package enum QuorumLevel: UInt8, Sendable, CaseIterable {
   }
 }
 
-/// What an ap keyspace is created with, and keeps.
+/// The settings of an ap keyspace. They are fixed when the keyspace is created.
 package struct QuorumSettings: Hashable, Sendable {
   package var conflict: ConflictPolicy
-  /// Where a request names no level.
+  /// The default level for requests that do not specify one.
   package var level: QuorumLevel
-  /// Writes are acknowledged before they are synced; `lastWriteWins` only.
+  /// Whether writes are acknowledged before they are synced. Allowed only with `lastWriteWins`.
   package var isPeriodic: Bool
 
   package init(
@@ -52,13 +52,13 @@ package struct QuorumSettings: Hashable, Sendable {
     self.isPeriodic = isPeriodic
   }
 
-  /// Why no keyspace can have them: a sentence, or `nil`.
+  /// An error message if this combination of settings is invalid, otherwise `nil`.
   package var problem: String? {
     guard isPeriodic, conflict != .lastWriteWins else { return nil }
     return "durability 'periodic' is for keyspaces with conflict 'lww' only"
   }
 
-  /// u8 conflict, u8 level, u8 whether periodic.
+  /// Encoding: u8 conflict policy, u8 level, u8 periodic flag.
   package func encode(into writer: inout ByteWriter) {
     writer.append(conflict.rawValue)
     writer.append(level.rawValue)

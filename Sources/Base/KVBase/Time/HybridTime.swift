@@ -1,5 +1,6 @@
-/// A time of a hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014):
-/// milliseconds since 1970 in the high 48 bits, and a counter in the low 16 that carries into them.
+/// A hybrid logical clock timestamp (Kulkarni et al., "Logical Physical Clocks", 2014). The high 48
+/// bits are milliseconds since 1970. The low 16 bits are a counter that overflows into the
+/// milliseconds.
 @frozen
 @usableFromInline
 package struct HybridTime: RawRepresentable, Hashable, Comparable, Sendable,
@@ -8,18 +9,19 @@ package struct HybridTime: RawRepresentable, Hashable, Comparable, Sendable,
   @usableFromInline package let rawValue: UInt64
   @inlinable package init(rawValue: UInt64) { self.rawValue = rawValue }
   @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
-  /// The first time of a millisecond; of the last one that there is, where it is beyond that.
+  /// Creates the first timestamp of the given millisecond, clamped to the largest representable
+  /// millisecond.
   @inlinable package init(milliseconds: UInt64) {
     rawValue = min(milliseconds, UInt64.max >> 16) << 16
   }
   @inlinable package static var zero: HybridTime { HybridTime(0) }
   @inlinable package var milliseconds: UInt64 { rawValue >> 16 }
   @inlinable package var seconds: UInt64 { milliseconds / 1000 }
-  /// The next time; the last one has none.
+  /// The next timestamp. Saturates at the maximum value.
   @inlinable package var next: HybridTime {
     HybridTime(rawValue == .max ? .max : rawValue + 1)
   }
-  /// The first time of its second.
+  /// This timestamp rounded down to a whole second.
   @inlinable package var wholeSecond: HybridTime { HybridTime(milliseconds: seconds * 1000) }
   @inlinable package func adding(milliseconds: UInt64) -> HybridTime {
     let (sum, overflow) = rawValue.addingReportingOverflow(
@@ -32,8 +34,8 @@ package struct HybridTime: RawRepresentable, Hashable, Comparable, Sendable,
   }
 }
 
-/// Names one write of an ap keyspace: when, by the clock of the replica that coordinated it, and
-/// which replica that was. Never given twice; ordered by time, then by replica.
+/// Identifies one write in an ap keyspace by the coordinating replica's hybrid timestamp and ID. A
+/// version is never assigned twice. Versions are ordered by timestamp, then by replica.
 @frozen
 @usableFromInline
 package struct Version: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -43,7 +45,7 @@ package struct Version: Hashable, Comparable, Sendable, CustomStringConvertible 
     self.time = time
     self.replica = replica
   }
-  /// Before every version that is given.
+  /// A version lower than every assigned version.
   @inlinable package static var zero: Version {
     Version(time: .zero, replica: ReplicaID(rawValue: 0))
   }
@@ -56,7 +58,7 @@ package struct Version: Hashable, Comparable, Sendable, CustomStringConvertible 
 extension Version {
   package static let encodedSize = 16
 
-  /// u64 time, u64 replica.
+  /// Encoding: u64 timestamp, u64 replica ID.
   package func encode(into writer: inout ByteWriter) {
     writer.append(time.rawValue)
     writer.append(replica.rawValue)

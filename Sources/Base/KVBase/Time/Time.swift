@@ -1,31 +1,32 @@
-/// Time as cores see it: values given with each input, never read.
+/// Time types. A core never reads a clock; it receives the current time with each input.
 
-/// A point on a node's monotonic clock, one that runs while the machine is suspended.
+/// A point in time on a node's monotonic clock. That clock keeps running while the machine is
+/// suspended.
 @frozen
 @usableFromInline
 package struct Instant: Hashable, Comparable, Sendable, CustomStringConvertible {
   @usableFromInline package let nanoseconds: UInt64
   @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
   @inlinable package static var zero: Instant { Instant(nanoseconds: 0) }
-  /// Later than every instant that a clock shows.
+  /// An instant later than any clock reading.
   @inlinable package static var distantFuture: Instant { Instant(nanoseconds: .max) }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.nanoseconds < b.nanoseconds }
   @inlinable package static func + (a: Self, b: TimeAmount) -> Self {
     let (sum, overflow) = a.nanoseconds.addingReportingOverflow(b.nanoseconds)
     return overflow ? .distantFuture : Instant(nanoseconds: sum)
   }
-  /// That long before; the beginning of time where that is later.
+  /// Returns the instant `amount` earlier, clamped to zero.
   @inlinable package func earlier(by amount: TimeAmount) -> Self {
     Instant(nanoseconds: nanoseconds > amount.nanoseconds ? nanoseconds - amount.nanoseconds : 0)
   }
-  /// The time from `b` to `a`; zero where `a` is the earlier.
+  /// Returns the time from `b` to `a`, or zero if `a` is earlier.
   @inlinable package static func - (a: Self, b: Self) -> TimeAmount {
     TimeAmount(nanoseconds: a.nanoseconds > b.nanoseconds ? a.nanoseconds - b.nanoseconds : 0)
   }
   @usableFromInline package var description: String { "\(nanoseconds / 1_000_000)ms" }
 }
 
-/// A length of time, never negative.
+/// A non-negative duration.
 @frozen
 @usableFromInline
 package struct TimeAmount: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -63,13 +64,14 @@ package struct TimeAmount: Hashable, Comparable, Sendable, CustomStringConvertib
   }
 }
 
-/// What a core is told about the time with every input.
+/// The current time, which is passed to a core with every input.
 @frozen
 @usableFromInline
 package struct Now: Sendable {
-  /// For intervals: time-outs, leases, latencies.
+  /// Monotonic time, for measuring intervals such as timeouts, leases and latencies.
   @usableFromInline package let instant: Instant
-  /// Milliseconds since 1970 on the node's wall clock: for log time only, and never trusted.
+  /// Milliseconds since 1970 on the node's wall clock. Used for log time and hybrid timestamps, and
+  /// never assumed to be accurate.
   @usableFromInline package let wallMilliseconds: UInt64
   @inlinable package init(instant: Instant, wallMilliseconds: UInt64) {
     self.instant = instant

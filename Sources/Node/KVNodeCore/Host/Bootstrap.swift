@@ -2,12 +2,13 @@ internal import KVBase
 internal import KVCommand
 internal import KVPlacement
 
-/// The first version of a cluster's map, as a pure function of what its nodes are started with:
-/// every one of them computes the same, but for the cluster's id. A node that is let in makes its
-/// replica of the meta group by it, and that group's first leader proposes it. From then on nothing
-/// is routed by the flags of a process.
+/// Computes the first version of the cluster map as a pure function of the startup configuration.
+/// Every node computes the same map, except for the cluster ID. An admitted node creates its
+/// replica of the meta group from this map, and the meta group's first leader proposes the map.
+/// After that, routing never depends on command-line flags.
 enum Bootstrap {
-  /// `incarnation`: of the members that have been met; 0 for the others.
+  /// Returns the initial cluster map. `directoryID` returns a member's data directory ID, or 0 if
+  /// that member has not been contacted yet.
   static func map(
     _ configuration: NodeConfiguration, clusterID: UInt64, incarnation: (NodeID) -> UInt64
   ) -> ClusterMap {
@@ -20,7 +21,7 @@ enum Bootstrap {
       quorum: configuration.defaultQuorum, replication: configuration.replication)
   }
 
-  /// By group.
+  /// Returns the initial replica sets, indexed by group ID.
   static func replicaSets(_ configuration: NodeConfiguration) -> [ReplicaSet] {
     let epoch = Epoch(1)
     let all = configuration.members.map { ReplicaID(node: $0.node) }

@@ -1,25 +1,28 @@
 internal import KVBase
 internal import KVWire
 
-/// Recognizes another node's data directory that was restored from a copy, or is run twice. Such a
-/// directory has forgotten votes and acknowledgements, and its incarnation does not show it.
+/// Detects that another node's data directory was restored from a copy or is in use by two
+/// processes. Such a directory has forgotten votes and acknowledgements, but its data directory ID
+/// is unchanged.
 ///
-/// **An older copy** lacks a start that was seen here, or began a later start with a log shorter
-/// than the position that was reported (`StartHistory.lacks`). Starts and positions are durable
-/// before they are sent, so the running process of a sound directory is never refused. The delayed
-/// HELLO of an earlier process is, on a connection that nobody reads any more.
+/// **Older copies.** An older copy lacks a start that this node has seen, or had a shorter log at a
+/// later start than the last reported position (`StartHistory.lacks`). Starts and positions are
+/// durable before they are sent, so the running process of an intact directory is never rejected. A
+/// delayed HELLO from an earlier process is rejected, but no process reads that connection any
+/// more.
 ///
-/// **A copy that lacks nothing** may still run beside the original. An open connection of the
-/// previous start does not prove that: it may be half-open. So the previous start is sent a PING
-/// with the new one's nonce. A PONG with that nonce was sent after the new start began, which the
-/// directory's lock rules out for one directory. Without an answer the new start is accepted.
+/// **Complete copies.** A copy that lacks nothing may still run alongside the original. An open
+/// connection from the previous start does not prove that, because it may be half-open. This node
+/// therefore sends the previous start a PING with the new start's nonce. A PONG with that nonce
+/// shows that the old process was alive after the new one started, which the directory lock rules
+/// out for a single directory. If no PONG arrives, the new start is accepted.
 ///
-/// **A start counts once it has written.** This node may accept a copy that another one refuses
-/// before it takes part. That must not make the original an older copy.
+/// **A start counts only after it has written.** This node may accept a copy that another node
+/// rejects before the copy participates. That must not make the original look like an older copy.
 struct CopyWatch: Sendable {
   enum Verdict: Hashable, Sendable {
     case known
-    /// The links of the node's previous start must be closed.
+    /// The node has restarted. The caller must close the links to its previous process.
     case restarted
     case refused(Goaway)
   }
@@ -35,15 +38,16 @@ struct CopyWatch: Sendable {
   private static let saveInterval = TimeAmount.seconds(2)
 
   private(set) var history: DirectoryHistory
-  /// One for a node, `Limits.nodes` at most.
+  /// Pending probes of previous processes: one per node and at most `Limits.nodes` in total.
   private var probes: [Probe] = []
-  /// `nil`: nothing has changed.
+  /// When the history is due to be saved, or `nil` if it has no unsaved changes.
   private var saveAt: Instant?
   private var isSaving = false
 
   init(_ history: DirectoryHistory) { self.history = history }
 
-  /// The HELLO of a member. `open`: the connections that its data directory has to this node.
+  /// Checks a member's HELLO against the recorded history. `open` lists the connections that this
+  /// node already has from the same data directory.
   mutating func judge(
     _ hello: Hello, open: [ConnectionID], now: Instant, _ outputs: inout NodeOutputs
   ) -> Verdict {
@@ -57,7 +61,8 @@ struct CopyWatch: Sendable {
       let written = history.peers[first]
       if isRolledBack(hello) { return .refused(Self.older(than: written)) }
       guard nonce != history.peers[last].nonce else {
-        // Directories that were not heard of for longest are forgotten first.
+        // Move the records to the end, because the least recently seen directories are evicted
+        // first.
         for (moved, at) in known.enumerated() {
           history.peers.append(history.peers.remove(at: at - moved))
         }
@@ -84,8 +89,8 @@ struct CopyWatch: Sendable {
     return written.position > .zero && isOlder(hello.starts, than: written)
   }
 
-  /// A directory's records: of the last start that has written and, where that is another one, of
-  /// the last one that was accepted.
+  /// Returns the indexes in `history.peers` of a directory's records: its last start that has
+  /// written and, if different, its last accepted start.
   private func indices(_ node: NodeID, _ incarnation: UInt64) -> [Int] {
     history.peers.indices.filter {
       history.peers[$0].node == node && history.peers[$0].incarnation == incarnation
@@ -107,7 +112,8 @@ struct CopyWatch: Sendable {
         + "\(DirectoryAdvice.wentBack)")
   }
 
-  /// Why the new start can't be accepted, or not yet.
+  /// Probes whether the node's previous process is still running. Returns the GOAWAY that rejects
+  /// the new start, permanently or for now, or `nil` to accept it.
   private mutating func probe(
     _ new: DirectoryHistory.Peer, _ open: [ConnectionID], now: Instant,
     _ outputs: inout NodeOutputs
@@ -130,7 +136,7 @@ struct CopyWatch: Sendable {
       .cannotJudgeYet, "the previous process of node \(new.node.rawValue) may still be running")
   }
 
-  /// A PONG or a POSITION frame of a start that was accepted.
+  /// Handles a PONG or POSITION frame from a process whose start was accepted.
   mutating func receive(_ frame: Frame, from node: NodeID, incarnation: UInt64, now: Instant) {
     guard frame.payload.count >= 8 else { return }
     let number = frame.payload.load(UInt64.self, at: 0)
@@ -143,7 +149,8 @@ struct CopyWatch: Sendable {
     }
     let known = indices(node, incarnation)
     guard let last = known.last, number > history.peers[last].position.rawValue else { return }
-    // No copy is refused without a position, so the first one is not left to a crash.
+    // Save the first position immediately, so that a crash cannot lose it. Older copies are
+    // detected only if a position is recorded.
     if history.peers[last].position == .zero { saveAt = now }
     history.peers[last].position = LogPosition(number)
     saveAt = saveAt ?? now + Self.saveInterval
@@ -153,9 +160,9 @@ struct CopyWatch: Sendable {
     }
   }
 
-  // MARK: Durability
+  // MARK: Persistence
 
-  /// This node's own directory must never take part again.
+  /// Records that this node's own data directory must never participate again.
   mutating func fence(because reason: String, now: Instant) {
     history.fencedBecause = reason
     saveAt = now

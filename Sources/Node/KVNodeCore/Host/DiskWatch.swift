@@ -1,32 +1,34 @@
 internal import KVBase
 internal import KVRaft
 
-/// A leader whose own disk makes no progress gives up its leaderships: alive means "makes
-/// progress", and a follower whose disk works does better. Not for a node that is alone, where
-/// there is nobody who could.
+/// Detects a stalled log disk, so that the node can give up its leaderships to followers with
+/// working disks. A leader counts as alive only while it makes progress. A single-node cluster does
+/// not use the monitor, because no other node could take over.
 ///
-/// The disk is stalled where a write is on its way and none was done for longer than its
-/// `Patience`. A write that waits for many before it is not: a disk that is busy works.
+/// The disk is stalled if a write is in flight and no write has completed within the
+/// `AdaptiveTimeout`. A write that waits behind many others does not count, because a busy disk
+/// still makes progress.
 struct DiskWatch: Sendable {
   private static let longestLimit = TimeAmount.seconds(10)
 
   private var patience: Patience
-  /// The number of the stalled write.
+  /// The sequence number of the stalled write, or `nil` if the disk is not stalled.
   private var stalled: UInt64?
-  /// When a write was last done.
+  /// When the most recent write completed.
   private var lastDoneAt = Instant.zero
 
   init(_ settings: RaftSettings) {
     patience = Patience(from: settings.electionTimeout * 2, to: Self.longestLimit)
   }
 
-  /// A write is done that was begun at `since`.
+  /// Records the completion of a write that started at `since`.
   mutating func finished(since: Instant, now: Instant) {
     lastDoneAt = now
     patience.stepDone(after: now - since, now: now)
   }
 
-  /// Whether the disk has begun or ceased to stall; `nil`: no change.
+  /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
+  /// nothing changed.
   mutating func tick(
     oldest: (number: UInt64, since: Instant)?, now: Instant, _ outputs: inout NodeOutputs
   ) -> Bool? {
@@ -52,12 +54,13 @@ struct DiskWatch: Sendable {
   }
 }
 
-/// A leader whose state store can't keep up refuses writes; where that lasts, it hands its
-/// leaderships to followers whose stores can.
+/// Decides when backpressure from the state store has lasted long enough to transfer leaderships. A
+/// leader whose store cannot keep up rejects writes. If that continues, it transfers its
+/// leaderships to followers whose stores can keep up.
 ///
-/// Those may not bear a leader's work either, and this one recovers without it: leadership would go
-/// round for ever. So each time pressure lasts, the next one is borne for twice as long; half a
-/// second again once there was none for `calmTime`.
+/// The new leaders may become overloaded too while this node recovers, so leadership could rotate
+/// forever. To prevent that, the threshold doubles after each period of sustained pressure. It
+/// resets to half a second after `calmTime` without pressure.
 struct PressureWatch: Sendable {
   private static let shortestLimit = TimeAmount.milliseconds(500)
   private static let longestLimit = TimeAmount.seconds(10)

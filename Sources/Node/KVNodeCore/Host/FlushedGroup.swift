@@ -1,20 +1,22 @@
 package import KVBase
 package import KVLog
 
-/// A group whose state has been made durable, and what its share of the log is.
+/// Describes a group whose state has been flushed, and how much of the log the group may retain.
 ///
-/// All groups of a node have one log, and what one of them holds back keeps every segment after it
-/// from being used again. So a group's share is counted in positions of the log and not in bytes of
-/// its own: of what lies further back than that it may hold nothing for others, whoever needs it.
-/// The other groups are not affected: a follower that is away costs its own group a snapshot.
+/// All groups of a node share one log, so an entry that one group retains prevents recycling of all
+/// later segments. Retention is therefore measured as a distance in the shared log and not in the
+/// group's own bytes. A group may not retain entries beyond that distance for other replicas, even
+/// if they need them. An unreachable follower thus costs only its own group a snapshot and does not
+/// affect other groups.
 package struct FlushedGroup: Sendable {
   package var group: GroupID
-  /// The state is durable up to here.
+  /// The index up to which the state is durable.
   package var index: LogIndex
-  /// The group's first entry in the part of the log that may be kept for followers; `nil`: it has
-  /// none there.
+  /// The group's first entry within the part of the log that may be retained for followers, or
+  /// `nil` if the group has no entry in that part.
   package var firstForFollowers: LogIndex?
-  /// The same for what follows a snapshot that is on its way, or has arrived.
+  /// Like `firstForFollowers`, but for the part retained for a follower that is receiving or has
+  /// just received a snapshot.
   package var firstForTransfers: LogIndex?
 
   package init(
@@ -28,7 +30,7 @@ package struct FlushedGroup: Sendable {
 }
 
 extension NodeConfiguration {
-  /// The answer to `NodeOutputs.flushState`, from what the state machines and the log say.
+  /// Builds the response to `NodeOutputs.flushState` from the flushed indexes and the log.
   package func flushed(
     _ applied: [(group: GroupID, index: LogIndex)], log: borrowing some LogStore
   ) throws(StorageError) -> NodeInput {
@@ -47,8 +49,8 @@ extension NodeConfiguration {
 }
 
 extension NodeConfiguration {
-  /// Where the parts of the log begin that may be kept for followers, and for what follows a
-  /// snapshot.
+  /// Returns the oldest log positions that may be retained for lagging followers and for followers
+  /// that receive a snapshot.
   func firstKept(before end: LogPosition) -> (forFollowers: LogPosition, forTransfers: LogPosition)
   {
     (

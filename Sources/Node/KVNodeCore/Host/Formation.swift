@@ -3,63 +3,68 @@ internal import KVCommand
 internal import KVState
 internal import KVWire
 
-/// Whether this node may take part in a cluster.
+/// Decides whether this node may participate in a cluster.
 ///
-/// **Why there is admission.** Raft takes a replica's word that it has forgotten nothing. A node
-/// whose disk was lost has forgotten its votes and what it acknowledged, and must not vote again
-/// under its id. What tells it from a new one is its incarnation (a random number made with the
-/// data directory), which the cluster map has. So a node that holds no replica asks before it makes
-/// one: it is `asking`, then `forming` (its replica of the meta group is made, once), then
-/// `admitted`. A node that holds replicas is admitted from the start, whether it has voted or not:
-/// it was let in before, and its disk is there with what it has promised.
+/// **Why admission is needed.** Raft assumes that a replica never forgets anything. A node that
+/// lost its disk has forgotten its votes and acknowledgements, and must not vote again under the
+/// same ID. It differs from a new node only in its data directory ID, a random number that the
+/// cluster map records. A node without replicas therefore asks its peers before it creates any. Its
+/// state goes from `asking` to `forming` (it creates its meta group replica, once) to `admitted`. A
+/// node that holds replicas starts as admitted, whether or not it has voted: it was admitted
+/// before, and its disk still holds its durable state.
 ///
-/// **Who lets it in.** Every peer says in HELLO how far it is (`Hello.Standing`). One that is
-/// `blank` (holds no replica) or `unbegun` (its replica of the meta group has entered no term)
-/// knows of no cluster: it vouches. One that has `begun` is a judge, and suffices alone, but lets
-/// the node in only where its map has this very incarnation, or where it has a formed map without
-/// another incarnation that lacks nothing of what was committed when this data directory was first
-/// seen here: what an earlier one was registered for, and acknowledged, was committed before. (As
-/// with a read, to follow a leader is not enough: the leader may be long gone, and a follower lag.)
-/// Else it answers `cannotJudgeYet`, and is asked again. With `m` voters of the meta group, `q` of
-/// them a majority, the vouchers of `m − q + 1` other voters let the node in (two of three, three
-/// of five).
+/// **Who admits a node.** Every peer reports its `BootstrapState` in HELLO. A peer that is `empty`
+/// (no replicas) or `initialized` (its meta group replica has entered no term) knows of no cluster
+/// and *vouches* for the node. With `m` meta group voters and a majority of `q`, the node is
+/// admitted when `m − q + 1` other voters vouch (two of three, three of five).
 ///
-/// **Every node gets past it, where no disk was lost.** A replica sends nothing before the record
-/// that makes it is durable (`HeldMessages`), and a term begins only with a majority's pre-votes.
-/// So where any voter has begun, `q` voters hold replicas durably, whatever crashes: they ask
-/// nobody, elect, form the map, and judge the others. Where none has begun, every voter vouches. It
-/// is the meta group alone that this counts: replicas of partitions are made after the map
-/// (`makeReplicas`).
+/// An `active` peer decides alone. It admits the node only in one of two cases:
+/// - Its cluster map has exactly this data directory ID.
+/// - Its map is bootstrapped, has no other directory ID for the node, and includes everything that
+///   was committed when the peer first saw this directory. Any registration of an earlier
+///   directory, and anything that directory acknowledged, was committed before then. (As with a
+///   read, following a leader is not enough: the leader may be long gone, or the follower may lag.)
 ///
-/// **It lets no lost disk in.** Say that X lost its disk after it had voted or acknowledged and
-/// came back blank, and that no other disk is lost.
-/// - *In a partition's group* X had a replica only since the map named X's incarnation, by a
-///   committed entry. Whoever can judge has applied that entry, and refuses.
-/// - *Vouchers.* If the meta group had a leader before X came back, `q − 1` voters beside X had
-///   entered its term, and do not vouch: those left are too few by one. So X is let in only where
-///   it has acknowledged nothing. It may have voted for a candidate C that was not elected. C has
-///   begun, and does not vouch; of three voters both others must, so X stays out. Of four or more
-///   the rest may suffice. Then, while C is cut off from X, is still a candidate of that term (an
-///   election time-out at most), and is given one of the vouchers' votes of this same term, X could
-///   give its vote of the term to another: two leaders in one term of the meta group. It takes a
-///   disk that is lost and replaced within an election time-out of a new cluster's first vote. No
-///   client has been answered by then; at stake is the first version of the map, and two of those
-///   have two cluster ids, whose nodes refuse each other.
-/// - *A judge whose map has no incarnation of X yet.* It follows a leader that has committed in its
-///   term without X: a majority is in that term and holds what is committed, so that X's votes in
-///   earlier ones and its lost copies of entries decide nothing. Only entries that X acknowledged
-///   to this leader while it was not registered (a round of maintenance) could be counted wrongly.
+/// Otherwise the active peer responds with `cannotJudgeYet` and is asked again.
 ///
-/// What an unformed cluster can't get over by itself is the loss of a disk of those `q`: the node
-/// says what a person must do (`advice`).
+/// **Liveness: every node is admitted if no disk was lost.** A replica sends nothing before the
+/// record that creates it is durable (`HeldMessages`), and a term starts only with pre-votes from a
+/// majority. So if any voter is active, `q` voters durably hold replicas, regardless of crashes.
+/// These voters need no admission, so they elect a leader, commit the first map, and decide on the
+/// other nodes. If no voter is active, every voter vouches. Only the meta group matters here,
+/// because partition replicas are created after the map exists (`makeReplicas`).
+///
+/// **Safety: a node with a lost disk is not admitted.** Suppose that X lost its disk after it voted
+/// or acknowledged, that it returned empty, and that no other disk is lost.
+/// - *Partition groups.* X had a partition replica only after a committed entry put its directory
+///   ID in the map. Any peer that is able to decide has applied that entry and rejects X.
+/// - *Vouching.* If the meta group had a leader before X returned, `q − 1` voters other than X
+///   entered that leader's term and do not vouch. The remaining voters are one too few. So X is
+///   admitted only if it has acknowledged nothing. It may have voted for a candidate C that was not
+///   elected. C is active and does not vouch. With three voters both others must vouch, so X stays
+///   out. With four or more, the rest may suffice. X could then vote for another candidate in the
+///   same term and cause two leaders of the meta group in that term. This requires that C is cut
+///   off from X, is still a candidate in that term (one election timeout at most), and receives the
+///   vote of a vouching node in that term. The disk must therefore be lost and replaced within one
+///   election timeout of a new cluster's first vote. No client has received a reply by then. Only
+///   the first version of the map is at stake, and two such versions have different cluster IDs, so
+///   their nodes reject each other.
+/// - *An active peer whose map has no directory ID for X yet.* That peer follows a leader that has
+///   committed in its term without X. A majority is in that term and holds all committed entries,
+///   so X's votes in earlier terms and its lost entries decide nothing. Only entries that X
+///   acknowledged to this leader before X was registered (one maintenance interval) could be
+///   miscounted.
+///
+/// A cluster that is still bootstrapping cannot recover by itself if one of those `q` voters loses
+/// its disk. The node then logs instructions for the operator (`advice`).
 struct Formation: Sendable {
   private struct Inquiry: Sendable {
-    /// Peers that know of no cluster, and when each was last asked. Voters of the meta group among
-    /// them are vouchers.
+    /// Peers that know of no cluster, and when each was last asked. The meta group voters among
+    /// them count as vouching.
     var unaware: [(node: NodeID, askedAt: Instant)] = []
-    /// They have begun, and can't judge yet.
+    /// Active peers that cannot decide on this node yet.
     var undecided: [NodeID] = []
-    /// Since when all peers have answered and none of them can judge.
+    /// The time since which all peers have responded but none has been able to decide.
     var stuckSince: Instant?
     var hasAdvised = false
   }
@@ -70,20 +75,21 @@ struct Formation: Sendable {
     case admitted
   }
 
-  /// A cluster that has a leader judges within a second.
+  /// How long to wait before logging advice. A cluster that has a leader decides within a second.
   private static let adviceDelay = TimeAmount.seconds(10)
-  /// A peer that knew of no cluster is asked again after this: it may have begun, and judge.
+  /// How often to ask a peer that knew of no cluster again. It may have become active and able to
+  /// decide.
   private static let askInterval = TimeAmount.seconds(1)
 
   private let configuration: NodeConfiguration
   private let others: [NodeID]
-  /// Of the meta group.
+  /// The voters of the meta group.
   private let voters: [NodeID]
   private var state: State
-  /// The replicas of this node's partitions were made.
+  /// Whether this node's partition replicas have been created.
   private(set) var holdsPartitions: Bool
 
-  /// `holds`: the groups of which the node has replicas.
+  /// - Parameter groups: The groups that the node has replicas of.
   init(_ configuration: NodeConfiguration, holds groups: [GroupID]) {
     self.configuration = configuration
     holdsPartitions = groups.contains { $0 != .meta }
@@ -100,7 +106,7 @@ struct Formation: Sendable {
     if case .admitted = state { true } else { false }
   }
 
-  /// A peer has let this node in.
+  /// Records that `peer` accepted this node's HELLO, and admits this node if that is sufficient.
   mutating func met(
     _ peer: NodeID, _ standing: Hello.Standing, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -126,7 +132,7 @@ struct Formation: Sendable {
           : "nobody knows of a cluster yet: beginning a new one"))
   }
 
-  /// A peer has begun and can't judge yet.
+  /// Records that `peer` is active but cannot decide on this node yet.
   mutating func refused(by peer: NodeID) {
     guard case .asking(var inquiry) = state, !inquiry.undecided.contains(peer) else { return }
     inquiry.unaware.removeAll { $0.node == peer }
@@ -134,7 +140,8 @@ struct Formation: Sendable {
     state = .asking(inquiry)
   }
 
-  /// All peers have answered, and for long none of them could judge. Said once.
+  /// Logs advice, once, if all peers have responded but none has been able to decide for
+  /// `adviceDelay`.
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     guard case .asking(var inquiry) = state, !inquiry.hasAdvised else { return }
     let isStuck =
@@ -150,8 +157,8 @@ struct Formation: Sendable {
     state = .asking(inquiry)
   }
 
-  /// The peer that knew of no cluster and was asked longest ago, where that is long enough; it is
-  /// then asked now.
+  /// Returns the least recently asked peer that knew of no cluster, if `askInterval` has passed,
+  /// and records that it is being asked now.
   mutating func nextToAskAgain(now: Instant) -> NodeID? {
     guard case .asking(var inquiry) = state, let oldest = inquiry.unaware.first,
       now - oldest.askedAt >= Self.askInterval
@@ -162,7 +169,8 @@ struct Formation: Sendable {
     return oldest.node
   }
 
-  /// It has vouched, and is asked again from time to time.
+  /// Whether `peer` knew of no cluster when it last responded. Such a peer is asked again
+  /// periodically.
   func isUnaware(_ peer: NodeID) -> Bool {
     guard case .asking(let inquiry) = state else { return false }
     return inquiry.unaware.contains { $0.node == peer }
@@ -177,13 +185,15 @@ struct Formation: Sendable {
 
   // MARK: Replicas
 
-  /// True once, when the node begins: its replica of the meta group is made.
+  /// Creates the node's meta group replica once the node may join. Returns true exactly once, when
+  /// it does so.
   mutating func begins(_ orders: inout [ShardInput]) -> Bool {
     guard case .forming = state else { return false }
     state = .admitted
     orders.append(.admitted)
     if let id = configuration.joining?.replica {
-      // Its leader brings what is in it, and who votes.
+      // The replica starts empty. The meta group's leader sends it the contents and the list of
+      // voters.
       let empty = ReplicaSet(epoch: Epoch(0), voters: [], learners: [id])
       orders.append(.addReplica(.meta, id, empty))
       return true
@@ -196,16 +206,17 @@ struct Formation: Sendable {
     return true
   }
 
-  /// Makes the replicas of partitions, once, as soon as the map names this node's data directory: a
-  /// node that has voted in a partition's group is one whose lost disk the map would show. All of
-  /// them are in one log batch, so that a crash leaves all or none.
+  /// Creates the partition replicas, once, as soon as the cluster map lists this node's data
+  /// directory. Waiting for that ensures that the map reveals the lost disk of any node that has
+  /// voted in a partition group. All replicas are created in one log batch, so a crash leaves all
+  /// of them or none.
   mutating func makeReplicas(_ map: ClusterMap, _ orders: inout [ShardInput]) {
     guard !holdsPartitions, map.isFormed,
       map.member(configuration.node)?.incarnation == configuration.incarnation
     else { return }
     holdsPartitions = true
     for (group, set) in map.replicaSets.enumerated() where group > 0 {
-      // What the disk before this one had is not made anew: a move brings it.
+      // Do not recreate replicas that were on a lost disk. A replica move restores them.
       guard let id = set.replica(on: configuration.node),
         map.member(configuration.node)?.hasLost(id) == false || makesLostReplicas
       else { continue }

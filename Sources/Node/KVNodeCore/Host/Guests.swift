@@ -1,8 +1,9 @@
 internal import KVBase
 internal import KVWire
 
-/// Nodes that hold replicas of this cluster, and that the map here does not know: after a crash it
-/// may be from before they joined, and it may take them to hear of a newer one.
+/// Nodes that hold replicas of this cluster but are missing from the local cluster map. After a
+/// crash the local map may predate their joining, and this node may need them in order to obtain a
+/// newer map. They are accepted provisionally.
 struct Guests: Sendable {
   struct Guest: Sendable {
     var node: NodeID
@@ -28,9 +29,11 @@ struct Guests: Sendable {
     all.contains { $0.node == hello.node && $0.incarnation == hello.incarnation }
   }
 
-  /// Those whom the map here can judge by now leave: each is to say HELLO again. `nil`: nobody came
-  /// or left since the last call. `mapAsOf`: the map here lacks nothing that the cluster had agreed
-  /// on at this time.
+  /// Removes and returns the peers that the local cluster map is now fresh enough to verify. Each
+  /// of them must send HELLO again. Returns `nil` if no peer was added or removed since the last
+  /// call.
+  ///
+  /// - Parameter mapAsOf: The local map includes everything that was committed at this time.
   mutating func takeChange(mapAsOf: Instant?) -> [NodeID]? {
     defer { hasChanged = false }
     guard let mapAsOf, all.contains(where: { $0.since <= mapAsOf }) else {

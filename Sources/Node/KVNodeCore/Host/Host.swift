@@ -7,15 +7,17 @@ internal import KVPlacement
 internal import KVRaft
 internal import KVWire
 
-/// What a node has once, whatever the number of its shards: the links to other nodes and clients,
-/// membership, the duties of the meta group's leader, the log's writes and the watch over them,
-/// what the log keeps, and the rounds of maintenance. What it decides goes to the shard as
-/// `ShardInput`s.
+/// The part of a node's core that exists once, regardless of the number of shards. It owns the
+/// links to peers and clients, membership, the duties of the meta group's leader, log writes, disk
+/// monitoring, log retention and periodic maintenance.
+///
+/// `NodeCore` calls it for each input. The host passes its decisions to the shard as `ShardInput`s.
 struct Host: Sendable {
-  /// A node that others keep busy may never be idle: its clients leave before it is stopped anyway.
+  /// During shutdown, clients are disconnected after this time even if the replicas still have
+  /// work, because other nodes can keep this node busy indefinitely.
   private static let handOverTimeout = TimeAmount.seconds(5)
   private static let maintenanceInterval = TimeAmount.milliseconds(100)
-  /// Leaderships handed to their preferred nodes in one round of maintenance.
+  /// Maximum number of leaderships transferred to their preferred nodes per maintenance pass.
   private static let transfersPerRound = 4
 
   private let configuration: NodeConfiguration
@@ -64,13 +66,13 @@ struct Host: Sendable {
   var hasLeft: Bool { participation.hasLeft }
   var history: DirectoryHistory { copies.history }
   var holdsPartitions: Bool { formation.holdsPartitions }
-  /// Where it is `begun` it stays so.
+  /// The node's bootstrap state. It never changes after it becomes `active`.
   var standing: Hello.Standing { membership.standing }
   mutating func update(_ standing: Hello.Standing) { membership.update(standing) }
   var map: ClusterMap { membership.map }
   var clusterID: UInt64 { membership.clusterID }
   var clientCount: Int { inbound.clientCount }
-  /// A client's connection that has ended since this was last asked for.
+  /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
   mutating func nextEndedClient() -> ConnectionID? { inbound.nextEndedClient() }
   func peerReports(now: Instant) -> [NodeReport.Peer] {
     peers.reports(now: now, wiped: membership.wiped).map {
@@ -79,14 +81,14 @@ struct Host: Sendable {
       return report
     }
   }
-  /// For what the node waits, so that it does not serve; empty: for nothing.
+  /// Describes why the node cannot serve requests yet. Empty if it is not waiting for anything.
   var waitsFor: String { startWatch.text }
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     peers.brokenInvariant(now: now, isAfterTick: isAfterTick)
       ?? inbound.brokenInvariant(now: now, isAfterTick: isAfterTick)
   }
 
-  // MARK: Time
+  // MARK: Timers
 
   mutating func tick(
     _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ orders: inout [ShardInput],
@@ -134,15 +136,15 @@ struct Host: Sendable {
     }
   }
 
-  /// The node is not let in yet. What a peer was when it answered may have changed meanwhile: it is
-  /// asked again by another HELLO.
+  /// Runs while the node is not yet admitted. A peer's bootstrap state may have changed since its
+  /// last response, so the node periodically reconnects to exchange HELLO again.
   private mutating func ask(
     now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     formation.tick(now: now, &outputs)
     guard let peer = formation.nextToAskAgain(now: now) else { return }
     let change = peers.dialAgain(peer, hello: membership.hello, now: now, &outputs)
-    // The node is there, and so is not reported as gone.
+    // The peer is still reachable, so no disconnect event is logged.
     if case .down = change { orders.append(.peer(peer, nil, isRefusing: false)) }
   }
 
@@ -155,7 +157,8 @@ struct Host: Sendable {
     orders.append(.admitted)
   }
 
-  /// The other nodes are those of the map, or of what this one was started with.
+  /// Updates the set of peers from the cluster map, or from the startup configuration if there is
+  /// no map yet.
   private mutating func setPeers(
     now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -163,7 +166,7 @@ struct Host: Sendable {
     members.set(membership, now: now)
     let gone = peers.set(
       members.addressed(membership.others), hello: membership.hello, now: now, &outputs)
-    // One that still asks is told that it is no member.
+    // A removed node that reconnects is rejected as a non-member.
     inbound.hangUp(on: gone, now: now, &outputs)
     for node in gone {
       orders.append(.peerRemoved(node))
@@ -174,7 +177,7 @@ struct Host: Sendable {
     }
   }
 
-  /// Says anew what the node waits for, where it does.
+  /// Recomputes why the node cannot serve yet, and notifies the shard if the reason changed.
   private mutating func watchStart(now: Instant, _ orders: inout [ShardInput]) {
     let hasChanged = startWatch.update(
       isAdmitted: formation.isAdmitted, isFormed: map.isFormed, unreachable: peers.unreachable,
@@ -187,7 +190,8 @@ struct Host: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     orders.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
-    // What a fenced directory holds stays as it is.
+    // Skip the remaining maintenance, because the contents of a fenced data directory must not
+    // change.
     guard !participation.isFenced else { return orders.append(.handOver) }
     orders.append(isShuttingDown ? .handOver : .balance(transfers: Self.transfersPerRound))
     orders.append(.watchProgress)
@@ -198,7 +202,8 @@ struct Host: Sendable {
       let command = duties.next(map, peers, own: configuration, now: now)
       if let command { orders.append(.propose(command)) }
     }
-    // After a crash there may be a map from before a replica had left this node.
+    // After a crash, the recovered cluster map may still list replicas that have since left this
+    // node.
     let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
     if isCurrent { formation.makeReplicas(map, &orders) }
     orders.append(.followMap(isCurrent: isCurrent))
@@ -206,7 +211,7 @@ struct Host: Sendable {
     log.flushIfDue(gauges, now: now, &outputs)
   }
 
-  // MARK: The log
+  // MARK: Log
 
   var mayWrite: Bool { log.mayWrite }
 
@@ -229,9 +234,9 @@ struct Host: Sendable {
     log.stateFlushed(groups, gauges, &orders)
   }
 
-  // MARK: The map
+  // MARK: Cluster map
 
-  /// The meta group here has applied a new version.
+  /// Called when the local meta group replica has applied a new version of the cluster map.
   mutating func mapApplied(
     _ map: ClusterMap, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -246,7 +251,8 @@ struct Host: Sendable {
     startWatch.mayHaveChanged()
     orders.append(.map(map))
     setPeers(now: now, &orders, &outputs)
-    // A directory that was given up while it runs learns so when it dials again.
+    // Disconnect nodes that still run on a data directory that was declared lost. They learn of it
+    // when they reconnect and are rejected.
     for member in map.members {
       let isLinked = member.replaced.contains {
         !inbound.connections(of: member.node, incarnation: $0).isEmpty
@@ -255,9 +261,10 @@ struct Host: Sendable {
     }
   }
 
-  // MARK: Members
+  // MARK: Gossip
 
-  /// What can't be read came from somebody else, or was damaged on its way.
+  /// Handles a gossip datagram. One that cannot be decoded is ignored, because it is foreign or was
+  /// corrupted in transit.
   mutating func receive(
     datagram: Bytes, now: Now, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -268,7 +275,8 @@ struct Host: Sendable {
     gossip: Bytes, by transport: GossipOutputs.Transport, now: Now, _ orders: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    // A copy must not announce its address.
+    // Do not gossip before peers have accepted this node, because a copy of a data directory must
+    // not advertise its address.
     guard participation.runsReplicas else { return }
     let news = try members.receive(gossip, by: transport, now: now, peers, &outputs)
     apply(news, now: now.instant, &orders, &outputs)
@@ -276,7 +284,8 @@ struct Host: Sendable {
 
   mutating func announced(_ number: UInt64) { members.announced(number) }
 
-  /// A node that is there again, or elsewhere, is dialed at once.
+  /// Acts on gossip changes: updates the addresses of peers that moved, and immediately dials peers
+  /// that came back up.
   private mutating func apply(
     _ news: GossipNews, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -302,7 +311,8 @@ struct Host: Sendable {
     if !peers.progressed(connection, now: now) { inbound.progressed(connection, now: now) }
   }
 
-  /// What a frame is for, where it is not the links' own.
+  /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the
+  /// delivery target.
   mutating func receive(
     _ frame: Frame, on connection: ConnectionID, now: Instant, _ orders: inout [ShardInput],
     _ outputs: inout NodeOutputs
@@ -322,8 +332,10 @@ struct Host: Sendable {
     return .none
   }
 
-  /// The HELLO on a connection that was accepted. `mapAsOf`: the map here lacks nothing that the
-  /// cluster had agreed on at this time; `nil`: not known.
+  /// Validates the HELLO on an inbound connection, then accepts or rejects the connection.
+  ///
+  /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
+  ///   time; `nil` if unknown.
   mutating func judge(
     _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
     _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
@@ -343,7 +355,8 @@ struct Host: Sendable {
     }
   }
 
-  /// Why the data directory of a member can't be talked with, or `nil`.
+  /// Checks a member's data directory for a rollback or a duplicate. Returns the GOAWAY that
+  /// rejects the member, or `nil` to accept it.
   private mutating func compare(
     _ hello: Hello, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) -> Goaway? {
@@ -356,7 +369,7 @@ struct Host: Sendable {
     return nil
   }
 
-  /// Those that are ready, in both directions.
+  /// Closes the established links to and from `node`, and dials it again.
   private mutating func closeLinks(
     of node: NodeID, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -431,7 +444,7 @@ struct Host: Sendable {
     var severity = NodeEvent.Severity.warning
     if case .goaway(let goaway) = end.cause, goaway.reason == .cannotJudgeYet {
       formation.refused(by: node)
-      // It is asked again, and mostly says yes in a moment.
+      // Log at info level only, because the peer is asked again and usually accepts shortly.
       severity = .info
     } else {
       participation.answered(node)
@@ -452,7 +465,7 @@ struct Host: Sendable {
     }
   }
 
-  /// The node serves no further request, and ends.
+  /// Fences the node: it serves no further requests and then exits.
   private mutating func fence(
     because reason: String, _ cause: Participation.FenceCause, now: Instant,
     _ orders: inout [ShardInput]
@@ -461,12 +474,16 @@ struct Host: Sendable {
     let reason =
       clusterID == 0 || cause == .left ? reason : "\(reason). \(DirectoryAdvice.setAside)"
     participation.fence(because: reason, cause, now: now)
-    // One that knows no cluster may only have been given the wrong --peers.
+    // Do not persist the fence if the node knows no cluster. It may only have been started with the
+    // wrong `--peers`.
     if clusterID != 0 { copies.fence(because: reason, now: now) }
     orders.append(.fenced)
   }
 
-  /// `hasHandedOver`: the node shuts down, and its replicas have nothing left to do.
+  /// Asks clients to disconnect if the node is fenced, has drained, or has exceeded the shutdown
+  /// timeout.
+  ///
+  /// - Parameter hasHandedOver: The node is shutting down and its replicas have no work left.
   mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)
   {
     let isOverdue = shutdownAt.map { now - $0 >= Self.handOverTimeout } ?? false

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVLink
 internal import KVWire
 
-/// The connections that clients and other nodes have opened to this one.
+/// The connections that clients and other nodes have opened to this node.
 struct InboundLinks: Sendable {
   private enum Party: Sendable, Hashable {
     case unknown
@@ -13,30 +13,31 @@ struct InboundLinks: Sendable {
   private struct Inbound: Sendable {
     var link: Link
     var party = Party.unknown
-    /// The other side's address, for messages.
+    /// The remote address, for log messages.
     let remote: String
     let since: Instant
 
-    /// What the link decides, and whose it is: one look-up in the table for every frame.
+    /// Returns the link's action together with the party, so that each frame needs only one table
+    /// lookup.
     mutating func receive(_ frame: Frame, now: Instant) -> (action: LinkAction, party: Party) {
       (link.receive(frame.type, frame.payload, now: now), party)
     }
 
-    /// `nil`: nothing is due.
+    /// Ticks the link if its deadline has passed, and returns `nil` otherwise.
     mutating func tickIfDue(now: Instant) -> LinkAction? {
       guard let due = link.nextDeadline, due <= now else { return nil }
       return link.tick(now: now)
     }
   }
 
-  /// What a frame is for.
+  /// Where a received frame has to be delivered.
   enum Delivery: Sendable {
     case none
     case judge(Hello)
     case request
     case peer(NodeID)
     case gossip
-    /// For the `CopyWatch`.
+    /// A PONG or POSITION frame for the `RollbackDetector`.
     case report(NodeID, incarnation: UInt64)
   }
 
@@ -44,14 +45,15 @@ struct InboundLinks: Sendable {
 
   private let clientLimit: Int
   private let node: NodeID
-  /// For look-up only.
+  /// All inbound links. Dictionary order is not deterministic, so sort the keys before iterating.
   private var links: [ConnectionID: Inbound] = [:]
-  /// Connections that have something to do at a time, in order of acceptance: all but those of
-  /// clients that have said HELLO.
+  /// The connections that can have a deadline, in order of acceptance. These are all connections
+  /// except those of clients that have completed HELLO.
   private var timed: [ConnectionID] = []
   private(set) var clientCount = 0
   private var endedClients: [ConnectionID] = []
-  /// Clients were told to leave; those that are still here at this time are hung up on.
+  /// Set when clients have been asked to disconnect. Clients that remain at this time are
+  /// disconnected.
   private var dismissalEndsAt: Instant?
 
   init(node: NodeID, clientLimit: Int) {
@@ -59,7 +61,7 @@ struct InboundLinks: Sendable {
     self.clientLimit = clientLimit
   }
 
-  /// What does not hold in a link; `nil` where all does.
+  /// Describes the first violated link invariant, or `nil` if all hold.
   func brokenInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for connection in links.keys.sorted(by: { $0.rawValue < $1.rawValue }) {
       guard let inbound = links[connection] else { continue }
@@ -70,14 +72,14 @@ struct InboundLinks: Sendable {
     return nil
   }
 
-  /// Those that this data directory has opened.
+  /// Returns the connections opened by the process that runs on the given data directory.
   func connections(of node: NodeID, incarnation: UInt64) -> [ConnectionID] {
     timed.filter { links[$0]?.party == .node(node, incarnation: incarnation) }
   }
 
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
 
-  /// After `dismissClients`: none is left.
+  /// Whether all clients have disconnected after `dismissClients`.
   var haveClientsLeft: Bool { dismissalEndsAt != nil && clientCount == 0 }
 
   private var clients: [ConnectionID] {
@@ -98,7 +100,7 @@ struct InboundLinks: Sendable {
   mutating func receive(
     _ frame: Frame, on connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
   ) -> Delivery {
-    // Changed where it stands: what a dictionary yields of itself is a copy on the heap.
+    // Mutate the link in place by index, because access by key would copy it to the heap.
     guard let at = links.index(forKey: connection) else { return .none }
     let (action, party) = links.values[at].receive(frame, now: now)
     if frame.type == .pong || frame.type == .position, case .node(let node, let incarnation) = party
@@ -120,7 +122,8 @@ struct InboundLinks: Sendable {
     return .none
   }
 
-  /// The decision on a HELLO. True where a client or a node was let in.
+  /// Accepts a HELLO, or rejects it if there is a `problem` or no room for a client. Returns true
+  /// if the client or node was accepted.
   mutating func decide(
     _ connection: ConnectionID, _ hello: Hello, _ problem: Goaway?, own: Hello, now: Instant,
     _ outputs: inout NodeOutputs
@@ -155,7 +158,7 @@ struct InboundLinks: Sendable {
         + "limit of open files, or use fewer connections")
   }
 
-  /// What came is no frame, or the payload of one that can't be decoded.
+  /// Handles bytes that are not a valid frame, or a frame whose payload cannot be decoded.
   mutating func unreadable(
     _ connection: ConnectionID, _ error: WireError, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -172,7 +175,7 @@ struct InboundLinks: Sendable {
     if let dismissalEndsAt, now >= dismissalEndsAt {
       for client in clients { hangUp(client, now: now, &outputs) }
     }
-    // Ended ones leave the list while it is walked.
+    // The loop removes closed connections from `timed`, so check that each link still exists.
     for connection in timed {
       guard let at = links.index(forKey: connection),
         let action = links.values[at].tickIfDue(now: now)
@@ -181,9 +184,9 @@ struct InboundLinks: Sendable {
     }
   }
 
-  /// There are as many connections as there may be, and one more wants in: closes the oldest that
-  /// has said no HELLO. One that has just come is given time, since where many come at once their
-  /// HELLOs are not read yet. True where there is room now.
+  /// Makes room when the connection limit is reached, by closing the oldest connection that has not
+  /// sent HELLO. Very new connections are spared, because in a burst of connections their HELLOs
+  /// have not been read yet. Returns true if a connection was closed.
   mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
     guard let oldest = timed.first(where: { links[$0]?.party == .unknown }),
       let since = links[oldest]?.since, now - since >= Limits.helloTimeoutWhenFull
@@ -192,7 +195,8 @@ struct InboundLinks: Sendable {
     return true
   }
 
-  /// These nodes are to say HELLO again, and to be judged by it.
+  /// Closes the connections from these nodes, so that they reconnect and their HELLO is validated
+  /// again.
   mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
     for connection in timed {
       guard case .node(let node, _)? = links[connection]?.party, nodes.contains(node) else {
@@ -202,8 +206,9 @@ struct InboundLinks: Sendable {
     }
   }
 
-  /// The node is about to end. Clients hang up when they have their answers: an ap write that met a
-  /// closing connection could not be sent again, and its outcome would be unknown.
+  /// Asks all clients to disconnect because the node is about to exit. Clients close their
+  /// connections after they receive their pending replies. If the node closed first, an ap write in
+  /// flight could not be resent and its outcome would be unknown.
   mutating func dismissClients(now: Instant, _ outputs: inout NodeOutputs) {
     guard dismissalEndsAt == nil else { return }
     dismissalEndsAt = now + Self.dismissalTimeout
@@ -229,7 +234,7 @@ struct InboundLinks: Sendable {
     case .sendPing: outputs.sendPing(on: connection)
     case .sendGoaway(let goaway): outputs.send(goaway, on: connection)
     case .drain:
-      // What was asked and has no answer yet is not waited for: the other side is leaving.
+      // Do not wait for unanswered requests, because the other side is disconnecting.
       let action = links[connection]?.link.drained(now: now) ?? .none
       carryOut(action, connection, now: now, &outputs)
     case .none, .open, .sendHello, .judge, .deliver, .sendPong: break

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVWire
 
-/// The frames that links have sent, whichever side opened the connection.
+/// Helpers that queue link-level frames, for both inbound and outbound connections.
 extension NodeOutputs {
   mutating func send(_ hello: Hello, on connection: ConnectionID) {
     var writer = ByteWriter()
@@ -29,7 +29,7 @@ extension NodeOutputs {
     send(.gossip, stream: 0, payload, on: connection)
   }
 
-  /// Sends the payload and the stream of a PING back.
+  /// Replies to a PING with a PONG that has the same payload and stream.
   mutating func sendPong(to ping: Frame, on connection: ConnectionID) {
     send(.pong, stream: ping.stream, ping.payload, on: connection)
   }
@@ -41,7 +41,7 @@ extension NodeOutputs {
       LinkFrame(connection: connection, type: type, stream: stream, payload: payload))
   }
 
-  /// Says why, and closes the connection once that has left.
+  /// Sends GOAWAY and closes the connection after the frame has been sent.
   mutating func close(_ connection: ConnectionID, saying goaway: Goaway) {
     send(goaway, on: connection)
     connections.append(.closeWhenSent(connection))

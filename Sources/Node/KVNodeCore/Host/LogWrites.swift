@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVLog
 
-/// The log writes that are on their way, in order: one or several for each turn that had anything
-/// to write.
+/// The queue of in-flight log writes. Each event loop iteration that has records to persist adds
+/// one or more writes.
 struct LogWrites: Sendable {
   private struct Write: Sendable {
     var number: UInt64
@@ -10,7 +10,7 @@ struct LogWrites: Sendable {
     var done: Finished
   }
 
-  /// What a write has made durable.
+  /// The completions and the size of a write that has become durable.
   struct Finished: Sendable {
     var completions: [LogBatch.Completion]
     var bytes: Int
@@ -29,7 +29,8 @@ struct LogWrites: Sendable {
     return number
   }
 
-  /// The oldest write, where it is durable: since when it was on its way, and what it completes.
+  /// Removes the oldest write if its number is at most `number`, which means that it is durable.
+  /// Returns its start time and its completions.
   mutating func popFinished(through number: UInt64) -> (since: Instant, done: Finished)? {
     guard let first = open.first, first.number <= number else { return nil }
     return open.popFirst().map { ($0.since, $0.done) }

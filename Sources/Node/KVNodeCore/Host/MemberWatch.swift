@@ -2,12 +2,12 @@ internal import KVBase
 internal import KVGossip
 internal import KVWire
 
-/// The node's failure detector, between what it wants to say and what carries that: datagrams, and
-/// the links to the other nodes.
+/// Connects the gossip failure detector (`GossipCore`) to the node's transports: UDP datagrams and
+/// the links to other nodes.
 struct MemberWatch: Sendable {
   private var core: GossipCore
   private var asked = GossipOutputs()
-  /// Of these it was said that they lose datagrams.
+  /// Nodes for which the warning about lost datagrams has already been logged.
   private var losing: [NodeID] = []
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
@@ -17,7 +17,7 @@ struct MemberWatch: Sendable {
       announcement: configuration.announcement, random: random)
   }
 
-  /// Says what the failure detector knows of each node.
+  /// Returns the failure detector's view of `node`.
   func report(of node: NodeID, now: Instant) -> MemberReport {
     var report = MemberReport()
     guard let status = core.status(of: node) else { return report }
@@ -34,7 +34,8 @@ struct MemberWatch: Sendable {
     core.status(of: node).map { $0.liveness != .up && $0.liveness != .unknown } ?? false
   }
 
-  /// Where the nodes say that they are, which may be newer than the map.
+  /// Replaces each node's address with the one it advertises through gossip, which may be newer
+  /// than the cluster map.
   func addressed(
     _ others: [(node: NodeID, address: String)]
   ) -> [(node: NodeID, address: String)] {
@@ -97,10 +98,10 @@ struct MemberWatch: Sendable {
   }
 }
 
-/// What the links should know of the failure detector's findings.
+/// Changes found by the failure detector that affect the links to peers.
 struct GossipNews: Sendable {
-  /// They are up, and were not before.
+  /// Nodes whose state has changed to up.
   var appeared: [NodeID]
-  /// They are at another address now.
+  /// Nodes whose address has changed.
   var moved: [NodeID]
 }

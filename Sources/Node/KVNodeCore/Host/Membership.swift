@@ -3,19 +3,22 @@ internal import KVCommand
 internal import KVGossip
 internal import KVWire
 
-/// Who belongs to the cluster, as this node knows it: its own identity, the map, and what of other
-/// nodes and clients can be talked with.
+/// This node's view of cluster membership: its own identity and the cluster map. Validates the
+/// HELLO of other nodes and clients against that view.
 struct Membership: Sendable {
   private let configuration: NodeConfiguration
   private(set) var standing: Hello.Standing
   private(set) var map: ClusterMap
   private var hasToldClusterID = false
-  /// Blank data directories that ask to be let in, one for a node, and since when.
+  /// Data directories that have asked for admission, at most one per node, and when each first
+  /// asked.
   private var asking: [(node: NodeID, incarnation: UInt64, since: Instant)] = []
-  /// Members that last came with another data directory than the map names, and were refused.
+  /// Members whose last HELLO was rejected because their data directory differs from the one in the
+  /// cluster map.
   private(set) var wiped: [NodeID] = []
   var guests = Guests()
-  /// By the last map that named this node, it leaves, and others have all that only it had.
+  /// Whether, in the last cluster map that listed this node, the node is leaving and other nodes
+  /// have all of its data.
   private(set) var hasHandedOver = false
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
@@ -24,13 +27,14 @@ struct Membership: Sendable {
     self.map = map
   }
 
-  /// 0: not known yet.
+  /// The cluster ID, or 0 if it is not known yet.
   var clusterID: UInt64 {
     if map.clusterID != 0 { return map.clusterID }
     return configuration.clusterID != 0
       ? configuration.clusterID : configuration.joining?.clusterID ?? 0
   }
-  /// Nodes to keep a link to: the map's, once there is one.
+  /// The nodes to keep a link to. They come from the cluster map once the cluster is bootstrapped,
+  /// and from the startup configuration before that.
   var others: [(node: NodeID, address: String)] {
     var all =
       map.isFormed
@@ -45,9 +49,9 @@ struct Membership: Sendable {
     }
   }
 
-  /// The cluster that the failure detector works for; 0: it is not formed.
+  /// The cluster ID that the failure detector uses, or 0 until the cluster is bootstrapped.
   var gossipID: UInt64 { map.isFormed ? map.clusterID : 0 }
-  /// The other nodes as the failure detector needs them.
+  /// The other members, in the form that the failure detector needs.
   var gossipMembers: [GossipMember] {
     map.members.filter { $0.node != configuration.node }.map { member in
       let given = configuration.peerAddresses.first { $0.node == member.node }
@@ -59,7 +63,7 @@ struct Membership: Sendable {
     }
   }
 
-  /// What this node says first on every connection.
+  /// The HELLO that this node sends on every connection.
   var hello: Hello {
     var hello = Hello(
       role: .node, clusterID: clusterID, creationDigest: configuration.creationDigest,
@@ -85,16 +89,17 @@ struct Membership: Sendable {
 
   mutating func update(_ new: Hello.Standing) { standing = new }
 
-  /// Has the identity file say what the meta group says, once in a life of this node.
+  /// Requests that the cluster ID from the cluster map be written to the identity file. Does so at
+  /// most once per process.
   mutating func tellClusterID(_ outputs: inout NodeOutputs) {
     guard !hasToldClusterID, map.clusterID != 0, configuration.clusterID == 0 else { return }
     hasToldClusterID = true
     outputs.clusterID = map.clusterID
   }
 
-  // MARK: Judging HELLO
+  // MARK: Validating HELLO
 
-  /// Why a client can't be served here, or `nil`.
+  /// Returns the GOAWAY that rejects a client's HELLO, or `nil` to accept it.
   func problem(withClient hello: Hello) -> Goaway? {
     guard !isOfAnotherCluster(hello) else {
       return Goaway(
@@ -103,8 +108,9 @@ struct Membership: Sendable {
     return nil
   }
 
-  /// Why a node that was dialed as `expected` can't be talked with, or `nil`. It has judged this
-  /// one by sending HELLO and not GOAWAY.
+  /// Validates the HELLO of a node that this node dialed as `expected`. Returns the GOAWAY that
+  /// rejects it, or `nil` to accept it. By replying with HELLO instead of GOAWAY, that node has
+  /// already accepted this node.
   func problem(withDialed hello: Hello, expected: NodeID) -> Goaway? {
     guard hello.role == .node, hello.node == expected else {
       return Goaway(
@@ -116,12 +122,15 @@ struct Membership: Sendable {
     return problem?.reason == .notAMember && guests.contains(hello) ? nil : problem
   }
 
-  /// Why a node that dialed this one can't be talked with, or `nil`. `mapAsOf`: the map here lacks
-  /// nothing that the cluster had agreed on at this time. `Formation` says why a blank node is let
-  /// in or not.
+  /// Validates the HELLO of a node that dialed this node. Returns the GOAWAY that rejects it, or
+  /// `nil` to accept it. `BootstrapProtocol` explains when a node with an empty data directory is
+  /// admitted.
+  ///
+  /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
+  ///   time.
   mutating func problem(withDialing hello: Hello, mapAsOf: Instant?, now: Instant) -> Goaway? {
     var problem = problem(withNode: hello)
-    // One that joins was told so by a map that may be newer.
+    // The node may have joined through a cluster map that is newer than the local one.
     let mayHaveJoined =
       problem?.reason == .notAMember && !isReplaced(hello)
       || problem?.reason == .wipedDisk && hello.features & Hello.joins != 0
@@ -140,7 +149,7 @@ struct Membership: Sendable {
     if problem?.reason == .wipedDisk { wiped.append(hello.node) }
     if let problem { return problem }
     guard hello.isBlank, standing == .begun else { return nil }
-    // A data directory that is registered stays so.
+    // A registered data directory stays registered, so the age of the local map does not matter.
     if map.member(hello.node)?.incarnation == hello.incarnation { return nil }
     let since = noteAsking(hello, now: now)
     if map.isFormed, let mapAsOf, mapAsOf >= since { return nil }
@@ -161,19 +170,20 @@ struct Membership: Sendable {
         + "\(DirectoryAdvice.joins)")
   }
 
-  /// It has a new disk, and does not know what the map has it begin with.
+  /// Whether the node has a new disk but was started without `--join`, so that it does not know its
+  /// initial state from the cluster map.
   private func isUnprepared(_ hello: Hello) -> Bool {
     guard hello.isBlank, let member = map.member(hello.node) else { return false }
     return member.firstMove > 0 && member.incarnation != hello.incarnation
       && hello.features & Hello.joins == 0
   }
 
-  /// Its data directory was given up for lost: no newer map takes that back.
+  /// Whether the node's data directory was declared lost. No later cluster map can reverse that.
   private func isReplaced(_ hello: Hello) -> Bool {
     map.member(hello.node)?.replaced.contains(hello.incarnation) ?? false
   }
 
-  /// When this data directory was first seen here.
+  /// Records the admission request and returns when this node first saw that data directory.
   private mutating func noteAsking(_ hello: Hello, now: Instant) -> Instant {
     if let known = asking.first(where: { $0.node == hello.node }),
       known.incarnation == hello.incarnation
@@ -190,7 +200,7 @@ struct Membership: Sendable {
     guard hello.node != configuration.node else {
       return Goaway(.wrongNode, "both sides are node \(hello.node.rawValue)")
     }
-    // Comes before the list of members, which is another one in each cluster.
+    // Check the cluster ID before the member list, because each cluster has its own list.
     guard !isOfAnotherCluster(hello) else {
       return Goaway(
         .wrongCluster,
@@ -202,7 +212,7 @@ struct Membership: Sendable {
       ? map.member(hello.node) != nil
       : configuration.members.contains { $0.node == hello.node }
     guard isMember else { return notAMember(hello) }
-    // Once both know their cluster, its id decides.
+    // Compare creation digests only until both nodes know their cluster ID.
     guard
       hello.clusterID != 0 && clusterID != 0
         || hello.creationDigest == configuration.creationDigest
@@ -214,7 +224,8 @@ struct Membership: Sendable {
           + "equal")
     }
     if isReplaced(hello) { return Self.replaced(hello.node) }
-    // One that holds replicas was let in with its disk: the map here may be from before that.
+    // Skip this check for an active node. It was already admitted with its current disk, and the
+    // local map may predate that.
     if hello.standing != .begun, let member = map.member(hello.node), member.incarnation != 0,
       member.incarnation != hello.incarnation, !letsLostDisksIn
     {
@@ -242,7 +253,7 @@ struct Membership: Sendable {
           + "give all nodes the same --peers")
     }
     let members = map.members.map { "\($0.node.rawValue)" }.joined(separator: ", ")
-    // It was one, and what it held is on others.
+    // An active node of this cluster is a former member whose data has moved to other nodes.
     let hasLeft = hello.standing == .begun && hello.clusterID == clusterID
     return Goaway(
       .notAMember,

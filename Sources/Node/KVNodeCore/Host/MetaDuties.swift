@@ -2,18 +2,19 @@ internal import KVBase
 internal import KVCommand
 internal import KVMoves
 
-/// What the leader of the meta group proposes of its own, one at a time: the first version of the
-/// map, the incarnation and the address of each member that has been met, and the moves of
-/// replicas.
+/// Generates the commands that the meta group's leader proposes on its own initiative, one at a
+/// time: the first version of the cluster map, the data directory ID and address of each contacted
+/// member, and replica moves.
 struct MetaDuties: Sendable {
   private var random: SeededRandom
   private var plan = MovePlan()
-  /// The plan had nothing to propose for this version of the map, with these nodes unreachable.
+  /// The map epoch and unreachable nodes for which the move plan last had nothing to propose.
+  /// Planning is skipped until either changes.
   private var idleAt: (epoch: Epoch, unreachable: [NodeID])?
 
   init(random: SeededRandom) { self.random = random }
 
-  /// Another leader may follow another plan meanwhile.
+  /// Discards the move plan, because another leader may follow a different plan in the meantime.
   mutating func leadershipEnded() { (plan, idleAt) = (MovePlan(), nil) }
 
   mutating func next(

@@ -2,14 +2,15 @@ internal import KVBase
 internal import KVCommand
 internal import KVLog
 
-/// What a host does about the node's log: the writes on their way, the watch over the disk that
-/// they go to, the cover that closes it when nothing more is written, and the flushes of the state
-/// that let the log forget.
+/// The host's management of the node's log. Tracks in-flight writes, monitors the disk, seals the
+/// log when it is idle, and schedules the state flushes that allow log compaction.
 struct NodeLog: Sendable {
-  /// Moves that end within this time share a flush.
+  /// Delay before the flush that follows a replica move, so that moves that end close together
+  /// share one flush.
   private static let moveFlushDelay = TimeAmount.seconds(5)
 
-  /// What a write takes while nothing is in its way; `nil`: there was none.
+  /// The shortest write latency seen, which estimates the latency of an idle disk. `nil` before the
+  /// first write completes.
   private(set) var fastestWrite: TimeAmount?
   private var writes = LogWrites()
   private var disk: DiskWatch
@@ -22,7 +23,7 @@ struct NodeLog: Sendable {
     flushes = FlushSchedule(configuration)
   }
 
-  /// False where too many writes are on their way: the next batch gathers on.
+  /// False if too many writes are in flight. Records then keep accumulating in the next batch.
   var mayWrite: Bool { !writes.isFull }
 
   mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
@@ -32,7 +33,8 @@ struct NodeLog: Sendable {
       NodeOutputs.Persist(number: number, records: batch.records, bytes: batch.bytes))
   }
 
-  /// Everything up to and including this write is durable: the next batch that is.
+  /// Returns the next completed write, given that all writes up to and including `number` are
+  /// durable.
   mutating func nextPersisted(through number: UInt64, now: Instant) -> LogWrites.Finished? {
     guard let write = writes.popFinished(through: number) else { return nil }
     disk.finished(since: write.since, now: now)
@@ -40,10 +42,11 @@ struct NodeLog: Sendable {
     return write.done
   }
 
-  /// Since when the oldest write has been on its way; `nil`: none is.
+  /// The start time of the oldest in-flight write, or `nil` if there is none.
   var oldestWrite: Instant? { writes.oldest?.since }
 
-  /// Whether the disk has begun or ceased to stall; `nil`: no change.
+  /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
+  /// nothing changed.
   mutating func watchDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
     disk.tick(oldest: writes.oldest, now: now, &outputs)
   }
@@ -52,10 +55,12 @@ struct NodeLog: Sendable {
     if writes.oldest == nil, cover.isDue(now: now) { outputs.coversLog = true }
   }
 
-  /// A node starts with the map of its last flush, and needs a leader to apply a later one. A map
-  /// with other addresses is flushed at once: else the node might know of no member's present one.
-  /// One in which a move has ended is flushed soon: an ap replica serves by no map older than it
-  /// has joined.
+  /// Schedules a flush for cluster map changes that should survive a restart. A node restarts with
+  /// the map of its last flush and needs a leader to apply a newer one.
+  ///
+  /// An address change is flushed immediately; otherwise the restarted node might know no member's
+  /// current address. A finished move is flushed soon, because an ap replica does not serve with a
+  /// map older than the epoch that it has joined.
   mutating func mapChanged(from old: ClusterMap, to new: ClusterMap, now: Instant) {
     if old.isFormed, old.members.map(\.address) != new.members.map(\.address) { flushes.request() }
     if new.hasHadQuorums,
@@ -80,8 +85,8 @@ struct NodeLog: Sendable {
   }
 }
 
-/// When the log is closed with a cover (`LogFormat`): once after its last write, however long the
-/// node then writes nothing. A log that was just opened may end without one.
+/// Decides when to seal the log (see `LogFormat`). The log is sealed once after its last write, no
+/// matter how long it then stays idle. A newly opened log may be unsealed.
 struct CoverSchedule: Sendable {
   private var isCovered = false
   private var lastWriteAt = Instant.zero
@@ -98,12 +103,14 @@ struct CoverSchedule: Sendable {
   }
 }
 
-/// When the state is made durable, so that the log can forget what led to it.
+/// Decides when to flush the state store, which allows the log entries behind that state to be
+/// compacted.
 struct FlushSchedule: Sendable {
   private let flushBytes: UInt64
   private let roomBytes: Int
-  /// Bytes of the log that no flush of this life covers. What an earlier life left counts too: else
-  /// a node that is restarted often keeps all of its log.
+  /// Log bytes inherited from earlier processes that no flush of this process has covered yet. They
+  /// count toward the flush threshold; otherwise a node that restarts often would never compact its
+  /// log.
   private var leftBytes: UInt64?
   private var flushedAtLogBytes: UInt64 = 0
   private var isFlushing = false
@@ -114,10 +121,10 @@ struct FlushSchedule: Sendable {
     roomBytes = configuration.logKeepBytes / 2
   }
 
-  /// The next flush is due however little was written.
+  /// Requests a flush regardless of how much has been written.
   mutating func request() { isRequested = true }
 
-  /// Whether to flush the state now.
+  /// Returns true if a flush should start now, and records it as started.
   mutating func isDue(_ gauges: NodeGauges) -> Bool {
     let written = gauges.logWrittenBytes
     let left = leftBytes ?? UInt64(max(0, gauges.logRetainedBytes))
@@ -131,8 +138,8 @@ struct FlushSchedule: Sendable {
     return true
   }
 
-  /// The state is flushed. Whether the groups are to let go of their logs: while there is room for
-  /// all of it, what is kept spares nodes that were away a snapshot.
+  /// Records that the flush completed. Returns whether the groups should compact their logs. The
+  /// log is kept while there is room for it, because that spares returning nodes a snapshot.
   mutating func ended(_ gauges: NodeGauges) -> Bool {
     isFlushing = false
     return gauges.logRetainedBytes > roomBytes

@@ -1,30 +1,30 @@
 internal import KVBase
 
-/// Whether this process takes part with the replicas that it found on its disk.
+/// Tracks whether this process may run the replicas that it found on its disk.
 ///
-/// No message passes between two nodes before each has compared the other's data directory with
-/// what it knows of it (`CopyWatch`). A peer that was away knows little, so a node that starts
-/// first waits until every peer has accepted it or is out of reach. The wait is bounded: a node
-/// that is cut off has no quorum anyway, and serves what needs none.
+/// Two nodes exchange no messages until each has checked the other's data directory against its
+/// recorded history (`RollbackDetector`). A peer that was down has an outdated history, so a
+/// starting node waits until every peer has accepted it or is unreachable. The wait is bounded,
+/// because an isolated node has no quorum anyway and can still serve requests that need none.
 struct Participation: Sendable {
   enum FenceCause: Sendable {
-    /// The node was removed, and its replicas are on others.
+    /// The node was removed from the cluster, and its replicas have moved to other nodes.
     case left
-    /// Its disk was given up for lost.
+    /// The node's disk was declared lost.
     case givenUp
-    /// Its directory is a copy: the replicas here can't be trusted to finish any request.
+    /// The data directory is a copy, so its replicas cannot be trusted to finish any request.
     case wentBack
   }
 
   private enum State: Sendable {
-    /// The deadline is set by the first tick.
+    /// Waiting for peers to accept this node. The first tick sets the deadline.
     case starting(answered: [NodeID], deadline: Instant?)
     case serving
     case fenced(FenceCause, reason: String, endsAt: Instant, isDraining: Bool)
   }
 
   private static let startTimeout = TimeAmount.seconds(1)
-  /// Requests that were begun before the node was fenced get their answers within this.
+  /// Grace period in which requests that started before the node was fenced can finish.
   private static let farewell = TimeAmount.seconds(1)
 
   private var state: State
@@ -33,7 +33,7 @@ struct Participation: Sendable {
     state = waitsForPeers ? .starting(answered: [], deadline: nil) : .serving
   }
 
-  /// Whether replicas are given time and messages.
+  /// Whether the replicas receive ticks and messages.
   var runsReplicas: Bool {
     switch state {
     case .starting: false
@@ -50,7 +50,7 @@ struct Participation: Sendable {
     if case .fenced(.left, _, _, _) = state { true } else { false }
   }
 
-  /// The peer has accepted this node, or can't be reached.
+  /// Records that `peer` has accepted this node or is unreachable.
   mutating func answered(_ peer: NodeID) {
     guard case .starting(let answered, let deadline) = state, !answered.contains(peer) else {
       return
@@ -58,7 +58,8 @@ struct Participation: Sendable {
     state = .starting(answered: answered + [peer], deadline: deadline)
   }
 
-  /// True once, when the wait is over.
+  /// Ends the startup wait if all peers are accounted for or the deadline has passed. Returns true
+  /// exactly once, when the wait ends.
   mutating func begins(_ peers: borrowing PeerDirectory, now: Instant) -> Bool {
     guard case .starting(let answered, let deadline) = state else { return false }
     let end = deadline ?? now + Self.startTimeout
@@ -73,7 +74,7 @@ struct Participation: Sendable {
       cause, reason: reason, endsAt: goesOn ? now + Self.farewell : now, isDraining: goesOn)
   }
 
-  /// Why the process has to end now; `nil`: it goes on.
+  /// Returns the reason if the process must exit now, otherwise `nil`.
   func end(now: Instant) -> String? {
     guard case .fenced(_, let reason, let endsAt, _) = state, now >= endsAt else { return nil }
     return reason

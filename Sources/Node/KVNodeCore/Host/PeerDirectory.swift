@@ -3,22 +3,23 @@ internal import KVCommand
 internal import KVLink
 internal import KVWire
 
-/// The other nodes: the link that this node keeps to each, and sends on. Who they are comes from
-/// the map (`set`), before there is one from what the node was started with; the links that they
-/// keep to this one are `InboundLinks`.
+/// The outbound links to the other nodes, on which this node sends its messages. The peers come
+/// from the cluster map (`set`), or from the startup configuration until there is a map.
+/// `InboundLinks` holds the links that peers open to this node.
 struct PeerDirectory: Sendable {
   private struct Peer: Sendable {
     let node: NodeID
     var address: String
     var link: Link
-    /// The transport of the link, where there is one or one was asked for.
+    /// The link's connection, if one is open or being opened.
     var connection: ConnectionID?
-    /// Since when the link is ready, or is not.
+    /// When the link last became ready or stopped being ready.
     var since: Instant
-    /// When it was last dialed since it had appeared.
+    /// When the peer was last dialed in response to a sign of life.
     var calledBack: Instant?
     var refused: Instant?
-    /// What its HELLO said of it; the incarnation is 0 before it was met.
+    /// The peer's identity from its HELLO. The data directory ID is 0 until the peer has been
+    /// contacted.
     var announced: MemberRecord
     var comparesStarts = false
 
@@ -29,7 +30,7 @@ struct PeerDirectory: Sendable {
     }
   }
 
-  /// A link's end, as far as others than the link must know of it.
+  /// A change in a link's state that the host has to act on.
   enum Change: Sendable {
     case none
     case judge(NodeID, Hello)
@@ -37,14 +38,16 @@ struct PeerDirectory: Sendable {
     case down(NodeID, LinkEnd)
   }
 
-  /// A node that comes again and again may refuse this one each time.
+  /// Minimum interval between dials triggered by a peer's sign of life. A peer that connects
+  /// repeatedly may reject this node every time.
   private static let callBackPause = TimeAmount.milliseconds(100)
-  /// One that has just refused this node does not judge otherwise for having shown itself.
+  /// After a peer rejects this node, its signs of life trigger no dial for this long, because it
+  /// would reject this node again.
   private static let refusalPause = TimeAmount.milliseconds(500)
 
   private var peers: [Peer]
-  /// Dialed transports are named by this node, accepted ones by the interpreter: the highest bit
-  /// tells them apart.
+  /// The ID of the next outbound connection. The driver assigns the IDs of inbound connections;
+  /// outbound IDs have the highest bit set to keep the two apart.
   private var nextConnection: UInt64 = 1 << 63
 
   private var random: SeededRandom
@@ -63,7 +66,7 @@ struct PeerDirectory: Sendable {
   }
 
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
-  /// That of a link that is ready; `nil`: there is none.
+  /// Returns the connection to `node` if its link is ready, otherwise `nil`.
   func connection(to node: NodeID) -> ConnectionID? {
     peers.first { $0.node == node && $0.link.isReady }?.connection
   }
@@ -73,14 +76,15 @@ struct PeerDirectory: Sendable {
     peers.compactMap { $0.comparesStarts && $0.link.isReady ? $0.connection : nil }
   }
 
-  /// Those that there is no link to.
+  /// The peers that have no ready link.
   var unreachable: [NodeID] { peers.filter { !$0.link.isReady }.map(\.node) }
 
   func unreachable(for time: TimeAmount, now: Instant) -> [NodeID] {
     peers.filter { !$0.link.isReady && now - $0.since >= time }.map(\.node)
   }
 
-  /// `wiped`: those that were refused, since their data directory is another one.
+  /// Reports the state of each link. `wiped` lists the peers that were rejected because their data
+  /// directory changed.
   func reports(now: Instant, wiped: [NodeID]) -> [NodeReport.Peer] {
     peers.map {
       NodeReport.Peer(
@@ -90,7 +94,7 @@ struct PeerDirectory: Sendable {
     }
   }
 
-  /// What does not hold in a link; `nil` where all does.
+  /// Describes the first violated link invariant, or `nil` if all hold.
   func brokenInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for at in peers.indices {
       if let broken = peers[at].link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
@@ -102,9 +106,8 @@ struct PeerDirectory: Sendable {
 
   // MARK: Events
 
-  /// These are the other nodes from now on: dials those that are new, and closes the links to those
-  /// that are no longer there. An address that has changed is used when the link dials again. The
-  /// nodes that have left.
+  /// Replaces the set of peers: dials new peers and closes the links to removed ones. A changed
+  /// address is used the next time that the link dials. Returns the removed peers.
   mutating func set(
     _ others: [(node: NodeID, address: String)], hello: Hello, now: Instant,
     _ outputs: inout NodeOutputs
@@ -135,8 +138,9 @@ struct PeerDirectory: Sendable {
     return gone
   }
 
-  /// Another node has dialed this one: it is there, so the way back is worth a try now. It may say
-  /// that it serves elsewhere than the map has it: then only it can begin the conversation.
+  /// Called when another node has dialed this node. That node is evidently up, so it is worth
+  /// dialing back now. Its HELLO is recorded because it may advertise an address other than the one
+  /// in the cluster map, in which case only that node can initiate contact.
   mutating func appeared(
     _ other: Hello, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -145,7 +149,8 @@ struct PeerDirectory: Sendable {
     appeared(other.node, hello: hello, now: now, &outputs)
   }
 
-  /// The node is said to be there.
+  /// Called when there is evidence that `node` is up. Dials it without waiting for the back-off,
+  /// subject to rate limits.
   mutating func appeared(
     _ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -158,7 +163,7 @@ struct PeerDirectory: Sendable {
     _ = carryOut(action, at, hello: hello, now: now, &outputs)
   }
 
-  /// Ends the link to a node and makes another one, so that both say anew what they are.
+  /// Closes the link to `node` and opens a new one, so that both sides exchange HELLO again.
   mutating func dialAgain(
     _ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) -> Change {
@@ -180,7 +185,8 @@ struct PeerDirectory: Sendable {
     _ = carryOut(action, at, hello: hello, now: now, &outputs)
   }
 
-  /// False where it is no connection of theirs.
+  /// Records partial progress on a connection. Returns false if it is not an outbound peer
+  /// connection.
   mutating func progressed(_ connection: ConnectionID, now: Instant) -> Bool {
     guard let at = find(connection) else { return false }
     peers[at].link.progressed(now: now)
@@ -218,7 +224,7 @@ struct PeerDirectory: Sendable {
     return carryOut(action, at, hello: hello, now: now, &outputs)
   }
 
-  /// The decision on a HELLO.
+  /// Accepts a peer's HELLO, or rejects it if there is a `problem`.
   mutating func decide(
     _ node: NodeID, _ hello: Hello, _ problem: Goaway?, own: Hello, now: Instant,
     _ outputs: inout NodeOutputs
@@ -277,14 +283,14 @@ struct PeerDirectory: Sendable {
       if let connection { outputs.send(goaway, on: connection) }
       return .none
     case .drain:
-      // Messages between nodes have no answers to wait for.
+      // Messages between nodes have no responses to wait for, so the link is drained immediately.
       let action = peers[at].link.drained(now: now)
       return carryOut(action, at, hello: hello, now: now, &outputs)
     case .end(let end):
       close(end.transport, at, &outputs)
       if end.wasReady {
         peers[at].since = now
-        // Another disk may take the place of the one that was here.
+        // Forget the data directory ID, because the peer may return with a different disk.
         peers[at].announced.incarnation = 0
       }
       if case .goaway = end.cause { peers[at].refused = now }

@@ -2,21 +2,24 @@ internal import KVBase
 internal import KVLink
 internal import KVWire
 
-/// Why there is no link to another node: how the last one, or the last attempt to make one, ended.
+/// Records why each unreachable peer has no link, that is, how the last connection or connection
+/// attempt ended.
 struct PeerProblems: Sendable {
   private struct Problem: Sendable {
     let node: NodeID
-    /// For a list of nodes.
+    /// A short description for use in a list of nodes.
     var text: String
-    /// As it was last logged; `nil` where the network did it.
+    /// The warning that was last logged, or `nil` if there were only network failures.
     var warning: String?
   }
 
   private var problems: [Problem] = []
 
-  /// Why the link to `node` at `address` ended. `because`: what the interpreter knows of the
-  /// transport. What to log of it: what is not the network's doing, once for each reason, since a
-  /// link tries again several times a second.
+  /// Records why the link to `node` at `address` ended. `because` is the driver's detail about the
+  /// connection.
+  ///
+  /// Returns a warning to log, or `nil`. Network failures are not logged. Other causes are logged
+  /// only when they change, because a link retries several times per second.
   mutating func ended(
     _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
   ) -> String? {
@@ -32,10 +35,10 @@ struct PeerProblems: Sendable {
     return warning
   }
 
-  /// There is a link, or the node has left.
+  /// Clears the problem of a node that is now connected or has left the cluster.
   mutating func clear(_ node: NodeID) { problems.removeAll { $0.node == node } }
 
-  /// Such as `n2 (nobody listens at 127.0.0.1:7402), n3 (not tried yet)`.
+  /// Returns a list such as `n2 (connection refused at 127.0.0.1:7402), n3 (not tried yet)`.
   func describe(_ nodes: [NodeID]) -> String {
     nodes.map { node in
       "\(node) (\(problems.first { $0.node == node }?.text ?? "not tried yet"))"

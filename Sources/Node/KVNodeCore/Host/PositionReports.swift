@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVWire
 
-/// Tells the other nodes up to where this node's log is durable, for their `CopyWatch`.
+/// Reports this node's durable log position to its peers, for their `RollbackDetector`.
 struct PositionReports: Sendable {
   private static let interval = TimeAmount.milliseconds(100)
 
@@ -11,8 +11,9 @@ struct PositionReports: Sendable {
 
   mutating func persisted(_ end: LogPosition) { durable = max(durable, end) }
 
-  /// The other side may have missed the last report. It must know that this start has written
-  /// before it gets a vote or an acknowledgement of it.
+  /// Resends the position on a new link, because the peer may have missed the last report. The peer
+  /// must know that this process has written to the log before it receives a vote or
+  /// acknowledgement from it.
   mutating func linkOpened(
     _ peers: borrowing PeerDirectory, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -20,7 +21,8 @@ struct PositionReports: Sendable {
     send(to: peers, atOnce: true, now: now, &outputs)
   }
 
-  /// `atOnce`: the process may end before the next interval.
+  /// Sends the durable position if it has advanced. `atOnce` bypasses the interval, for example
+  /// because the process may exit before the next report.
   mutating func send(
     to peers: borrowing PeerDirectory, atOnce: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {

@@ -1,16 +1,17 @@
 internal import KVBase
 internal import KVLink
 
-/// What a node that can't serve waits for, when it starts and later: a sentence for its log, for
-/// `status` and `health`, and for the clients that it turns away. It is logged once it has stood
-/// for a while, and again only when it has changed.
+/// Describes why a node cannot serve requests, at startup or later. The description appears in the
+/// log, in `status` and `health`, and in errors to rejected clients. It is logged after a short
+/// delay, and again only if it changes.
 struct StartWatch: Sendable {
-  /// Nodes that are started together meet within this: nothing of that is worth a line.
+  /// Delay before the reason is logged. Nodes that start together connect within this time, so
+  /// shorter waits are not logged.
   private static let patience = TimeAmount.seconds(1)
 
-  /// Empty: for nothing.
+  /// The reason why the node cannot serve, or empty if there is none.
   private(set) var text = ""
-  /// What it says may no longer be true: `update` is due.
+  /// Whether `text` may be outdated, so that `update` must be called.
   private(set) var isStale = true
   private var logged = ""
   private var logAt: Instant?
@@ -18,7 +19,8 @@ struct StartWatch: Sendable {
 
   mutating func mayHaveChanged() { isStale = true }
 
-  /// True where `text` has changed. `unreachable`: of the `others`, those without a link.
+  /// Recomputes `text` and returns true if it changed. `others` is the number of peers, and
+  /// `unreachable` lists those without a link.
   mutating func update(
     isAdmitted: Bool, isFormed: Bool, unreachable: [NodeID], others: Int, now: Instant
   ) -> Bool {
@@ -50,14 +52,14 @@ struct StartWatch: Sendable {
     return unreachable.isEmpty ? reason : "\(reason): \(problems.describe(unreachable))"
   }
 
-  /// A link has ended: what to log of it (`PeerProblems.ended`).
+  /// Records that a link ended and returns the warning to log, if any; see `PeerProblems.ended`.
   mutating func ended(
     _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
   ) -> String? {
     problems.ended(end, node, at: address, because: because)
   }
 
-  /// There is a link, or the node has left.
+  /// Clears the problem of a node that is now connected or has left the cluster.
   mutating func clear(_ node: NodeID) { problems.clear(node) }
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {

@@ -1,32 +1,33 @@
 internal import KVBase
 
-/// How many bytes of replicas a node transfers in a tick: as many as its other work leaves room
-/// for, up to the limit in the map.
+/// Computes how many bytes of replica data a node may transfer per tick. The rate adapts to the
+/// node's other work, up to the limit in the cluster map.
 ///
-/// A busy node's rate falls fast, and an idle one's rises slowly (additive increase, multiplicative
-/// decrease). Busy is a node whose log has writes waiting for long, whose state store is under
-/// pressure, or whose ticks come late. The rate never falls to nothing: a follower that is not
-/// served by the time that its leader's log has gone on by `Limits.transferLogBytes` begins again.
+/// The rate drops quickly while the node is busy and rises slowly while it is idle (additive
+/// increase, multiplicative decrease). A node is busy if log writes are slow, the state store is
+/// under pressure, or ticks arrive late. The rate never drops to zero, because a snapshot transfer
+/// has to start over if the leader's log advances by `Limits.transferLogBytes` before it finishes.
 struct TransferRate: Sendable {
-  /// Clients wait as long as the log and the loop do. A disk that is always slow is not busy: a
-  /// write may take this on top of twice the fastest one, since it may wait for the sync before it.
+  /// The extra delay of log writes and ticks above which the node counts as busy; clients see the
+  /// same delay. A log write may take this long plus twice the fastest write, because it may have
+  /// to wait for the preceding sync. A disk that is always slow therefore does not count as busy.
   private static let tolerableDelay = TimeAmount.milliseconds(4)
   private static let lateTick = NodeCore.tickInterval + tolerableDelay
-  /// From nothing to the limit.
+  /// The number of ticks that the rate needs to rise from zero to the limit.
   private static let ticksToRise = 256
   private static let ticksPerSecond = Int(1000 / NodeCore.tickInterval.milliseconds)
 
   private(set) var bytesPerSecond = Limits.transferBytesPerSecond
   private var lastTick: Instant?
 
-  /// `limit`: in bytes a second.
+  /// Updates the rate and returns the byte budget for this tick. `limit` is in bytes per second.
   mutating func tick(
     limit: Int, oldestWrite: Instant?, fastestWrite: TimeAmount, isUnderPressure: Bool, now: Instant
   ) -> Int {
     let isLate = lastTick.map { now - $0 > Self.lateTick } ?? false
     lastTick = now
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
-    // So an operator can hurry a node that is always busy.
+    // The floor grows with the limit, so that an operator can speed up a node that is always busy.
     let lowest = max(Limits.busyTransferBytesPerSecond, limit / 8)
     let next =
       isLate || waits || isUnderPressure
