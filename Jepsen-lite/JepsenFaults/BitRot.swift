@@ -53,7 +53,7 @@ package struct BitRot: Sendable {
       let flip = Flip(file: path, offset: positions[index][position], bit: Int(random.below(8)))
       let file = try OpenFile(path, O_RDWR)
       let bytes = try file.read(at: flip.offset, count: 1)
-      guard let byte = bytes.first else { throw FaultError("\(path) became shorter meanwhile") }
+      guard let byte = bytes.first else { throw FaultError("\(path) was truncated concurrently") }
       try file.write([byte ^ UInt8(1 << flip.bit)], at: flip.offset)
       flips.append(flip)
     }

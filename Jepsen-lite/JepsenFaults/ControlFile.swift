@@ -8,7 +8,7 @@ final class MemoryFile: Sendable {
 
   init(_ name: String) throws(FaultError) {
     descriptor = unsafe fault_make_memory(name)
-    guard descriptor >= 0 else { throw .system("make a file in memory") }
+    guard descriptor >= 0 else { throw .system("create an in-memory file") }
   }
 
   deinit { _ = close(descriptor) }
@@ -24,7 +24,7 @@ final class MemoryFile: Sendable {
   init(journalLimit: Int) throws(FaultError) {
     let size = Int(FAULT_CONTROL_SIZE)
     file = try MemoryFile("faults-control")
-    guard ftruncate(file.descriptor, off_t(size)) == 0 else { throw .system("make \(file.path)") }
+    guard ftruncate(file.descriptor, off_t(size)) == 0 else { throw .system("resize \(file.path)") }
     let mapped = unsafe mmap(nil, size, PROT_READ | PROT_WRITE, MAP_SHARED, file.descriptor, 0)
     guard let mapped = unsafe mapped, unsafe mapped != MAP_FAILED else {
       throw .system("map \(file.path)")
@@ -53,7 +53,7 @@ final class MemoryFile: Sendable {
   func set(_ pattern: fault_pattern, _ text: String) {
     precondition(
       text.utf8.count < FAULT_PATTERN_SIZE,
-      "a pattern of \(text.utf8.count) bytes: at most \(FAULT_PATTERN_SIZE - 1)")
+      "pattern too long: \(text.utf8.count) bytes, maximum \(FAULT_PATTERN_SIZE - 1)")
     let start = Int(FAULT_PATTERNS_OFFSET) + Int(pattern.rawValue) * Int(FAULT_PATTERN_SIZE)
     let bytes = unsafe UnsafeMutableRawPointer(words) + start
     // Write the terminating NUL first, so that no reader runs past the end of a half-written

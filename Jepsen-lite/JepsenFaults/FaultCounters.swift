@@ -81,8 +81,8 @@ package struct FaultCounters: Hashable, Sendable {
     var found: [String] = []
     if journalOverflows > 0 { found.append("the journal was full \(journalOverflows) times") }
     if sharedMappings > 0 { found.append("\(sharedMappings) writable shared mappings") }
-    if untrackedWrites > 0 { found.append("\(untrackedWrites) writes past the journal") }
-    if untrackedNames > 0 { found.append("\(untrackedNames) changes of names past the journal") }
+    if untrackedWrites > 0 { found.append("\(untrackedWrites) untracked writes") }
+    if untrackedNames > 0 { found.append("\(untrackedNames) untracked directory operations") }
     return found
   }
 }

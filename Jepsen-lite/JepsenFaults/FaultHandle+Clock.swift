@@ -10,7 +10,7 @@ package enum RealClock {
   private static func read(_ clock: clockid_t) -> UInt64 {
     var time = timespec()
     let status = unsafe clock_gettime(clock, &time)
-    precondition(status == 0, "clock \(clock) answered \(status)")
+    precondition(status == 0, "clock_gettime failed for clock \(clock): status \(status)")
     return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
   }
 }
@@ -38,7 +38,7 @@ extension FaultHandle {
   /// - Parameter scalesWaits: If true, the timeouts of `epoll_wait`, `poll` and sleeps are scaled
   ///   too, as on a machine with a faulty oscillator. Otherwise they keep their real duration.
   package func setRate(partsPerMillion rate: Int, scalesWaits: Bool = false) {
-    precondition(rate > -1_000_000, "a rate of \(rate) ppm: a clock does not stand or run back")
+    precondition(rate > -1_000_000, "clock rate of \(rate) ppm would stop or reverse the clock")
     change {
       anchor()
       control.set(FAULT_RATE_PPM, signed: Int64(rate))
@@ -49,7 +49,7 @@ extension FaultHandle {
   /// Advances the monotonic clocks, as when a suspended machine resumes. For tests: no nemesis
   /// suspends a machine.
   package func jumpMonotonic(milliseconds: Int) {
-    precondition(milliseconds >= 0, "a jump of \(milliseconds) ms: a monotonic clock can't go back")
+    precondition(milliseconds >= 0, "monotonic clock can't jump backward: \(milliseconds) ms")
     change {
       let shift = control.signed(FAULT_RATE_SHIFT_NS)
       control.set(FAULT_RATE_SHIFT_NS, signed: shift + Int64(milliseconds) * 1_000_000)

@@ -44,7 +44,7 @@ package final class FaultHandle: Sendable {
     control = try ControlFile(journalLimit: journalBytes)
     journal = try MemoryFile("faults-journal")
     guard unsafe symlink(journal.path, undo + "/journal") == 0 else {
-      throw .system("make \(undo)/journal")
+      throw .system("create \(undo)/journal")
     }
   }
 

@@ -38,13 +38,13 @@ package enum FaultLibrary {
     let size = number(54, 2)
     let count = number(56, 2)
     guard size >= 4, table >= 0, count < 1000, table + size * count <= head.count else {
-      return "\(program) has no program headers where they are expected"
+      return "\(program) has no valid ELF program header table"
     }
     // Look for PT_INTERP (3), which names the dynamic loader. The loader implements LD_PRELOAD.
     let isDynamic = (0..<count).contains { number(table + $0 * size, 4) == 3 }
     return isDynamic
       ? nil
-      : "\(program) is statically linked and loads no library:"
-        + " faults of the disk and the clocks can't reach it"
+      : "\(program) is statically linked and can't load the fault library:"
+        + " disk and clock faults are unavailable"
   }
 }

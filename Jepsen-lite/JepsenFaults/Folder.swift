@@ -7,7 +7,7 @@ enum Folder {
     for part in path.split(separator: "/") {
       partial += "/" + part
       guard unsafe access(partial, F_OK) != 0 else { continue }
-      if unsafe mkdir(partial, 0o755) != 0, errno != EEXIST { throw .system("make \(partial)") }
+      if unsafe mkdir(partial, 0o755) != 0, errno != EEXIST { throw .system("create \(partial)") }
     }
   }
 

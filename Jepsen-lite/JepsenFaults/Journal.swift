@@ -55,7 +55,7 @@ struct Journal {
     guard Self.word(head, FAULT_JOURNAL_MAGIC_WORD) == UInt64(FAULT_JOURNAL_MAGIC) else { return }
     let version = Self.word(head, FAULT_JOURNAL_VERSION)
     guard version == UInt64(FAULT_CONTROL_VERSION) else {
-      throw FaultError("\(path) has version \(version): this is for \(FAULT_CONTROL_VERSION)")
+      throw FaultError("\(path) has version \(version), expected \(FAULT_CONTROL_VERSION)")
     }
     let active = Self.word(head, FAULT_JOURNAL_ACTIVE)
     let tail = Self.word(head, active == 0 ? FAULT_JOURNAL_TAIL_0 : FAULT_JOURNAL_TAIL_1)
@@ -69,7 +69,7 @@ struct Journal {
     while offset + Self.headSize <= bytes.count {
       let size = Int(Self.number(bytes, offset, 4))
       guard size >= Self.headSize, offset + size <= bytes.count else {
-        throw FaultError("\(path) is damaged at \(offset): a record of \(size) bytes")
+        throw FaultError("\(path) is corrupt at offset \(offset): invalid record size \(size)")
       }
       if let record = Self.record(bytes[offset..<offset + size]) { records.append(record) }
       offset += size

@@ -17,7 +17,7 @@ struct NameRollback {
       try restore(change.path, &report)
     case .removeDirectory:
       guard !exists(change.path) else { return false }
-      guard unsafe mkdir(change.path, 0o755) == 0 else { throw .system("make \(change.path)") }
+      guard unsafe mkdir(change.path, 0o755) == 0 else { throw .system("create \(change.path)") }
     case .rename:
       guard !exists(change.path), exists(change.newPath) else { return false }
       guard unsafe rename(change.newPath, change.path) == 0 else {
@@ -30,7 +30,7 @@ struct NameRollback {
 
   private func restore(_ path: String, _ report: inout PowerLossReport) throws(FaultError) {
     guard !change.kept.isEmpty else {
-      report.caveats.append("\(path) was removed and could not be kept")
+      report.caveats.append("\(path) was removed and could not be saved for rollback")
       return
     }
     guard unsafe rename("\(kept)/\(change.kept)", path) == 0 else {

@@ -7,7 +7,7 @@ extension PowerLoss {
     _ handle: FaultHandle, mode: Mode, seed: UInt64
   ) throws(FaultError) -> PowerLossReport {
     if let pid = handle.process {
-      throw FaultError("process \(pid) still runs: a power loss is for a dead one")
+      throw FaultError("can't simulate a power loss: process \(pid) is still running")
     }
     let journal = try Journal(folder: handle.undo)
     var report = PowerLossReport(mode: mode, seed: seed)

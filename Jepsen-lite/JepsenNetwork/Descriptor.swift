@@ -56,7 +56,7 @@ enum Descriptor {
   /// Opens a TCP listener on a free port.
   static func listen() throws(NetworkError) -> (descriptor: Int32, port: UInt16) {
     let made = tcp()
-    guard made >= 0 else { throw NetworkError("can't make a socket", error: errno) }
+    guard made >= 0 else { throw NetworkError("can't create a socket", error: errno) }
     let bound = unsafe with(loopback, 0) { unsafe bind(made, $0, $1) }
     guard bound == 0, Glibc.listen(made, Int32(NetworkLimits.listenBacklog)) == 0,
       let port = addresses(of: made)?.localPort

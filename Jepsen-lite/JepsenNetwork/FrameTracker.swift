@@ -19,7 +19,7 @@ struct FrameTracker {
   /// Consumes as much of the current frame as `bytes` contains.
   /// - Returns: The number of bytes consumed, and whether they completed the frame.
   mutating func step(_ bytes: UnsafeRawBufferPointer, from start: Int) -> (count: Int, ends: Bool) {
-    precondition(start < bytes.count, "step from \(start) of \(bytes.count)")
+    precondition(start < bytes.count, "offset \(start) is outside the \(bytes.count)-byte buffer")
     guard !isLost else { return (bytes.count - start, false) }
     var at = start
     while headerBytes < 4 {

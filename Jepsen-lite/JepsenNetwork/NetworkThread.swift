@@ -34,7 +34,7 @@ final class NetworkThread: Sendable {
 
   func join() {
     let again = isJoined.exchange(true, ordering: .relaxed)
-    precondition(!again, "a thread joined twice")
+    precondition(!again, "a thread was joined twice")
     _ = pthread_join(thread, nil)
   }
 

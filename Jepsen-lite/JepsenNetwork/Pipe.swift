@@ -18,7 +18,7 @@ final class Socket {
   var isOpen: Bool { descriptor >= 0 }
 
   func open(_ descriptor: Int32) {
-    precondition(!isOpen, "opened as \(descriptor), and already is \(self.descriptor)")
+    precondition(!isOpen, "can't open as \(descriptor): already open as \(self.descriptor)")
     self.descriptor = descriptor
   }
 
@@ -85,7 +85,7 @@ final class Pipe {
       link.counters.blockedBytes += UInt64(bytes.count)
     }
     let fits = pieces.append(piece)
-    precondition(fits, "\(pieces.count) pieces wait, of at most \(pieces.limit)")
+    precondition(fits, "pipe queue is full: \(pieces.count) chunks, limit \(pieces.limit)")
     waiting += bytes.count
   }
 

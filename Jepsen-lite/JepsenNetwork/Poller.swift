@@ -33,7 +33,7 @@ final class Poller: Sendable {
     else {
       let error = errno
       for descriptor in [epoll, bell, timer] where descriptor >= 0 { Glibc.close(descriptor) }
-      throw NetworkError("can't wait for sockets", error: error)
+      throw NetworkError("can't set up epoll", error: error)
     }
   }
 

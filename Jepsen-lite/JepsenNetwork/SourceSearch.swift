@@ -7,7 +7,7 @@ final class Bell: Sendable {
 
   init() throws(NetworkError) {
     descriptor = eventfd(0, Int32(EFD_CLOEXEC))
-    guard descriptor >= 0 else { throw NetworkError("can't make an event", error: errno) }
+    guard descriptor >= 0 else { throw NetworkError("can't create an eventfd", error: errno) }
   }
 
   func ring() {

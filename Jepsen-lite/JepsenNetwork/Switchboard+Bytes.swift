@@ -268,7 +268,7 @@ extension Switchboard {
       end.watched == 0
       ? poller.add(end.descriptor, end.token, events)
       : poller.change(end.descriptor, end.token, events)
-    precondition(isWatched, "can't watch descriptor \(end.descriptor) for \(events)")
+    precondition(isWatched, "epoll_ctl failed for descriptor \(end.descriptor), events \(events)")
     end.watched = events
   }
 

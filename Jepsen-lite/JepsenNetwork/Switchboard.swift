@@ -49,7 +49,7 @@ final class Switchboard {
     let id = ConnectionID(slot: listeners.count, use: 0)
     guard poller.add(listener.descriptor, id.token(of: .listener), Readiness.readable) else {
       Descriptor.close(listener.descriptor)
-      throw NetworkError("can't wait for connections")
+      throw NetworkError("can't register a listener with epoll")
     }
     listeners.append(listener)
   }
@@ -65,7 +65,7 @@ final class Switchboard {
     let link = link(LinkName(from: from, to: listener.to))
     let id = ConnectionID(slot: relay.add(datagrams, link, target: listener.target), use: 0)
     guard poller.add(datagrams, id.token(of: .datagrams), Readiness.readable) else {
-      throw NetworkError("can't wait for datagrams")
+      throw NetworkError("can't register a UDP socket with epoll")
     }
   }
 

@@ -39,7 +39,7 @@ struct Charts {
 
   func throughput() -> String {
     let (top, bottom) = (42.0, 190.0)
-    var drawing = Drawing(height: 212, label: "Operations a second over time")
+    var drawing = Drawing(height: 212, label: "Operations per second over time")
     let perSecond = 1e9 / Double(analysis.slotNanoseconds)
     let most = analysis.slots.map { $0.ok + $0.refused + $0.unknown }.max() ?? 0
     let high = max(1, Double(most) * perSecond)
@@ -66,7 +66,7 @@ struct Charts {
         let value = Double(count) * perSecond
         drawing.rectangle(
           from, y(base + value), width, y(base) - y(base + value), kind: "bar \(kind)",
-          title: "\(Numbers.seconds(start)): \(slot.ok) answered, \(slot.unknown) unknown, "
+          title: "\(Numbers.seconds(start)): \(slot.ok) completed, \(slot.unknown) unknown, "
             + "\(slot.refused) refused in \(Numbers.duration(analysis.slotNanoseconds))")
         base += value
       }
@@ -128,7 +128,7 @@ struct Charts {
     let lane = 22.0
     let lanes = max(run.nodes, run.nodeStates.map(\.node).max() ?? 1)
     let bottom = 8 + Double(lanes) * lane
-    var drawing = Drawing(height: bottom + 22, label: "What each node was doing")
+    var drawing = Drawing(height: bottom + 22, label: "Node states over time")
     shade(&drawing, top: 6, bottom: bottom, isNamed: false)
     axis.draw(in: &drawing, top: 6, bottom: bottom)
     for node in 1...lanes {

@@ -20,10 +20,12 @@ struct ComparisonPage {
       + "<h1>\(Markup.escaped(title)) \(Page.badge(run.status))</h1>\n"
       + "<p class=\"soft\">"
       + Markup.escaped(
-        "\(run.system), \(run.nodes) nodes, in each keyspace \(run.clients) clients beside them, "
-          + "began \(run.startedAt)") + "</p>\n"
+        "\(run.system), \(run.nodes) nodes, \(run.clients) clients per keyspace, "
+          + "started \(run.startedAt)") + "</p>\n"
     let charts = ComparisonCharts(record, analysis)
-    page += Page.key([("--ok", "answered"), ("--refused", "not answered"), ("#f3c9c7", "failure")])
+    page += Page.key([
+      ("--ok", "completed"), ("--refused", "not completed"), ("#f3c9c7", "failure"),
+    ])
     for (at, keyspace) in record.keyspaces.enumerated() {
       page +=
         "<h2 class=\"compared\">\(Markup.escaped(keyspace.name)) "
@@ -31,7 +33,7 @@ struct ComparisonPage {
         + charts.service(at)
         + "<p>\(Markup.escaped(words.sentences(at).joined(separator: " ")))</p>\n"
     }
-    page += "<h2>In numbers</h2>\n" + table + "<h2>Promises</h2>\n" + verdicts
+    page += "<h2>Measurements</h2>\n" + table + "<h2>Guarantees</h2>\n" + verdicts
     for keyspace in record.keyspaces {
       for verdict in keyspace.verdicts {
         page += Page.witness(of: verdict, in: keyspace.history, heading: keyspace.name + ": ")
@@ -44,7 +46,7 @@ struct ComparisonPage {
         + "\(Numbers.seconds(fault.endNanoseconds)): "
         + "\(Markup.escaped(fault.what)); \(Markup.escaped(fault.proof))</li>\n"
     }
-    return page + "</ul>\n<h2>Again</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
+    return page + "</ul>\n<h2>To reproduce</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
       + "</body></html>\n"
   }
 
@@ -69,7 +71,7 @@ struct ComparisonPage {
   private var verdicts: String {
     var table =
       "<div class=\"scroll\"><table><tr><th class=\"w\">keyspace</th><th>check</th><th></th>"
-      + "<th>what was found</th></tr>\n"
+      + "<th>details</th></tr>\n"
     let all =
       record.run.asked.map { ("cluster", $0) }
       + record.keyspaces.flatMap { keyspace in keyspace.verdicts.map { (keyspace.name, $0) } }
@@ -130,7 +132,7 @@ struct ComparisonCharts {
   func service(_ keyspace: Int) -> String {
     let sides = analysis.sides
     let bottom = Double(sides.count) * (Self.lane + Self.gap)
-    var drawing = Drawing(height: bottom + 20, label: "Answers over time")
+    var drawing = Drawing(height: bottom + 20, label: "Completed operations over time")
     for fault in record.run.faults {
       let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))
       drawing.rectangle(from, 0, to - from, bottom, kind: "fault", title: fault.what)
@@ -147,7 +149,7 @@ struct ComparisonCharts {
         let answered = Double(count.answered) / Double(most) * Self.lane
         let others = Double(count.others) / Double(most) * Self.lane
         let title =
-          "\(Numbers.seconds(start)): \(count.answered) answered, \(count.others) not"
+          "\(Numbers.seconds(start)): \(count.answered) completed, \(count.others) not completed"
         if count.answered > 0 {
           drawing.rectangle(from, base - answered, width, answered, kind: "bar ok", title: title)
         }

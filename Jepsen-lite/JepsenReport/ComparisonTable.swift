@@ -15,36 +15,36 @@ struct ComparisonTable {
     for (phase, about) in analysis.phases.enumerated() {
       for (side, nodes) in analysis.sides.enumerated() {
         let cells = analysis.cells.map { $0[phase][side] }
-        let group = "\(about.name), beside \(nodes.name)"
-        add(group, "reads answered", cells.map { Self.share($0.reads) })
-        add(nil, "writes answered", cells.map { Self.share($0.writes) })
-        add(nil, "99 % below", cells.map { Self.time($0.high) })
+        let group = "\(about.name), clients of \(nodes.name)"
+        add(group, "reads completed", cells.map { Self.share($0.reads) })
+        add(nil, "writes completed", cells.map { Self.share($0.writes) })
+        add(nil, "p99 latency", cells.map { Self.time($0.high) })
       }
     }
     for (side, nodes) in analysis.sides.enumerated() where !record.run.faults.isEmpty {
       add(
-        side == 0 ? "after the failure" : nil, "service, \(nodes.name)",
+        side == 0 ? "after the failure" : nil, "recovery, \(nodes.name)",
         analysis.recoveries.map { $0[side].map(Numbers.recovery) ?? "–" })
     }
     if !record.run.faults.isEmpty {
       add(
-        nil, "equal copies",
+        nil, "convergence",
         record.keyspaces.map { $0.convergenceNanoseconds.map(Numbers.duration) ?? "–" })
     }
     let additions = record.keyspaces.map(\.additions)
-    add("sets", "acknowledged", additions.map { Numbers.grouped($0.acknowledged) })
-    add(nil, "of them lost", additions.map { Numbers.grouped($0.lost.count) })
+    add("sets", "acknowledged adds", additions.map { Numbers.grouped($0.acknowledged) })
+    add(nil, "lost adds", additions.map { Numbers.grouped($0.lost.count) })
     let staleness = record.keyspaces.map(\.staleness)
     add(
-      nil, "old reads",
+      nil, "stale reads",
       staleness.map { found in
         found.versions.isEmpty
           ? "–"
           : Numbers.percent(
             Double(found.versions.count { $0 > 0 }) / Double(found.versions.count))
       })
-    add(nil, "lacked, at most", staleness.map { "\($0.versions.last ?? 0)" })
-    add(nil, "old by, at most", staleness.map { Numbers.duration($0.times.last ?? 0) })
+    add(nil, "max adds missed", staleness.map { "\($0.versions.last ?? 0)" })
+    add(nil, "max staleness", staleness.map { Numbers.duration($0.times.last ?? 0) })
   }
 
   private mutating func add(_ group: String?, _ name: String, _ cells: [String]) {

@@ -10,14 +10,14 @@ struct ComparisonText {
   var text: String {
     let analysis = ComparisonAnalysis(record)
     let words = ComparisonWords(record: record, analysis: analysis)
-    var out = TextReport.wrapped("\(words.failure): what each keyspace gave and took", by: 0) + "\n"
+    var out = TextReport.wrapped("\(words.failure): results by keyspace", by: 0) + "\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
       out += TextReport.wrapped("\(keyspace.name) – \(keyspace.about)", by: 0)
       out += TextReport.wrapped(words.sentences(at).joined(separator: " "), by: 2)
     }
     out += "\n" + table(analysis)
     out += verdicts
-    return out + "\nAgain:\n" + TextReport.command(record.run.command)
+    return out + "\nTo reproduce:\n" + TextReport.command(record.run.command)
   }
 
   private func table(_ analysis: ComparisonAnalysis) -> String {
@@ -38,7 +38,7 @@ struct ComparisonText {
   }
 
   private var verdicts: String {
-    var out = "\nPromises: \(record.run.status.rawValue.uppercased())\n"
+    var out = "\nGuarantees: \(record.run.status.rawValue.uppercased())\n"
     for verdict in record.run.asked where verdict.status != .passed { out += Self.line(verdict) }
     for keyspace in record.keyspaces {
       let checked = keyspace.verdicts.filter(\.isPromised)

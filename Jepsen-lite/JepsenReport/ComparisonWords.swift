@@ -28,19 +28,19 @@ struct ComparisonWords {
       return analysis.sides.count == 1 ? "Clients \(way)." : "Clients on both sides \(way)."
     }
     let parts = zip(analysis.sides, cells).map { side, cell in
-      "beside \(side.name) \(Self.served(cell))"
+      "of \(side.name) \(Self.served(cell))"
     }
-    return "Clients " + parts.joined(separator: ", and those ") + "."
+    return "Clients " + parts.joined(separator: ", and clients ") + "."
   }
 
   private static func served(_ cell: ComparisonAnalysis.Cell) -> String {
     guard let reads = cell.reads.part, let writes = cell.writes.part else {
-      return "tried too little to tell"
+      return "attempted too few operations to measure"
     }
     if reads < 0.005, writes < 0.005 { return "could neither read nor write" }
-    if reads >= 0.995, writes >= 0.995 { return "went on reading and writing" }
+    if reads >= 0.995, writes >= 0.995 { return "continued to read and write" }
     return
-      "had \(Numbers.percent(reads)) of their reads answered and \(Numbers.percent(writes)) of "
+      "completed \(Numbers.percent(reads)) of their reads and \(Numbers.percent(writes)) of "
       + "their writes"
   }
 
@@ -52,24 +52,24 @@ struct ComparisonWords {
     let lost = "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged additions were lost"
     return record.keyspaces[at].lastWriteWins
       ? lost + ": two clients changed the same record, and the last write won."
-      : lost + ", which must not be."
+      : lost + ", which violates this keyspace's guarantee."
   }
 
   private func age(_ at: Int) -> String? {
     let staleness = record.keyspaces[at].staleness
     guard let oldest = staleness.times.last else { return nil }
     let stale = staleness.versions.count { $0 > 0 }
-    guard stale > 0 else { return "No read was old." }
+    guard stale > 0 else { return "No read was stale." }
     return "\(Numbers.percent(Double(stale) / Double(staleness.versions.count))) of the reads were "
-      + "old, by \(Numbers.duration(oldest)) at most."
+      + "stale, by at most \(Numbers.duration(oldest))."
   }
 
   private func end(_ at: Int) -> String? {
     let keyspace = record.keyspaces[at]
     guard keyspace.marks > 0, !record.run.faults.isEmpty else { return nil }
     guard let time = keyspace.convergenceNanoseconds else {
-      return "Its copies had not become equal in time."
+      return "The replicas did not converge in time."
     }
-    return "All nodes had everything \(Numbers.duration(time)) after the failure."
+    return "The replicas converged \(Numbers.duration(time)) after the failure ended."
   }
 }

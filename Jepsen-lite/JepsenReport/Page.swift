@@ -20,23 +20,23 @@ struct Page {
     page += cards
     page += "<h2>Verdicts</h2>\n" + verdicts
     for verdict in run.verdicts { page += Self.witness(of: verdict, in: run.history) }
-    page += "<h2>Operations a second</h2>\n"
-    page += Self.key([("--ok", "answered"), ("--unknown", "unknown"), ("--refused", "refused")])
+    page += "<h2>Operations per second</h2>\n"
+    page += Self.key([("--ok", "completed"), ("--unknown", "unknown"), ("--refused", "refused")])
     page += charts.throughput()
     page += "<h2>Latency</h2>\n"
-    page += Self.key([("--ok", "median"), ("--unknown", "99 %"), ("--refused", "longest")])
+    page += Self.key([("--ok", "median"), ("--unknown", "p99"), ("--refused", "maximum")])
     page += charts.latency()
     page += "<h2>Nodes</h2>\n"
     page += Self.key([
-      ("--leader", "leads"), ("--follower", "runs"), ("--paused", "paused"), ("--down", "down"),
+      ("--leader", "leader"), ("--follower", "running"), ("--paused", "paused"), ("--down", "down"),
     ])
     page += charts.nodes()
-    page += "<h2>What was injected, and the proof</h2>\n" + faults
-    page += "<h2>Again</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
+    page += "<h2>Injected faults</h2>\n" + faults
+    page += "<h2>To reproduce</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
     page +=
       "<p class=\"soft\">The same seed gives the same faults at the same times. "
-      + "Processes and networks are not repeatable to the microsecond: "
-      + "<code>jepsen-lite sim --replay SEED</code> is.</p>\n"
+      + "The exact timing of real processes and networks cannot be reproduced; for deterministic "
+      + "runs, use the simulator: <code>jepsen-lite sim --replay SEED</code>.</p>\n"
     return page + "</body></html>\n"
   }
 
@@ -51,7 +51,7 @@ struct Page {
   private var subtitle: String {
     var text =
       "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed), "
-      + "began \(run.startedAt)"
+      + "started \(run.startedAt)"
     for setting in run.settings { text += ", \(setting.name) \(setting.value)" }
     return text
   }
@@ -62,21 +62,21 @@ struct Page {
       "<div class=\"card\"><b>\(Markup.escaped(value))</b><span>\(name)</span></div>\n"
     }
     return "<div class=\"cards\">\n"
-      + card(Numbers.grouped(total.ok), "operations answered")
+      + card(Numbers.grouped(total.ok), "operations completed")
       + card(
         Numbers.decimal(analysis.rate, 0) + "/s", "over \(Numbers.decimal(analysis.seconds, 0)) s")
       + card(Numbers.grouped(total.unknown), "unknown")
       + card(Numbers.grouped(total.refused), "refused")
       + card(Numbers.duration(total.median), "median latency")
-      + card(Numbers.duration(total.high), "99 % below")
-      + card("\(run.faults.count { $0.didBite }) of \(run.faults.count)", "faults that bit")
+      + card(Numbers.duration(total.high), "p99 latency")
+      + card("\(run.faults.count { $0.didBite }) of \(run.faults.count)", "faults took effect")
       + "</div>\n"
   }
 
   private var verdicts: String {
     var table =
       "<div class=\"scroll\"><table><tr><th>check</th><th></th><th>decided by</th>"
-      + "<th>what was found</th></tr>\n"
+      + "<th>details</th></tr>\n"
     for verdict in run.verdicts {
       table +=
         "<tr><td>\(Markup.escaped(verdict.name))</td><td>\(Self.badge(verdict))</td>"
@@ -96,7 +96,7 @@ struct Page {
     var text = "<h2>\(isKept ? name : "Why \(name) is \(verdict.status.rawValue)")</h2>\n"
     text +=
       "<p>These \(witness.operations.count) operations on <code>\(Markup.escaped(witness.key))"
-      + "</code> show it by themselves:</p>\n<ol>\n"
+      + "</code> are sufficient to show the result:</p>\n<ol>\n"
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
     text += "</ol>\n"
     text += Self.key([
@@ -106,23 +106,23 @@ struct Page {
     text += WitnessTimeline(witness, history).svg
     text +=
       "<div class=\"scroll\"><table><tr><th>process</th><th>operation</th>"
-      + "<th class=\"n\">began</th><th class=\"n\">ended</th><th>node</th></tr>\n"
+      + "<th class=\"n\">start</th><th class=\"n\">end</th><th>node</th></tr>\n"
     for operation in witness.operations {
       text +=
         "<tr><td>\(operation.process)</td><td>\(Markup.escaped(operation.words))</td>"
         + "<td class=\"n\">\(Numbers.seconds(operation.startNanoseconds, 6))</td><td class=\"n\">"
-        + (operation.endNanoseconds.map { Numbers.seconds($0, 6) } ?? "no answer")
+        + (operation.endNanoseconds.map { Numbers.seconds($0, 6) } ?? "no response")
         + "</td><td>\(operation.node.map { "n\($0)" } ?? "")</td></tr>\n"
     }
     return text + "</table></div>\n"
   }
 
   private var faults: String {
-    guard !run.faults.isEmpty else { return "<p>Nothing was injected.</p>\n" }
+    guard !run.faults.isEmpty else { return "<p>No faults were injected.</p>\n" }
     var table =
-      "<div class=\"scroll\"><table><tr><th>fault</th><th>what</th><th class=\"n\">from</th>"
-      + "<th class=\"n\">to</th><th class=\"n\">answered</th><th class=\"n\">longest gap</th>"
-      + "<th class=\"n\">recovered after</th><th>proof</th></tr>\n"
+      "<div class=\"scroll\"><table><tr><th>fault</th><th>action</th><th class=\"n\">from</th>"
+      + "<th class=\"n\">to</th><th class=\"n\">availability</th><th class=\"n\">longest gap</th>"
+      + "<th class=\"n\">recovery time</th><th>evidence</th></tr>\n"
     for (fault, effect) in zip(run.faults, analysis.effects) {
       table +=
         "<tr><td class=\"w\">\(Markup.escaped(fault.nemesis))</td>"
@@ -132,8 +132,9 @@ struct Page {
         + "<td class=\"n\">\(effect.availability.map(Numbers.percent) ?? "–")</td>"
         + "<td class=\"n\">\(Numbers.duration(effect.longestGapNanoseconds))</td>"
         + "<td class=\"n\">\(effect.recoveryNanoseconds.map(Numbers.recovery) ?? "–")</td>"
-        + "<td>\(fault.didBite ? "" : "<b>did not bite</b> ")\(Markup.escaped(fault.proof))"
-        + (fault.reason.isEmpty ? "" : "<br>chosen: \(Markup.escaped(fault.reason))") + "</td>"
+        + "<td>\(fault.didBite ? "" : "<b>had no effect</b> ")\(Markup.escaped(fault.proof))"
+        + (fault.reason.isEmpty ? "" : "<br>target selection: \(Markup.escaped(fault.reason))")
+        + "</td>"
         + "</tr>\n"
     }
     return table + "</table></div>\n"
@@ -159,6 +160,6 @@ struct Page {
 extension Numbers {
   /// Formats a recovery time. Its resolution is 100 ms, so anything shorter counts as immediate.
   static func recovery(_ nanoseconds: UInt64) -> String {
-    nanoseconds < 100_000_000 ? "at once" : seconds(nanoseconds)
+    nanoseconds < 100_000_000 ? "immediate" : seconds(nanoseconds)
   }
 }

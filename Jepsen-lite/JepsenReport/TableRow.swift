@@ -3,8 +3,8 @@ internal import JepsenHistory
 /// Renders a run as one row of a Markdown table, for comparing many runs.
 enum TableRow {
   static let head = """
-    | nemesis | verdict | answered/s | faults that bit | answered during them | longest gap | \
-    recovered after (median, longest) |
+    | nemesis | verdict | ops/s | effective faults | availability during faults | longest gap | \
+    recovery time (median, longest) |
     | --- | --- | --- | --- | --- | --- | --- |
 
     """
@@ -20,7 +20,7 @@ enum TableRow {
       let middle = recoveries[recoveries.count / 2]
       recovery = "\(Numbers.recovery(middle)), \(Numbers.recovery(longest))"
       let missing = analysis.effects.count - recoveries.count
-      if missing > 0 { recovery += " (\(missing) not seen)" }
+      if missing > 0 { recovery += " (\(missing) not observed)" }
     }
     let cells = [
       run.nemeses.joined(separator: ", "), run.status.rawValue, Numbers.decimal(analysis.rate, 0),

@@ -15,22 +15,22 @@ struct TextReport {
     out += Self.wrapped(
       "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed)", by: 2)
     out += Self.wrapped(
-      "\(Numbers.grouped(total.ok)) operations answered in "
+      "\(Numbers.grouped(total.ok)) operations completed in "
         + "\(Numbers.decimal(analysis.seconds, 0)) s (\(Numbers.decimal(analysis.rate, 0))/s), "
         + "\(Numbers.grouped(total.unknown)) unknown, \(Numbers.grouped(total.refused)) refused; "
-        + "median \(Numbers.duration(total.median)), 99 % within \(Numbers.duration(total.high))",
+        + "median \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.high))",
       by: 2)
     for verdict in run.verdicts {
       out += "\n\(verdict.word.uppercased()): \(verdict.name) (\(verdict.method))\n"
       out += Self.wrapped(verdict.text, by: 2)
       guard let witness = verdict.witness else { continue }
-      out += "  The witness, on \(witness.key):\n"
+      out += "  Witness for key \(witness.key):\n"
       for (number, sentence) in witness.explanation.enumerated() {
         out += Self.wrapped("\(number + 1). \(sentence)", by: 4)
       }
     }
     out += faults(analysis)
-    return out + "\nAgain:\n" + Self.command(run.command)
+    return out + "\nTo reproduce:\n" + Self.command(run.command)
   }
 
   /// Wraps a command line, with backslashes so that a shell reads it as one command.
@@ -40,21 +40,21 @@ struct TextReport {
   }
 
   private func faults(_ analysis: RunAnalysis) -> String {
-    guard !run.faults.isEmpty else { return "\nNothing was injected.\n" }
-    var out = "\nFaults: \(run.faults.count { $0.didBite }) of \(run.faults.count) bit\n"
+    guard !run.faults.isEmpty else { return "\nNo faults were injected.\n" }
+    var out = "\nFaults: \(run.faults.count { $0.didBite }) of \(run.faults.count) took effect\n"
     for (fault, effect) in zip(run.faults, analysis.effects) {
       out +=
         "  \(Numbers.seconds(fault.startNanoseconds))–\(Numbers.seconds(fault.endNanoseconds))"
-        + "  \(fault.nemesis)\(fault.didBite ? "" : " (DID NOT BITE)")\n"
+        + "  \(fault.nemesis)\(fault.didBite ? "" : " (HAD NO EFFECT)")\n"
       out += Self.wrapped(fault.what, by: 6)
-      if !fault.reason.isEmpty { out += Self.wrapped("chosen: \(fault.reason)", by: 6) }
-      out += Self.wrapped("proof: \(fault.proof)", by: 6)
+      if !fault.reason.isEmpty { out += Self.wrapped("target selection: \(fault.reason)", by: 6) }
+      out += Self.wrapped("evidence: \(fault.proof)", by: 6)
       out += Self.wrapped(
-        "answered \(effect.availability.map(Numbers.percent) ?? "–"), longest gap "
-          + "\(Numbers.duration(effect.longestGapNanoseconds)), recovered "
+        "availability \(effect.availability.map(Numbers.percent) ?? "–"), longest gap "
+          + "\(Numbers.duration(effect.longestGapNanoseconds)), recovery "
           + (effect.recoveryNanoseconds.map {
-            $0 < 100_000_000 ? "at once" : "after \(Numbers.seconds($0))"
-          } ?? "not seen"), by: 6)
+            $0 < 100_000_000 ? "immediate" : "after \(Numbers.seconds($0))"
+          } ?? "not observed"), by: 6)
     }
     return out
   }

@@ -70,7 +70,7 @@ struct WitnessTimeline {
       from, y, max(3, to - from), lane - 7, kind: kind,
       title: "process \(operation.process): \(operation.words)\n"
         + "\(Numbers.seconds(operation.startNanoseconds, 6)) – "
-        + (operation.end.map { Numbers.seconds($0, 6) } ?? "no answer"))
+        + (operation.end.map { Numbers.seconds($0, 6) } ?? "no response"))
     guard isWitness else { return }
     let text = operation.words
     let width = Double(text.count) * 6.2

@@ -2,20 +2,20 @@ import Glibc
 import JepsenLite
 
 let usage = """
-  usage: jepsen-lite COMMAND [options]; jepsen-lite COMMAND --help says more
+  usage: jepsen-lite COMMAND [options]; see jepsen-lite COMMAND --help for details
 
-    run         real processes under faults, and a verdict on what clients saw
-    compare     the same failure, seen by a cp keyspace and by ap ones
-    stage       a cluster to break by hand
-    replay      the faults of a run once more, or the fewest that matter
-    judge       the checks of a run once more
-    check       a verdict on a recorded history
-    sim         the production cores in a simulation from a seed
-    self-test   whether planted faults are caught
-    moves       a crash of each node at each step of a move, in simulation
-    gossip      how soon up to thousands of nodes know who is up, in simulation
-    bench       how long the checkers take
-    crash       kills, stops, wiped disks and bad bytes, one scenario after another
+    run         test real nodes under faults and check what the clients observed
+    compare     compare cp and ap keyspaces under the same faults
+    stage       start a local cluster and inject faults interactively
+    replay      repeat the faults of a run, or shrink them to a minimal set
+    judge       repeat the checks of a recorded run
+    check       check a recorded history
+    sim         run the production cores in a deterministic simulation
+    self-test   verify that the checks catch the planted faults
+    moves       simulate a crash of each node at each step of a replica move
+    gossip      simulate gossip convergence with up to thousands of nodes
+    bench       measure the speed of the checkers
+    crash       run scenarios with kills, shutdowns, wiped disks and bad input
   """
 
 let remaining = Array(CommandLine.arguments.dropFirst(2))
@@ -36,6 +36,6 @@ case "--help", "-h":
   SimulationCommand.show(usage)
   exit(0)
 case let other:
-  SimulationCommand.say((other.map { "there is no command \($0)\n" } ?? "") + usage)
+  SimulationCommand.say((other.map { "unknown command \($0)\n" } ?? "") + usage)
   exit(2)
 }

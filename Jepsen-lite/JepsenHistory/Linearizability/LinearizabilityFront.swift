@@ -10,7 +10,7 @@ extension LinearizabilityChecker {
     var open: [(key: Int, decision: KeyDecision?)] = []
     for key in groups.keys.indices {
       if deadline.isOver {
-        tally.undecided.append((groups.keys[key], "the time allowed was used up"))
+        tally.undecided.append((groups.keys[key], "time limit reached"))
         continue
       }
       var decision = KeyDecision(
@@ -45,7 +45,7 @@ extension LinearizabilityChecker {
       open = left
       slice = min(slice * 2, KeyDecision.largestSlice)
     }
-    for (key, _) in open { tally.undecided.append((groups.keys[key], "the time was used up")) }
+    for (key, _) in open { tally.undecided.append((groups.keys[key], "time limit reached")) }
     return tally.verdict(name, history, bounds)
   }
 }
@@ -94,12 +94,12 @@ private struct Tally {
     let size = "\(operations) operations on \(keys) key\(keys == 1 ? "" : "s")"
     if let (_, key, decision) = violated {
       let witness = decision.witness(key, history, bounds)
-      let more = violatedCount > 1 ? " So are \(violatedCount - 1) more keys." : ""
+      let more = violatedCount > 1 ? " Other non-linearizable keys: \(violatedCount - 1)." : ""
       if let problem = decision.problem {
         return Verdict(name, .violated, method: decision.method, text: problem.text)
       }
       let text =
-        "Of \(size): \(key) is not linearizable, \(decision.shortText(history)).\(more)"
+        "\(size): \(key) is not linearizable; \(decision.shortText(history)).\(more)"
       return Verdict(name, .violated, method: decision.method, text: text, witness: witness)
     }
     if let foreign, let problem = foreign.problem {
@@ -110,7 +110,7 @@ private struct Tally {
       let more = undecided.count > 5 ? ", …" : ""
       return Verdict(
         name, .unknown, method: all.isEmpty ? "search" : all,
-        text: "Of \(size), \(undecided.count) of the keys are undecided: \(named)\(more).")
+        text: "\(size): \(undecided.count) of the keys could not be decided: \(named)\(more).")
     }
     let by = methods.map { "\($0.keys) by \($0.name)" }.joined(separator: ", ")
     return Verdict(

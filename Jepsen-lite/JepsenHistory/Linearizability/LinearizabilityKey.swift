@@ -66,11 +66,11 @@ struct KeyDecision {
       stuckAt = step
     case .decided(.outOfMemory, _), .outOfMemory:
       finish(.givenUp, "")
-      reason = "the memory allowed was used up"
+      reason = "memory limit reached"
     case nil:
       if work >= bounds.maximumSteps {
         finish(.givenUp, "")
-        reason = "\(work) steps were not enough"
+        reason = "step limit reached after \(work) steps"
       }
     }
   }
@@ -84,7 +84,7 @@ struct KeyDecision {
 
   func shortText(_ history: [HistoryOperation]) -> String {
     guard let prepared, let step = stuckAt ?? proof?.last else {
-      return "no order of the operations explains what was seen"
+      return "no order of the operations explains the observed results"
     }
     return "no order explains \(history[prepared.steps[step].source].mention)"
   }

@@ -87,7 +87,7 @@ struct PreparedKey {
 
   private static func foreign(_ history: [HistoryOperation], _ source: Int) -> Problem {
     Problem(
-      text: "an operation of another model: \(history[source].jsonLine)", operation: source,
+      text: "operation not supported by this model: \(history[source].jsonLine)", operation: source,
       isForeign: true)
   }
 

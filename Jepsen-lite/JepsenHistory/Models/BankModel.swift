@@ -76,7 +76,8 @@ final class BankModel: SearchModel {
     } else if let found = try self.starts(input) {
       starts = found
     } else {
-      return .undecided("the first read overlaps too many transfers: give the initial balances")
+      return .undecided(
+        "the first read overlaps too many transfers; specify the initial balances")
     }
     return SearchedOutcome.decide(input, self, initial: starts, checker.bounds, deadline) {
       finding(history, positions, input, starts, stuckAt: $0, checker.bounds)
@@ -110,7 +111,7 @@ final class BankModel: SearchModel {
         isFromAnyState: false)
     return SearchedOutcome.finding(
       found, of: positions, in: history, stuckAt: stuckAt,
-      because: "No order of these that respects their times explains what they found.")
+      because: "No order of these operations that respects real time explains their results.")
   }
 
   // MARK: Parsing operations
@@ -123,7 +124,7 @@ final class BankModel: SearchModel {
       for field in fields where field.name == "from" || field.name == "to" {
         name(field.value.text ?? field.value.json)
       }
-    default: throw Problem(text: "an operation of another model: \(operation.jsonLine)")
+    default: throw Problem(text: "operation not supported by this model: \(operation.jsonLine)")
     }
   }
 
@@ -203,7 +204,7 @@ final class BankModel: SearchModel {
       let total = found.reduce(0, &+)
       if let expected, expected != total, !hasWrites {
         return .violated(
-          "a read found \(total) in all accounts together, where there are \(expected)",
+          "a read saw a total of \(total) across all accounts, expected \(expected)",
           [position] + (first.map { [$0] } ?? []), method: "totals")
       }
       if expected == nil {

@@ -207,7 +207,7 @@ package enum HistoryBench {
     return "\(count) histories of 100 operations, repeated values, 20–30 % unknown: "
       + "\(statuses[.passed] ?? 0) linearizable, \(statuses[.violated] ?? 0) violated, "
       + "\(statuses[.unknown] ?? 0) unknown; p50 \(milliseconds(times[times.count / 2])), "
-      + "p99 \(milliseconds(times[times.count * 99 / 100])), most \(milliseconds(longest)) (\(by))"
+      + "p99 \(milliseconds(times[times.count * 99 / 100])), max \(milliseconds(longest)) (\(by))"
   }
 
   private static func milliseconds(_ nanoseconds: UInt64) -> String {

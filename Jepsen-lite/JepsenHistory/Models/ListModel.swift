@@ -53,11 +53,11 @@ enum ListModel {
       case .read:
         guard history[position].outcome == .ok else { continue }
         guard let elements = history[position].elements else {
-          return .invalid("a read of something else than a list: \(history[position].jsonLine)")
+          return .invalid("a read did not return a list: \(history[position].jsonLine)")
         }
         reads.append((position, elements))
       default:
-        return .invalid("an operation of another model: \(history[position].jsonLine)")
+        return .invalid("operation not supported by this model: \(history[position].jsonLine)")
       }
     }
     reads.sort { ($0.elements.count, $0.source) < ($1.elements.count, $1.source) }
@@ -65,12 +65,13 @@ enum ListModel {
     where !longer.elements.starts(with: shorter.elements) {
       let pair = (history[shorter.source], history[longer.source])
       return .violated(
-        "two reads found lists of which neither begins the other", [shorter.source, longer.source],
+        "two reads returned lists where neither is a prefix of the other",
+        [shorter.source, longer.source],
         method: method,
         [
-          "Process \(pair.0.process) and process \(pair.1.process) found "
+          "Process \(pair.0.process) and process \(pair.1.process) read "
             + "\(difference(shorter.elements, longer.elements)): "
-            + "no list that is only appended to begins with both."
+            + "an append-only list cannot have both as prefixes."
         ])
     }
     if repeats {
@@ -91,14 +92,14 @@ enum ListModel {
       let source = longest?.source ?? 0
       if ranks.updateValue(rank, forKey: element) != nil {
         return .violated(
-          "\(element.json) is in the list twice, and was appended once",
+          "\(element.json) appears in the list twice but was appended only once",
           [source] + (appends[element].map { [$0] } ?? []), method: method)
       }
       if appends[element] == nil {
         return .violated(
           refused[element] == nil
-            ? "\(element.json) was read and never appended"
-            : "\(element.json) was read, and its append refused",
+            ? "\(element.json) was read but never appended"
+            : "\(element.json) was read although its append was refused",
           [source] + (refused[element].map { [$0] } ?? []), method: method)
       }
     }
@@ -150,13 +151,13 @@ enum ListModel {
     let element = { (operation: HistoryOperation) in operation.value?.json ?? "null" }
     return switch (ended.kind, began.kind) {
     case (.append, .append):
-      "the append of \(element(ended)) ended before that of \(element(began)) began, but "
-        + "\(element(began)) is in the list and \(element(ended)) is not before it"
+      "the append of \(element(ended)) ended before the append of \(element(began)) started, but "
+        + "the list contains \(element(began)) without \(element(ended)) before it"
     case (.append, _):
-      "the append of \(element(ended)) had ended before a read began that did not find it"
+      "a read missed \(element(ended)), although its append ended before the read started"
     case (_, .append):
-      "a read had ended that found \(element(began)) before its append began"
-    default: "a read found less than another that had ended before it began"
+      "a read returned \(element(began)) and ended before the append of that element started"
+    default: "a read returned fewer elements than another read that ended before it started"
     }
   }
 }

@@ -112,8 +112,8 @@ struct ListSearch: SearchModel {
         positions: Array(Set(begun + later)).sorted(), isIrreducible: false, isFromAnyState: false)
     return SearchedOutcome.finding(
       found, of: sources, in: history, stuckAt: stuckAt,
-      because: "The reads say in which order the elements came, and no order of these that "
-        + "respects their times has that one.", isReduced: true)
+      because: "The reads fix the order of the elements, and no order of these operations that "
+        + "respects real time produces it.", isReduced: true)
   }
 
   private func count(_ input: SearchSpace.Input) -> Int? {

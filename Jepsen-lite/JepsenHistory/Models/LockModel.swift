@@ -38,7 +38,7 @@ enum LockModel {
     }
     guard isUsed || history.contains(where: { !isOfLocks($0) }) else {
       return Verdict(
-        name, .invalid, method: method, text: "No acquire was answered, which proves nothing.")
+        name, .invalid, method: method, text: "No acquire succeeded, so nothing was checked.")
     }
     return ModelOutcome.verdict(name, history) { _, positions in
       decide(history, positions.map { Int($0) }, leaseNanoseconds)
@@ -75,7 +75,7 @@ enum LockModel {
         if token == nil {
           if operation.kind == .write { continue }
           if operation.result != nil {
-            return .invalid("an acquire whose token is no number: \(operation.jsonLine)")
+            return .invalid("an acquire returned a non-numeric token: \(operation.jsonLine)")
           }
         }
         let use = Use(
@@ -83,7 +83,7 @@ enum LockModel {
           end: operation.endNanoseconds ?? UInt64.max, token: token)
         if operation.kind == .acquire { acquires.append(use) } else { writes.append(use) }
       case .read: continue
-      default: return .invalid("an operation of another model: \(operation.jsonLine)")
+      default: return .invalid("operation not supported by this model: \(operation.jsonLine)")
       }
     }
     for process in Array(releases.keys) { releases[process]?.starts.sort() }
@@ -98,7 +98,7 @@ enum LockModel {
       guard let token = acquire.token else { continue }
       if let other = known.updateValue(acquire.source, forKey: token) {
         return .violated(
-          "the token \(token) was handed out twice", [other, acquire.source],
+          "token \(token) was issued twice", [other, acquire.source],
           method: method)
       }
     }
@@ -128,7 +128,7 @@ enum LockModel {
   private static func order(_ acquires: [Use]) -> ModelOutcome? {
     overtaken(acquires).map {
       .violated(
-        "an acquire was given the token \($0.later) after one had ended with \($0.earlier)",
+        "an acquire received token \($0.later) after an earlier acquire received \($0.earlier)",
         $0.positions, method: method)
     }
   }
@@ -136,7 +136,7 @@ enum LockModel {
   private static func fencing(_ writes: [Use]) -> ModelOutcome? {
     overtaken(writes).map {
       .violated(
-        "a write with the token \($0.later) was accepted after one with \($0.earlier)",
+        "a write with token \($0.later) was accepted after a write with token \($0.earlier)",
         $0.positions,
         method: method)
     }
@@ -185,7 +185,8 @@ enum LockModel {
         $0.holder.process != acquire.process && $0.to > acquire.end
       }) {
         return .violated(
-          "process \(acquire.process) acquired while process \(held.holder.process) held the lock",
+          "process \(acquire.process) acquired the lock while process "
+            + "\(held.holder.process) held it",
           [held.holder.source, acquire.source], method: method)
       }
     }

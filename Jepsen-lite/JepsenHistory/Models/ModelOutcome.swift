@@ -54,10 +54,10 @@ extension ModelOutcome {
     if !undecided.isEmpty {
       return Verdict(
         name, .unknown, method: method,
-        text: "Of \(size), \(undecided.count) of the keys are undecided: "
+        text: "\(size): \(undecided.count) of the keys could not be decided: "
           + "\(undecided.prefix(5).joined(separator: ", ")).")
     }
-    return Verdict(name, .passed, method: method, text: "\(size): no contradiction.")
+    return Verdict(name, .passed, method: method, text: "\(size): no violation found.")
   }
 
   static func verdict(

@@ -11,7 +11,7 @@
 /// required to be an atomic snapshot.
 enum ScanModel {
   static let name = "scans"
-  private static let method = "what was surely there"
+  private static let method = "definitely present or absent keys"
 
   /// The writes or the deletes of one key, indexed for queries by time.
   private struct Times {
@@ -78,11 +78,11 @@ enum ScanModel {
     }
     guard scans > 0 else {
       return Verdict(
-        name, .invalid, method: method, text: "No scan was answered, which proves nothing.")
+        name, .invalid, method: method, text: "No scan succeeded, so nothing was checked.")
     }
     return Verdict(
       name, .passed, method: method,
-      text: "\(scans) scans over \(keys.count) keys found what was surely there and nothing else.")
+      text: "\(scans) scans over \(keys.count) keys: no key was missing or unexpected.")
   }
 
   /// Collects the writes and deletes of each key. The result is sorted by key, in byte order.
@@ -126,36 +126,36 @@ enum ScanModel {
     func finding(_ text: String, _ others: [Int] = []) -> ModelFinding {
       ModelFinding(text: text, operations: [position] + others)
     }
-    guard let elements = scan.elements else { return finding("a scan answered with no list") }
+    guard let elements = scan.elements else { return finding("a scan did not return a list") }
     let found = elements.map { $0.text ?? $0.json }
     for (one, other) in zip(found, found.dropFirst()) where !precedes(one, other) {
       return finding(
         one.hasSameBytes(as: other)
-          ? "a scan found \(one) twice" : "a scan found \(other) after \(one)")
+          ? "a scan returned \(one) twice" : "a scan returned \(other) out of order, after \(one)")
     }
     if let outside = found.first(where: { !$0.utf8.starts(with: scan.key.utf8) }) {
-      return finding("a scan under \(scan.key) found \(outside)")
+      return finding("a scan of prefix \(scan.key) returned \(outside), which lacks that prefix")
     }
     let start = scan.startNanoseconds
     let end = scan.endNanoseconds ?? UInt64.max
     var next = 0
     for key in keys where key.name.utf8.starts(with: scan.key.utf8) {
       if next < found.count && precedes(found[next], key.name) {
-        return finding("a scan found \(found[next]), which was never written")
+        return finding("a scan returned \(found[next]), which was never written")
       }
       if next < found.count && found[next].hasSameBytes(as: key.name) {
         next += 1
         if let why = surelyAbsent(key, start, end) {
-          return finding("a scan found \(key.name), which was \(why.text)", why.sources)
+          return finding("a scan returned \(key.name), which was \(why.text)", why.sources)
         }
       } else if let write = surelyPresent(key, start, end) {
         return finding(
-          "a scan did not find \(key.name), whose write had ended before and which nobody deleted",
+          "a scan missed \(key.name), which was written before the scan and not deleted",
           [write])
       }
     }
     return next < found.count
-      ? finding("a scan found \(found[next]), which was never written") : nil
+      ? finding("a scan returned \(found[next]), which was never written") : nil
   }
 
   private static func surelyPresent(_ key: Key, _ start: UInt64, _ end: UInt64) -> Int? {
@@ -175,6 +175,6 @@ enum ScanModel {
     guard let delete = key.deletes.last(endedBefore: start), written < delete.start else {
       return nil
     }
-    return ("deleted before", [delete.source])
+    return ("deleted before the scan started", [delete.source])
   }
 }

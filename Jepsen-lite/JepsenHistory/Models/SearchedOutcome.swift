@@ -17,12 +17,12 @@ enum SearchedOutcome {
       case .decided(.violated(let stuckAt), let method):
         return .violated(finding(stuckAt), method: method)
       case .decided(.outOfMemory, _), .outOfMemory:
-        return .undecided("the memory allowed was used up")
+        return .undecided("memory limit reached")
       case nil: break
       }
-      if deadline.isOver { return .undecided("the time allowed was used up") }
+      if deadline.isOver { return .undecided("time limit reached") }
       if search.work >= bounds.maximumSteps {
-        return .undecided("\(search.work) steps were not enough")
+        return .undecided("step limit reached after \(search.work) steps")
       }
       slice = min(slice * 2, KeyDecision.largestSlice)
     }

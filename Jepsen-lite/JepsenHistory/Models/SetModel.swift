@@ -62,15 +62,16 @@ enum SetModel {
       case .read:
         guard history[position].outcome == .ok else { continue }
         guard let found = history[position].elements else {
-          return .invalid("a read of something else than a list: \(history[position].jsonLine)")
+          return .invalid("a read did not return a list: \(history[position].jsonLine)")
         }
         let elements = found.map { number($0) }.sorted()
         for (one, other) in zip(elements, elements.dropFirst()) where one == other {
           return .violated(
-            "\(values[Int(one)].json) is in the set twice", [position], method: method)
+            "\(values[Int(one)].json) appears in the set twice", [position], method: method)
         }
         reads.append(Read(source: position, elements: elements))
-      default: return .invalid("an operation of another model: \(history[position].jsonLine)")
+      default:
+        return .invalid("operation not supported by this model: \(history[position].jsonLine)")
       }
     }
     return order(history, values, adds, refused, reads)
@@ -91,8 +92,8 @@ enum SetModel {
       if position == 0 || reads[position - 1].elements.count < read.elements.count { sets += 1 }
       if position > 0, let missing = missing(reads[position - 1].elements, in: read.elements) {
         return .violated(
-          "two reads found sets of which neither holds the other: "
-            + "\(values[Int(missing)].json) is only in the smaller",
+          "two reads returned sets where neither contains the other: "
+            + "\(values[Int(missing)].json) is only in the smaller set",
           [reads[position - 1].source, read.source], method: method)
       }
       for element in read.elements where firstSet[Int(element)] < 0 {
@@ -101,7 +102,8 @@ enum SetModel {
           let value = values[Int(element)].json
           return .violated(
             refused[element] == nil
-              ? "\(value) was read and never added" : "\(value) was read, and its add refused",
+              ? "\(value) was read but never added"
+              : "\(value) was read although its add was refused",
             [read.source] + (refused[element].map { [$0] } ?? []), method: method)
         }
       }
@@ -159,11 +161,13 @@ enum SetModel {
     let element = { (operation: HistoryOperation) in operation.value?.json ?? "null" }
     return switch (ended.kind, began.kind) {
     case (.add, .add):
-      "the add of \(element(ended)) ended before that of \(element(began)) began, and a read "
-        + "found \(element(began)) without \(element(ended))"
-    case (.add, _): "the add of \(element(ended)) ended before a read began that did not find it"
-    case (_, .add): "a read had ended that found \(element(began)) before its add began"
-    default: "a read found less than another that had ended before it began"
+      "the add of \(element(ended)) ended before the add of \(element(began)) started, but a read "
+        + "returned \(element(began)) without \(element(ended))"
+    case (.add, _):
+      "a read missed \(element(ended)), although its add ended before the read started"
+    case (_, .add):
+      "a read returned \(element(began)) and ended before the add of that element started"
+    default: "a read returned fewer elements than another read that ended before it started"
     }
   }
 }

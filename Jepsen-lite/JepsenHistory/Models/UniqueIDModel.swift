@@ -12,16 +12,16 @@ enum UniqueIDModel {
         return ModelOutcome.verdict(
           name, history, key: history[position].key,
           ModelFinding(
-            text: "the id \(id.json) was handed out twice, to processes "
+            text: "ID \(id.json) was issued twice, to processes "
               + "\(history[first].process) and \(history[position].process)",
             operations: [first, position]), "counting")
       }
     }
     guard !known.isEmpty else {
       return Verdict(
-        name, .invalid, method: "counting", text: "No id was handed out, which proves nothing.")
+        name, .invalid, method: "counting", text: "No ID was issued, so nothing was checked.")
     }
     return Verdict(
-      name, .passed, method: "counting", text: "\(known.count) ids, none of them twice.")
+      name, .passed, method: "counting", text: "\(known.count) IDs issued, no duplicates.")
   }
 }

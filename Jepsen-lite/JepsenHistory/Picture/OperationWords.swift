@@ -20,7 +20,7 @@ extension HistoryOperation {
     if answered, let result { words += " -> \(Self.short(result))" }
     switch outcome {
     case .ok: break
-    case .mismatch: words += " (found another)"
+    case .mismatch: words += " (compare failed)"
     case .refused: words += " (refused)"
     case .unknown: words += " (outcome unknown)"
     }
@@ -30,7 +30,7 @@ extension HistoryOperation {
   /// Identifies the operation in a sentence, as in `process 1's read -> 3.45 (started at
   /// 9.074881037 s)`.
   var mention: String {
-    "process \(process)'s \(words) (begun at \(TimeText.text(startNanoseconds)))"
+    "process \(process)'s \(words) (started at \(TimeText.text(startNanoseconds)))"
   }
 
   private static func short(_ value: HistoryValue?) -> String {

@@ -18,7 +18,7 @@ package enum WitnessPicture {
   package static func text(_ witness: Witness, columns: Int = 80) -> String {
     var lines = picture(witness, columns: columns)
     guard !lines.isEmpty else { return "" }
-    lines.append(" (in order of time, not to scale; > has no known end)")
+    lines.append(" (in time order, not to scale; > marks an operation with no known end)")
     lines.append("")
     lines += table(witness, columns: columns)
     if !witness.explanation.isEmpty {
@@ -60,10 +60,10 @@ package enum WitnessPicture {
     let first = shown.map(\.startNanoseconds).min() ?? 0
     let last = shown.map { $0.endNanoseconds ?? $0.startNanoseconds }.max() ?? 0
     func time(_ nanoseconds: UInt64?) -> String {
-      nanoseconds.map { TimeText.text($0 - first, scale: last - first) } ?? "no answer"
+      nanoseconds.map { TimeText.text($0 - first, scale: last - first) } ?? "no response"
     }
     let starts = shown.map { time($0.startNanoseconds) }
-    let ends = shown.map { $0.outcome == .unknown ? "no answer" : time($0.endNanoseconds) }
+    let ends = shown.map { $0.outcome == .unknown ? "no response" : time($0.endNanoseconds) }
     let widths = (
       max(5, starts.map(\.count).max() ?? 0), max(3, ends.map(\.count).max() ?? 0),
       max(7, shown.map { String($0.process).count }.max() ?? 0)

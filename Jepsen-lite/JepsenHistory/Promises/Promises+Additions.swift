@@ -14,20 +14,20 @@ extension Promises {
         case (.list(let before), let after):
           let after = after.flatMap { $0.elements } ?? []
           if isList {
-            fault = after.starts(with: before) ? nil : "does not begin with what was there"
+            fault = after.starts(with: before) ? nil : "does not extend the earlier list"
           } else {
-            fault = Set(after).isSuperset(of: before) ? nil : "lacks an element that was there"
+            fault = Set(after).isSuperset(of: before) ? nil : "lacks an element read earlier"
           }
         case (.integer(let before), let after) where !canFall:
-          fault = (after?.integer ?? 0) >= before ? nil : "is less than before"
+          fault = (after?.integer ?? 0) >= before ? nil : "is lower than the earlier value"
         default: fault = nil
         }
         guard let fault else { continue }
         findings.violated(
           witness(key.key, [earlier, later]) { names in
             [
-              "process \(history[later].process) did \(names[later] ?? "") after"
-                + " \(names[earlier] ?? ""): what it saw \(fault)."
+              "process \(history[later].process) ran \(names[later] ?? "") after"
+                + " \(names[earlier] ?? ""), but the result \(fault)."
             ]
           })
       }
@@ -58,7 +58,7 @@ extension Promises {
         // An absent value may be a counter that is still 0.
         if isNumber || (operation.value == nil && added.allSatisfy { history[$0].isNumberAdded }) {
           if !canFall, operation.value?.integer ?? 0 < sum {
-            findings.violated(ownWitness(key, added[0], source, "which shows less than"))
+            findings.violated(ownWitness(key, added[0], source, "whose result is too low given"))
           }
           continue
         }
@@ -66,7 +66,7 @@ extension Promises {
         if found.count < added.count,
           let first = added.indices.first(where: { !found.contains($0) })
         {
-          findings.violated(ownWitness(key, added[first], source, "which lacks"))
+          findings.violated(ownWitness(key, added[first], source, "whose result is missing"))
         }
       }
     }
@@ -77,8 +77,8 @@ extension Promises {
   ) -> Witness {
     witness(key.key, [addition, read]) { names in
       [
-        "process \(history[read].process) did \(names[read] ?? ""), \(what) its own"
-          + " \(names[addition] ?? ""), which had been acknowledged."
+        "process \(history[read].process) ran \(names[read] ?? ""), \(what) the process's own"
+          + " acknowledged \(names[addition] ?? "")."
       ]
     }
   }

@@ -23,7 +23,7 @@ extension Promises {
         findings.violated(
           witness(key.key, [first, other]) { names in
             [
-              "\(names[first] ?? "") was answered by node \(history[first].node ?? 0), and"
+              "\(names[first] ?? "") was served by node \(history[first].node ?? 0), and"
                 + " \(names[other] ?? "") by node \(history[other].node ?? 0)."
             ]
           })
@@ -39,12 +39,12 @@ extension Promises {
     guard compared > 0 else {
       return Verdict(
         name, .invalid, method: "comparison",
-        text: "no key was read from all of \(nodes.count) nodes at the end")
+        text: "no key has a final read from each of the \(nodes.count) nodes")
     }
     guard incomplete == 0 else {
       return Verdict(
         name, .unknown, method: "comparison",
-        text: "\(compared) keys are equal \(among); \(incomplete) were not read from all of them")
+        text: "\(compared) keys are equal \(among); \(incomplete) were not read from every node")
     }
     return Verdict(
       name, .passed, method: "comparison", text: "all \(compared) keys are equal \(among)")
@@ -119,7 +119,7 @@ package struct OutcomeCounts: Hashable, Sendable {
     for kind in HistoryOperation.Kind.allCases {
       guard let counts = byKind[kind] else {
         if minimums.kinds.contains(kind) {
-          problems.append("no \(kind.rawValue) operation was tried")
+          problems.append("no \(kind.rawValue) operation was attempted")
         }
         continue
       }
@@ -129,12 +129,12 @@ package struct OutcomeCounts: Hashable, Sendable {
       let least = minimums.leastOK(of: counts.total)
       if counts.ok < least {
         problems.append(
-          "\(counts.ok) of \(counts.total) \(kind.rawValue) operations had their effect, at least "
-            + "\(least) must have had it")
+          "only \(counts.ok) of \(counts.total) \(kind.rawValue) operations succeeded "
+            + "(minimum \(least))")
       }
     }
     let summary =
-      "\(all.total) operations: \(all.ok) ok, \(all.mismatched) found another value,"
+      "\(all.total) operations: \(all.ok) ok, \(all.mismatched) failed cas,"
       + " \(all.refused) refused, \(all.unknown) unknown"
     guard problems.isEmpty else {
       return Verdict(
@@ -147,13 +147,13 @@ package struct OutcomeCounts: Hashable, Sendable {
   private func problems(_ what: String, share: Double, answered least: Int) -> [String] {
     var problems: [String] = []
     if answered < least {
-      problems.append("\(answered) of \(total) \(what) were answered, at least \(least) must be")
+      problems.append("only \(answered) of \(total) \(what) completed (minimum \(least))")
     }
     if total > 0, Double(definite) < share * Double(total) {
       let percent = Int((Double(definite) / Double(total) * 100).rounded(.down))
       problems.append(
-        "\(percent) % of \(total) \(what) have a definite outcome, at least"
-          + " \(Int(share * 100)) % must")
+        "only \(percent) % of \(total) \(what) have a definite outcome"
+          + " (minimum \(Int(share * 100)) %)")
     }
     return problems
   }

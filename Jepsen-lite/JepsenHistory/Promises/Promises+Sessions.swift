@@ -15,7 +15,7 @@ extension Promises {
           if let older = older(read, than: seen, key) {
             findings.violated(
               sessionWitness(
-                key, read, after: older, "read it earlier and saw what is newer"))
+                key, read, after: older, "had already read a newer value"))
           }
           seen.note(read, history[read], start: key.firstStart(of: history[read].value))
         }
@@ -23,7 +23,7 @@ extension Promises {
     }
     return findings.verdict(
       "monotonic reads", method: "counting", what: "repeated reads",
-      fault: "went back to before an earlier read of the process")
+      fault: "returned an older value than an earlier read by the same process")
   }
 
   /// Checks that a process's reads of a key reflect its own acknowledged writes, or newer writes.
@@ -43,7 +43,7 @@ extension Promises {
             findings.examined += 1
             if let older = older(source, than: seen, key) {
               findings.violated(
-                sessionWitness(key, source, after: older, "wrote it earlier, acknowledged"))
+                sessionWitness(key, source, after: older, "missed its own acknowledged write"))
             }
           default: break
           }
@@ -51,8 +51,8 @@ extension Promises {
       }
     }
     return findings.verdict(
-      "read your writes", method: "counting", what: "reads after own writes",
-      fault: "showed less than the process had written")
+      "read your writes", method: "counting", what: "reads after a write by the same process",
+      fault: "missed that write")
   }
 
   /// Checks monotonic writes and writes-follow-reads, using only indexes: a write's index must not
@@ -69,7 +69,7 @@ extension Promises {
             if index < highest.index {
               findings.violated(
                 sessionWitness(
-                  key, source, after: highest.source, "had seen a higher index before"))
+                  key, source, after: highest.source, "had already seen a higher index"))
             }
           }
           if highest.map({ $0.index < index }) ?? true { highest = (index, source) }
@@ -78,7 +78,7 @@ extension Promises {
     }
     return findings.verdict(
       "writes in session order", method: "counting", what: "writes with an index",
-      fault: "came before what the process had seen or written")
+      fault: "were ordered before an earlier read or write by the same process")
   }
 
   /// The highest index and the newest write that a session has seen for one key.
@@ -131,13 +131,13 @@ extension Promises {
         of: history[earlier].value, by: history[earlier].endNanoseconds ?? UInt64.max) : nil
     return witness(key.key, [source, earlier, shown?.source ?? -1, newer?.source ?? -1]) { names in
       var sentences = [
-        "process \(operation.process) did \(names[source] ?? "") after"
+        "process \(operation.process) ran \(names[source] ?? "") after"
           + " \(names[earlier] ?? ""): it \(why)."
       ]
       if let index = operation.index, let before = history[earlier].index, index < before {
-        sentences.append("The later one has index \(index), the earlier one \(before).")
+        sentences.append("The later operation has index \(index), the earlier one \(before).")
       } else if let shown {
-        sentences.append("What it shows is of \(names[shown.source] ?? ""), which had ended.")
+        sentences.append("Its value is from \(names[shown.source] ?? ""), which had ended.")
       }
       return sentences
     }

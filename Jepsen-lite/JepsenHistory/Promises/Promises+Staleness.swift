@@ -55,7 +55,7 @@ extension Promises {
       age.versions > bound
     } text: { staleness in
       let stale = staleness.versions.count { $0 > 0 }
-      return "of \(staleness.versions.count) reads \(stale) were stale; versions behind: "
+      return "\(stale) of \(staleness.versions.count) reads were stale; versions behind: "
         + "p50 \(Staleness.percentile(staleness.versions, 50) ?? 0), "
         + "p99 \(Staleness.percentile(staleness.versions, 99) ?? 0), "
         + "max \(staleness.versions.last ?? 0), allowed \(bound)"
@@ -69,7 +69,7 @@ extension Promises {
       time(age) > bound
     } text: { staleness in
       let stale = staleness.times.count { $0 > 0 }
-      return "of \(staleness.times.count) reads \(stale) were stale; replaced before the read by: "
+      return "\(stale) of \(staleness.times.count) reads were stale; time since overwrite: "
         + "p50 \(TimeText.text(Staleness.percentile(staleness.times, 50) ?? 0)), "
         + "p99 \(TimeText.text(Staleness.percentile(staleness.times, 99) ?? 0)), "
         + "max \(TimeText.text(staleness.times.last ?? 0)), allowed \(TimeText.text(bound))"
@@ -102,7 +102,7 @@ extension Promises {
     staleness.times.sort()
     var sentence = text(staleness)
     if staleness.unwritten > 0 {
-      sentence += "; \(staleness.unwritten) reads showed what nobody had written"
+      sentence += "; \(staleness.unwritten) reads returned a value that had not been written"
     }
     guard findings.examined > 0 else {
       return Verdict(name, .invalid, method: "counting", text: "there were no reads to examine")

@@ -53,7 +53,7 @@ extension Promises {
     }
     return findings.verdict(
       "no resurrection of a delete", method: "counting", what: "reads after a delete",
-      fault: "show what had been deleted")
+      fault: "returned a deleted value")
   }
 
   /// Checks one final read of a set, a list or a counter.
@@ -77,8 +77,8 @@ extension Promises {
         findings.violated(
           witness(key.key, [read]) { names in
             [
-              "\(names[read] ?? "") shows \(sum); \(done.count) acknowledged additions make"
-                + " \(sure), and with the \(open.count) others it may be \(low) to \(high)."
+              "\(names[read] ?? "") returned \(sum), but \(done.count) acknowledged additions total"
+                + " \(sure), and the \(open.count) other additions only allow \(low) to \(high)."
             ]
           })
       }
@@ -96,8 +96,8 @@ extension Promises {
     findings.violated(
       witness(key.key, [first, read]) { names in
         [
-          "\(names[first] ?? "") was acknowledged before \(names[read] ?? "") began, which lacks"
-            + " it; \(lost.count) such elements are lacking."
+          "\(names[first] ?? "") was acknowledged before \(names[read] ?? "") started, but the"
+            + " read lacks its element; acknowledged elements missing in total: \(lost.count)."
         ]
       })
   }

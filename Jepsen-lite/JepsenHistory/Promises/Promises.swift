@@ -51,7 +51,7 @@ package struct Promises: Sendable {
       let (first, second) = (history[$0].startNanoseconds, history[$1].startNanoseconds)
       return first != second ? first < second : $0 < $1
     }
-    var names: [Int: String] = [-1: "the state before the history"]
+    var names: [Int: String] = [-1: "the initial state"]
     for (number, source) in positions.enumerated() {
       names[source] = "operation \(number + 1) (\(history[source].words))"
     }
@@ -64,16 +64,16 @@ package struct Promises: Sendable {
   ) -> Witness {
     witness(key, [read, old.source, new.source]) { names in
       [
-        "\(names[read] ?? "") shows what is of \(names[old.source] ?? "").",
-        "\(names[new.source] ?? "") began after that had ended, and was acknowledged before the"
-          + " read began.",
+        "\(names[read] ?? "") returned the value from \(names[old.source] ?? "").",
+        "\(names[new.source] ?? "") started after that value was written, and was acknowledged"
+          + " before the read started.",
       ]
     }
   }
 
   func unwrittenWitness(_ key: String, read: Int) -> Witness {
     witness(key, [read]) { names in
-      ["\(names[read] ?? "") shows a value that nobody had begun to write by its end."]
+      ["\(names[read] ?? "") returned a value before any write of that value had started."]
     }
   }
 }

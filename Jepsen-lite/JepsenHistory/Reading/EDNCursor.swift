@@ -10,7 +10,7 @@ struct EDNCursor {
   let isLast: Bool
 
   init(_ bytes: [UInt8], from start: Int, maximumDepth: Int, isLast: Bool) {
-    precondition(start <= bytes.count, "a form at \(start) of \(bytes.count) bytes")
+    precondition(start <= bytes.count, "start offset \(start) exceeds buffer size \(bytes.count)")
     self.bytes = bytes
     self.at = start
     self.maximumDepth = maximumDepth
@@ -52,17 +52,17 @@ struct EDNCursor {
   }
 
   private func ended(_ what: String) -> ByteProblem {
-    ByteProblem(at: at, text: "the history ends within \(what)", isIncomplete: !isLast)
+    ByteProblem(at: at, text: "unexpected end of history in \(what)", isIncomplete: !isLast)
   }
 
   /// Parses the next form, skipping any discarded forms (`#_`) before it.
   mutating func form(depth: Int = 0) throws(ByteProblem) -> EDNForm {
     guard depth <= maximumDepth else {
       throw ByteProblem(
-        at: at, text: "brackets stand within brackets more than \(maximumDepth) deep")
+        at: at, text: "brackets are nested more than \(maximumDepth) levels deep")
     }
     while true {
-      guard let byte = peek() else { throw ended("a form of EDN") }
+      guard let byte = peek() else { throw ended("an EDN form") }
       switch byte {
       case UInt8(ascii: "{"): return .map(try pairs(depth))
       case UInt8(ascii: "["): return .sequence(try elements(UInt8(ascii: "]"), depth))
@@ -73,7 +73,7 @@ struct EDNCursor {
         if let form = try dispatch(depth) { return form }
       case UInt8(ascii: "}"), UInt8(ascii: "]"), UInt8(ascii: ")"):
         throw ByteProblem(
-          at: at, text: "\(JSONCursor.name(byte)) stands where a form of EDN should")
+          at: at, text: "expected an EDN form, found \(JSONCursor.name(byte))")
       default: return try atom()
       }
     }
@@ -146,9 +146,9 @@ struct EDNCursor {
   private mutating func token() throws(ByteProblem) -> String {
     let start = at
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
-    guard at < bytes.count || isLast else { throw ended("a word") }
+    guard at < bytes.count || isLast else { throw ended("a token") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
-      throw ByteProblem(at: start, text: "a word is not UTF-8")
+      throw ByteProblem(at: start, text: "a token is not valid UTF-8")
     }
     return text
   }
@@ -166,7 +166,7 @@ struct EDNCursor {
     }
     if first == UInt8(ascii: ":") {
       guard word.utf8.count > 1 else {
-        throw ByteProblem(at: start, text: "a colon stands where a keyword should")
+        throw ByteProblem(at: start, text: "expected a keyword name after the colon")
       }
       return .keyword(String(word.dropFirst()))
     }
@@ -176,7 +176,7 @@ struct EDNCursor {
     case "false": return .boolean(false)
     case "":
       // An empty token should be impossible here. Throw so that the parser cannot loop forever.
-      throw ByteProblem(at: start, text: "\(JSONCursor.name(first)) begins no form of EDN")
+      throw ByteProblem(at: start, text: "an EDN form cannot start with \(JSONCursor.name(first))")
     default: return .symbol(word)
     }
   }
@@ -189,7 +189,7 @@ struct EDNCursor {
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
     guard at < bytes.count || isLast else { throw ended("a character") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
-      throw ByteProblem(at: start, text: "a character is not UTF-8")
+      throw ByteProblem(at: start, text: "a character is not valid UTF-8")
     }
     return text
   }
@@ -205,7 +205,7 @@ struct EDNCursor {
         let content = escaped.map { $0[...] } ?? bytes[start..<at]
         at += 1
         guard let text = String(validating: content, as: UTF8.self) else {
-          throw ByteProblem(at: start, text: "a string is not UTF-8")
+          throw ByteProblem(at: start, text: "a string is not valid UTF-8")
         }
         return text
       case UInt8(ascii: "\\"):
@@ -244,7 +244,7 @@ struct EDNCursor {
       }
       return Array(
         UTF8.encode(UnicodeScalar(code) ?? "\u{FFFD}") ?? UTF8.encodedReplacementCharacter)
-    default: throw ByteProblem(at: start, text: "there is no such escape in a string of EDN")
+    default: throw ByteProblem(at: start, text: "invalid escape sequence in an EDN string")
     }
   }
 }

@@ -33,7 +33,7 @@ struct EDNHistoryReader {
     if let opening, !isClosed {
       throw HistoryProblem(
         line: line, column: column,
-        text: "the history ends, and the bracket of line \(opening.line) is not closed")
+        text: "unexpected end of history: the bracket opened on line \(opening.line) is not closed")
     }
   }
 
@@ -70,7 +70,7 @@ struct EDNHistoryReader {
   /// them.
   private mutating func skipBracket(_ byte: UInt8, at position: Int) throws(ByteProblem) -> Bool {
     if isClosed {
-      throw ByteProblem(at: position, text: "something follows after the end of the history")
+      throw ByteProblem(at: position, text: "unexpected data after the end of the history")
     }
     if let opening, byte == opening.closing {
       isClosed = true
@@ -87,7 +87,7 @@ struct EDNHistoryReader {
 
   private mutating func read(_ form: EDNForm, at start: Int) throws(ByteProblem) {
     guard case .map(let pairs) = form.untagged else {
-      throw ByteProblem(at: start, text: "\(form.text) stands where a map of an operation should")
+      throw ByteProblem(at: start, text: "expected an operation map, found \(form.text)")
     }
     do throws(EDNPairing.Problem) {
       try pairing.add(pairs, line: line)

@@ -15,12 +15,12 @@ struct EDNMeaning {
     var form = event.value
     if let tuple = Self.tuple(form, options) {
       guard tuple.count == 2 else {
-        throw Problem(text: "\(form.text) stands where a key and a value should, [k v]")
+        throw Problem(text: "expected a key and a value, [k v], found \(form.text)")
       }
       key = try Self.name(tuple[0])
       form = tuple[1]
     } else if options.isIndependent {
-      throw Problem(text: "\(form.text) stands where a key and a value should, [k v]")
+      throw Problem(text: "expected a key and a value, [k v], found \(form.text)")
     }
     if function == "txn" {
       (kind, key, value) = try Self.transaction(form)
@@ -28,14 +28,14 @@ struct EDNMeaning {
     }
     guard let known = Self.kind(function) else {
       throw Problem(
-        text: "there is no check for :f :\(function): known are :read, :write, :cas, :delete,"
-          + " :add, :append, :transfer, :generate, :acquire, :release and :txn of one operation")
+        text: "unsupported :f :\(function); supported are :read, :write, :cas, :delete, :add,"
+          + " :append, :transfer, :generate, :acquire, :release and :txn with one operation")
     }
     kind = known
     switch kind {
     case .cas:
       guard let values = form.elements, values.count == 2 else {
-        throw Problem(text: "\(form.text) stands where the values of a cas should, [old new]")
+        throw Problem(text: "expected the two values of a cas, [old new], found \(form.text)")
       }
       expected = try Self.value(values[0])
       value = try Self.value(values[1])
@@ -66,7 +66,7 @@ struct EDNMeaning {
   private static func name(_ form: EDNForm) throws(Problem) -> String {
     if let name = form.name { return name }
     if let number = form.integer { return String(number) }
-    throw Problem(text: "\(form.text) stands where a key should")
+    throw Problem(text: "expected a key, found \(form.text)")
   }
 
   /// Parses a single-operation transaction, such as `[[:r k nil]]`, `[[:w k 1]]` or `[[:append k
@@ -75,22 +75,22 @@ struct EDNMeaning {
     _ form: EDNForm
   ) throws(Problem) -> (HistoryOperation.Kind, String, HistoryValue?) {
     guard let parts = form.elements else {
-      throw Problem(text: "\(form.text) stands where the operations of a :txn should")
+      throw Problem(text: "expected the operations of a :txn, found \(form.text)")
     }
     guard parts.count == 1, let part = parts.first?.elements, part.count == 3,
       let function = part[0].name, let kind = kind(function),
       kind == .read || kind == .write || kind == .append
     else {
       throw Problem(
-        text: "a :txn is checked here only where it is one :r, :w or :append,"
-          + " as in [[:append 5 1]], and this is \(form.text)")
+        text: "unsupported :txn \(form.text): a transaction must be a single :r, :w or :append,"
+          + " as in [[:append 5 1]]")
     }
     return (kind, try name(part[1]), try value(part[2]))
   }
 
   private static func transfer(_ form: EDNForm) throws(Problem) -> HistoryValue {
     guard case .map(let pairs) = form.untagged else {
-      throw Problem(text: "\(form.text) stands where {:from, :to, :amount} should")
+      throw Problem(text: "expected a map with :from, :to and :amount, found \(form.text)")
     }
     func part(_ name: String) throws(Problem) -> HistoryValue.Field {
       guard let found = pairs.first(where: { $0.key.name == name }),
@@ -115,7 +115,7 @@ struct EDNMeaning {
     case .integer(let number): return .integer(number)
     case .string(let text), .keyword(let text), .symbol(let text): return .text(text)
     case .otherNumber(let text):
-      throw Problem(text: "\(text) is no integer of 64 bits, and values must be")
+      throw Problem(text: "unsupported number \(text): numbers must be 64-bit integers")
     case .sequence(let forms), .set(let forms):
       var elements: [HistoryValue] = []
       elements.reserveCapacity(forms.count)
@@ -128,7 +128,7 @@ struct EDNMeaning {
           HistoryValue.Field(try name(pair.key), try value(pair.value) ?? .text("nil")))
       }
       guard let sorted = HistoryValue.sorted(fields) else {
-        throw Problem(text: "a map has a key twice: \(form.text)")
+        throw Problem(text: "duplicate key in map \(form.text)")
       }
       return .map(sorted)
     case .tagged: return nil

@@ -38,7 +38,7 @@ struct EDNPairing {
     } else if let completion = Completion(rawValue: type) {
       try complete(event, process, time, completion)
     } else {
-      throw Problem(text: "there is no :type :\(type): it is :invoke, :ok, :fail or :info")
+      throw Problem(text: "unknown :type :\(type); expected :invoke, :ok, :fail or :info")
     }
   }
 
@@ -58,16 +58,16 @@ struct EDNPairing {
     if let earlier = open[process] {
       throw Problem(
         text: "process \(process) invokes :\(event.function ?? "nil") while its"
-          + " :\(earlier.function) of line \(earlier.line) is open")
+          + " :\(earlier.function) from line \(earlier.line) is still pending")
     }
     guard operations.count < options.limits.operations else {
-      throw Problem(text: "there are more than \(options.limits.operations) operations")
+      throw Problem(text: "too many operations: the limit is \(options.limits.operations)")
     }
     guard let function = event.function else { throw Problem(text: ":f is missing") }
     if event.readsTuple(options) {
       throw Problem(
-        text: "a read is invoked with \(event.value.text), as of a key and a value: say"
-          + " --independent where the values of a history are [key value]")
+        text: "a read is invoked with \(event.value.text), which looks like a [key value] pair;"
+          + " pass --independent if all values in this history are such pairs")
     }
     let meaning = try EDNMeaning(event, options)
     open[process] = Open(operation: operations.count, line: line, function: function)
@@ -86,13 +86,13 @@ struct EDNPairing {
     }
     if let function = event.function, function != begun.function {
       throw Problem(
-        text: "process \(process) completes :\(function), and line \(begun.line) invokes"
+        text: "process \(process) completes :\(function), but line \(begun.line) invoked"
           + " :\(begun.function)")
     }
     let started = operations[begun.operation].startNanoseconds
     guard time >= started else {
       throw Problem(
-        text: "process \(process) completes at :time \(time), before it invokes at \(started)")
+        text: "process \(process) completes at :time \(time), before its invocation at \(started)")
     }
     switch completion {
     case .info: return
@@ -108,8 +108,8 @@ struct EDNPairing {
         let meaning = try EDNMeaning(event, options, function: begun.function)
         guard meaning.key == operations[begun.operation].key else {
           throw Problem(
-            text: "process \(process) completes a read of key \(meaning.key), and line"
-              + " \(begun.line) reads \(operations[begun.operation].key)")
+            text: "process \(process) completes a read of key \(meaning.key), but line"
+              + " \(begun.line) invoked a read of \(operations[begun.operation].key)")
         }
         operations[begun.operation].value = meaning.value
       }

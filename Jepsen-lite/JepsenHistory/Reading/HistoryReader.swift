@@ -68,7 +68,7 @@ package struct HistoryReader {
   private static let undecidedBytes = 1 << 20
 
   private static let noHistory = HistoryProblem(
-    line: 1, text: "this is neither a history in JSON lines nor one in EDN")
+    line: 1, text: "unrecognized history format: expected JSON lines or EDN")
 
   /// Detects the format from the first bytes. A JSON object starts with `{"`; any other valid start
   /// of a history is EDN. Returns `nil` if more bytes are needed.

@@ -22,10 +22,10 @@ extension JSONCursor {
     case _ where isAtNumber():
       let start = at
       guard let number = try integer("an integer").signed else {
-        throw JSONError(at: start, text: "a number is beyond 64 bits")
+        throw JSONError(at: start, text: "a number does not fit in 64 bits")
       }
       return .integer(number)
-    default: throw unexpected("a value of JSON")
+    default: throw unexpected("a JSON value")
     }
   }
 
@@ -33,7 +33,7 @@ extension JSONCursor {
   private mutating func element() throws(JSONError) -> HistoryValue {
     let start = at
     guard let value = try value() else {
-      throw JSONError(at: start, text: "null stands within a list or a map")
+      throw JSONError(at: start, text: "null is not allowed in a list or a map")
     }
     return value
   }
@@ -46,7 +46,7 @@ extension JSONCursor {
       fields.append(HistoryValue.Field(name, try cursor.element()))
     }
     guard let sorted = HistoryValue.sorted(fields) else {
-      throw JSONError(at: start, text: "a map has a field twice")
+      throw JSONError(at: start, text: "duplicate field in a map")
     }
     return sorted
   }

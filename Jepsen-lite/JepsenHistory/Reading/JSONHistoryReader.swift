@@ -53,7 +53,7 @@ struct JSONHistoryReader {
     guard cursor.peek() != nil else { return }
     guard operations.count < options.limits.operations else {
       throw HistoryProblem(
-        line: line, text: "there are more than \(options.limits.operations) operations")
+        line: line, text: "too many operations: the limit is \(options.limits.operations)")
     }
     do throws(JSONError) {
       operations.append(

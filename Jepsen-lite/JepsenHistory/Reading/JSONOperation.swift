@@ -68,13 +68,13 @@ struct JSONOperation {
       return try cursor.skipValue()
     }
     guard seen & (1 << field.rawValue) == 0 else {
-      throw JSONError(at: nameAt, text: "a field stands twice")
+      throw JSONError(at: nameAt, text: "duplicate field")
     }
     seen |= 1 << field.rawValue
     switch field {
     case .process:
-      guard let number = try cursor.integer("the number of a process").signed else {
-        throw JSONError(at: nameAt, text: "a number is beyond 64 bits")
+      guard let number = try cursor.integer("a process number").signed else {
+        throw JSONError(at: nameAt, text: "a number does not fit in 64 bits")
       }
       process = Int(number)
     case .op: kind = try Self.kind(&cursor)
@@ -99,7 +99,7 @@ struct JSONOperation {
     let name = try cursor.packedName()
     guard let kind = kinds.first(where: { $0.name == name })?.kind else {
       let known = HistoryOperation.Kind.allCases.map(\.rawValue).joined(separator: ", ")
-      throw JSONError(at: start, text: "there is no such op: it is one of \(known)")
+      throw JSONError(at: start, text: "unknown op; expected one of \(known)")
     }
     return kind
   }
@@ -122,9 +122,9 @@ struct JSONOperation {
       return nil
     }
     let start = cursor.at
-    let number = try cursor.integer("a number of \(name)")
+    let number = try cursor.integer("a number for \(name)")
     guard !number.isNegative else {
-      throw JSONError(at: start, text: "\(name) is less than 0")
+      throw JSONError(at: start, text: "\(name) must not be negative")
     }
     return number.magnitude
   }
@@ -162,7 +162,7 @@ struct JSONOperation {
     case UInt8(ascii: "\""):
       let start = cursor.at
       guard try cursor.string(expected) == "unknown" else {
-        throw JSONError(at: start, text: "ok is true, false or \"unknown\"")
+        throw JSONError(at: start, text: "ok must be true, false or \"unknown\"")
       }
       return .unknown
     default: throw cursor.unexpected(expected)
@@ -189,7 +189,7 @@ struct JSONOperation {
     case .no: outcome = .refused(error ?? "")
     }
     if end == nil, outcome == .ok || outcome == .mismatch {
-      throw Missing(text: "end_ns is missing, though ok says that an answer came")
+      throw Missing(text: "end_ns is missing, but ok indicates that the operation completed")
     }
     var operation = HistoryOperation(
       process: process, kind: kind, key: key, value: value, expected: expected, result: result,
@@ -213,7 +213,7 @@ struct JSONOperation {
     guard needsValue else { return }
     func guardSeen(_ field: Field, _ name: String) throws(Missing) {
       guard seen & (1 << field.rawValue) == 0 else { return }
-      throw Missing(text: "\(name) is missing: what is absent is written as null")
+      throw Missing(text: "\(name) is missing; write null for an absent value")
     }
     try guardSeen(.value, "value")
     if kind == .cas { try guardSeen(.expected, "expected") }

@@ -49,7 +49,8 @@ struct AnyTimeWitness {
       finding.explanation = [finding.text]
     }
     finding.explanation.append(
-      "This holds whenever else anything else was \(update == .append ? "appended" : "added").")
+      "The violation holds no matter when any other elements were "
+        + "\(update == .append ? "appended" : "added").")
     finding.explanation.append(
       SearchedWords.necessity(finding.operations.count, found?.isIrreducible ?? false))
     return .violated(finding, method: method)

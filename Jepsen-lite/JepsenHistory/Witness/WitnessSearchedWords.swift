@@ -12,19 +12,21 @@ enum SearchedWords {
   static func claim(isFromAnyState: Bool, count: Int, _ isIrreducible: Bool) -> [String] {
     var sentences: [String] = []
     if isFromAnyState {
-      sentences.append("It makes no difference what had ended before the first of these began.")
+      sentences.append(
+        "The violation holds regardless of the operations that ended before these started.")
     }
     sentences.append(
-      "Nothing else that was under way at the time, done or not, would explain it.")
+      "No other concurrent operation explains the result, whether or not it took effect.")
     sentences.append(necessity(count, isIrreducible))
     return sentences
   }
 
   static func necessity(_ count: Int, _ isIrreducible: Bool) -> String {
     if !isIrreducible {
-      return "Some of these may not be needed: there was no time to try without each."
+      return "This witness may not be minimal: not every operation could be tested for removal."
     }
     return count == 1
-      ? "It is enough by itself." : "Without any one of these, the rest could be explained."
+      ? "This operation alone is a violation."
+      : "This witness is minimal: removing any one operation removes the violation."
   }
 }

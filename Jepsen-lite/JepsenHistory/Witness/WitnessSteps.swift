@@ -118,7 +118,7 @@ struct StepParts {
     }), let answers = answers(to: last, found, history) {
       return answers
     }
-    return ["No order of these that respects their times explains what they found."]
+    return ["No order of these operations that respects real time explains their results."]
   }
 
   /// Explains a counter violation with one read, or two consecutive reads, by giving the range of
@@ -160,9 +160,10 @@ struct StepParts {
     let amount = low == high ? "\(low)" : "at least \(low) and at most \(high)"
     return [
       early == nil
-        ? "Before it \(amount) can have been added to \(from), but it found \(to)."
-        : "Between these two, \(amount) can have been added, but the first left \(from), "
-          + "and the second found \(to)."
+        ? "The counter started at \(from) and the adds before this operation total \(amount), "
+          + "but the operation saw \(to)."
+        : "The adds between these two operations total \(amount), but the first left the "
+          + "counter at \(from) and the second saw \(to)."
     ]
   }
 
@@ -212,8 +213,9 @@ struct StepParts {
     guard !possible.isEmpty else { return nil }
     let who = "process \(history[steps[read].source].process)'s read"
     return [
-      "Given the others, \(who) could have found \(possible.joined(separator: " or ")), "
-        + "but it found \(history[steps[read].source].value?.json ?? "absent")."
+      "Given the other operations, \(who) could have returned "
+        + "\(possible.joined(separator: " or ")), "
+        + "but it returned \(history[steps[read].source].value?.json ?? "absent")."
     ]
   }
 }

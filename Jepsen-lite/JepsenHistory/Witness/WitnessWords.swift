@@ -22,13 +22,12 @@ struct WitnessWords {
     }
     if sentences.isEmpty {
       sentences = kept.map { fact(steps[$0].source) }
-      sentences.append("No order of these that respects their times explains what they found.")
+      sentences.append("No order of these operations that respects real time explains the results.")
     }
     sentences.append(
       dropped == .anyTime
-        ? "This holds whenever else anything else was written."
-        : "No other write of the history was under way, its value not found yet, at a time that "
-          + "would explain it.")
+        ? "The violation holds no matter when any other writes took effect."
+        : "No other write in the history could have taken effect at a time that explains this.")
     sentences.append(SearchedWords.necessity(kept.count, isIrreducible))
     return sentences
   }
@@ -37,15 +36,15 @@ struct WitnessWords {
     func at(_ position: Int) -> Int { sources[position] }
     switch kind {
     case .neverWritten(let position):
-      return [fact(at(position)), "Nothing in the whole history put \(found(at(position))) there."]
+      return [fact(at(position)), "No operation in the history wrote \(found(at(position)))."]
     case .replacedTwice(let one, let other):
       return [
         fact(at(one)), fact(at(other)),
-        "\(found(at(one))) was put there once at most, so it can have been replaced only once.",
+        "\(found(at(one))) was written at most once, so it cannot be replaced twice.",
       ]
     case .circle(let positions):
       return positions.map { fact(at($0)) } + [
-        "Each of these needs the one before it, and the first needs the last."
+        "These form a cycle: each expects the value that the previous one wrote."
       ]
     case .order(let early, let late):
       return order(at(early), at(late), sources)
@@ -60,12 +59,12 @@ struct WitnessWords {
   private func order(_ early: Int, _ late: Int, _ sources: [Int]) -> [String] {
     if left(late) == left(early) {
       return [
-        fact(late), "\(before(late, early)): it found a value that was yet to come.",
+        fact(late), "\(before(late, early)): it saw a value that had not been written yet.",
       ]
     }
     return links(sources, but: [early, late]) + [
       fact(late),
-      "\(before(late, early)), so that must find \(left(late)) or something newer.",
+      "\(before(late, early)), so the latter must see \(left(late)) or a newer value.",
       "But \(fact(early, isLower: true)) By then \(found(early)) had been replaced.",
     ]
   }
@@ -77,23 +76,23 @@ struct WitnessWords {
     var result = links(sources, but: [ended, other, otherEnded, own].compactMap { $0 })
     if let ended {
       result.append(
-        "\(before(ended, other)), so \(left(ended)) was there before \(left(other)) was.")
+        "\(before(ended, other)), so the register held \(left(ended)) before \(left(other)).")
     } else {
-      result.append("\(text(number: initial)) is the initial value: it was there before all else.")
+      result.append("\(text(number: initial)) is the initial value, so it precedes all others.")
     }
     if otherEnded != other { result.append(fact(otherEnded)) }
     if isRead {
       result.append(
-        "\(before(otherEnded, own)), so that must find \(left(otherEnded)) or something newer.")
+        "\(before(otherEnded, own)), so the latter must see \(left(otherEnded)) or a newer value.")
       result.append(
-        "But it found \(left(own)), which \(left(otherEnded)) had replaced. "
-          + "Each was put there once at most.")
+        "But it returned \(left(own)), which \(left(otherEnded)) had replaced. "
+          + "Each value was written at most once.")
     } else {
       result.append(
-        "\(before(otherEnded, own)), so \(left(otherEnded)) was there before \(left(own)) was.")
+        "\(before(otherEnded, own)), so the register held \(left(otherEnded)) before \(left(own)).")
       result.append(
-        "Each value was put there once at most, and stands for one stretch of time: "
-          + "neither stretch can be the first.")
+        "Each value was written at most once, so the register held it for a single interval. "
+          + "Neither interval can come first.")
     }
     return result
   }
@@ -105,12 +104,12 @@ struct WitnessWords {
     var result = links(sources, but: [position, after, before].compactMap { $0 })
     if let after {
       result.append(fact(after))
-      result.append("\(self.before(after, position)), so by then \(value) was there already.")
+      result.append("\(self.before(after, position)), so \(value) had been written by then.")
     } else {
-      result.append("\(value) is the initial value: it was there from the beginning.")
+      result.append("\(value) is the initial value of the register.")
     }
     result.append(fact(before))
-    result.append("\(self.before(position, before)), so until then \(value) was there still.")
+    result.append("\(self.before(position, before)), so \(value) had not been replaced yet.")
     result.append("But \(fact(position, isLower: true))")
     return result
   }
@@ -124,7 +123,7 @@ struct WitnessWords {
 
   private func before(_ one: Int, _ other: Int) -> String {
     let end = operations[one].endNanoseconds ?? 0
-    return "P\(name(one).dropFirst()) ended (at \(time(end))) before \(name(other)) began "
+    return "P\(name(one).dropFirst()) ended (at \(time(end))) before \(name(other)) started "
       + "(at \(time(operations[other].startNanoseconds)))"
   }
 
@@ -160,25 +159,25 @@ struct WitnessWords {
     let isUnknown = operation.outcome == .unknown
     let what =
       switch operation.kind {
-      case .read: "read and found \(value)"
+      case .read: "read \(value)"
       case .write:
-        isUnknown ? "wrote \(value) (it got no answer, but it may have happened)" : "wrote \(value)"
+        isUnknown ? "wrote \(value) (no response, so it may have taken effect)" : "wrote \(value)"
       case .delete:
-        isUnknown ? "deleted it (it got no answer, but it may have happened)" : "deleted it"
+        isUnknown ? "deleted the key (no response, so it may have taken effect)" : "deleted the key"
       case .cas where operation.outcome == .mismatch:
-        "tried a cas of \(expected) to \(value), which answered that \(expected) was not there"
+        "tried a cas of \(expected) to \(value), which failed because the value was not \(expected)"
       case .cas:
         isUnknown
-          ? "tried a cas of \(expected) to \(value), which got no answer, but may have happened"
-          : "replaced \(expected) by \(value)"
-      default: "did \(operation.words)"
+          ? "tried a cas of \(expected) to \(value) (no response, so it may have taken effect)"
+          : "replaced \(expected) with \(value)"
+      default: "ran \(operation.words)"
       }
     return "\(who) \(what), \(span(operation))."
   }
 
   private func span(_ operation: HistoryOperation) -> String {
     let start = time(operation.startNanoseconds)
-    guard let end = operation.endNanoseconds else { return "from \(start) on" }
+    guard let end = operation.endNanoseconds else { return "starting at \(start)" }
     return "between \(start) and \(time(end))"
   }
 

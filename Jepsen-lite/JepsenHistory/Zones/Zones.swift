@@ -75,6 +75,6 @@ enum RegisterZones {
         }
       }
     }
-    throw .notApplicable("no order was found for the mismatches")
+    throw .notApplicable("no order was found that fits the failed compare-and-sets")
   }
 }

@@ -5,11 +5,12 @@ package enum BenchCommand {
   private static let names = ["all", "hot", "repeated", "violated", "hard"]
   private static let usage = """
     usage: jepsen-lite bench [all|hot|repeated|violated|hard]
-    Makes histories from seeds, judges them, and says how long that took:
-      hot        1,000,000 operations of 32 clients on one key, unique values
-      repeated   100,000 operations of 32 clients on one key, 50 values
-      violated   100,000 operations, one of them a planted violation
-      hard       1,000 histories of 100 operations: few values, many unknown
+    Generates histories from seeds, checks them, and prints the time taken:
+      hot        1,000,000 operations by 32 clients on one key, unique values
+      repeated   100,000 operations by 32 clients on one key, 50 values
+      violated   100,000 operations with one planted violation
+      hard       1,000 histories of 100 operations, with few distinct values
+                 and many unknown outcomes
     """
 
   package static func run(_ arguments: [String]) -> SimulationCommand.ExitCode {
@@ -18,7 +19,7 @@ package enum BenchCommand {
       return .passed
     }
     guard arguments.count <= 1, names.contains(arguments.first ?? "all") else {
-      SimulationCommand.say("there is no history '\(arguments.joined(separator: " "))'\n" + usage)
+      SimulationCommand.say("unknown benchmark '\(arguments.joined(separator: " "))'\n" + usage)
       return .usage
     }
     for line in HistoryBench.run(arguments.first ?? "all") { SimulationCommand.show(line) }

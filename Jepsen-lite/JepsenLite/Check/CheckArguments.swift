@@ -20,23 +20,25 @@ package struct CheckArguments: Sendable {
     usage: jepsen-lite check FILE [options]
       FILE               a recorded history; - reads standard input
       --model MODEL      register, list, set, counter, bank, scan, ids or locks
-                         (seen from the operations)
-      --initial VALUE    what every register, counter or bank held before the
-                         history began (absent, 0)
-      --failed-cas HOW   observed: a cas that failed found another value;
-                         ignored: it says nothing (observed in json, ignored in
-                         edn; one that failed with an error never says anything)
-      --format FORMAT    json: the project's JSON lines, or edn: Jepsen's
-                         (seen from the first bytes)
-      --independent      edn: every value is a vector of key and value, [k v]
-      --lease SECONDS    locks: after so long others may take a lock (never)
-      --no-overdraft     bank: a balance is never below 0
-      --seconds N        time for the decision (60)
-      --memory MB        memory for the decision (2048)
-      --witness FILE     writes the operations of a violation there, as JSON lines
-      -o, --output FORM  text or json (text)
-    exit codes: 0 passed, 1 violated, 2 usage or a file that can't be read,
-      3 unknown, 4 the history proves nothing
+                         (default: inferred from the operations)
+      --initial VALUE    initial value of every register, counter or bank
+                         (default: absent; 0 for a counter)
+      --failed-cas HOW   observed: a failed cas saw a different value;
+                         ignored: a failed cas carries no information
+                         (default: observed for json, ignored for edn; a cas
+                         that failed with an error is always ignored)
+      --format FORMAT    json (kvstore's JSON lines) or edn (Jepsen's format)
+                         (default: detected from the first bytes)
+      --independent      edn only: every value is a [key value] vector
+      --lease SECONDS    locks only: time after which another process may take
+                         a held lock (default: never)
+      --no-overdraft     bank only: balances must never be negative
+      --seconds N        time limit for the check (default: 60)
+      --memory MB        memory limit for the check (default: 2048)
+      --witness FILE     write a violation's operations to FILE as JSON lines
+      -o, --output FORM  text or json (default: text)
+    exit codes: 0 passed, 1 violated, 2 usage error or unreadable file,
+      3 unknown, 4 invalid (the history proves nothing)
     """
 
   /// A usage error, with its message.
@@ -59,15 +61,15 @@ package struct CheckArguments: Sendable {
         guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
         try apply(flag, value)
       case _ where flag.hasPrefix("-") && flag != "-":
-        throw Problem(text: "there is no option \(flag)")
+        throw Problem(text: "unknown option \(flag)")
       default: files.append(word)
       }
     }
     guard let file = files.first else {
-      throw Problem(text: "a history is needed: name its file, or - for standard input")
+      throw Problem(text: "no history given; pass a file name, or - for standard input")
     }
     guard files.count == 1 else {
-      throw Problem(text: "one history is checked at a time, not \(files.count)")
+      throw Problem(text: "expected one history file, got \(files.count)")
     }
     self.file = file
   }
@@ -76,17 +78,18 @@ package struct CheckArguments: Sendable {
     switch flag {
     case "--model":
       guard let known = LinearizabilityChecker.Model(rawValue: value) else {
-        throw Problem(text: "there is no model \(value): \(LinearizabilityChecker.Model.names)")
+        throw Problem(
+          text: "unknown model \(value); expected one of \(LinearizabilityChecker.Model.names)")
       }
       model = known
     case "--failed-cas":
       guard FailedCas(rawValue: value) != nil else {
-        throw Problem(text: "--failed-cas is observed or ignored, not \(value)")
+        throw Problem(text: "--failed-cas must be observed or ignored, not \(value)")
       }
       failedCas = value
     case "--format":
       guard HistoryFormat(rawValue: value) != nil else {
-        throw Problem(text: "--format is json or edn, not \(value)")
+        throw Problem(text: "--format must be json or edn, not \(value)")
       }
       format = value
     case "--seconds":
@@ -106,7 +109,7 @@ package struct CheckArguments: Sendable {
       megabytes = number
     case "-o", "--output":
       guard value == "text" || value == "json" else {
-        throw Problem(text: "--output is text or json, not \(value)")
+        throw Problem(text: "--output must be text or json, not \(value)")
       }
       isJSON = value == "json"
     case "--initial": initial = value

@@ -30,7 +30,7 @@ package enum CheckCommand {
     if let file = arguments.witnessFile, let witness = report.verdict.witness {
       do throws(CheckInput.Failure) {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
-        SimulationCommand.say("the witness is in \(file): jepsen-lite check reads it too")
+        SimulationCommand.say("wrote the witness to \(file); jepsen-lite check can read this file")
       } catch {
         // Failing to write the witness does not change the exit code, which reports the verdict.
         SimulationCommand.say("jepsen-lite check: \(error.text)")
@@ -66,21 +66,22 @@ package enum CheckCommand {
       value = try HistoryValue.typed(text, like: history)
     } catch {
       throw CheckInput.Failure(
-        text: "--initial is no value: \(error.text); give text, a number, or JSON")
+        text: "invalid --initial value: \(error.text); pass text, a number or JSON")
     }
     guard let value else { return nil }
     switch (model, value) {
     case (.register, _), (.bank, .map): return value
     case (.counter, _) where value.integer != nil: return value
     case (.counter, _):
-      throw CheckInput.Failure(text: "--initial of a counter is a whole number, not \(text)")
+      throw CheckInput.Failure(text: "--initial must be an integer for a counter, not \(text)")
     case (.bank, _):
       throw CheckInput.Failure(
-        text: "--initial of a bank is its balances, as {\"a\":10,\"b\":10}, not \(text)")
+        text: "--initial must be a map of balances for a bank, such as {\"a\":10,\"b\":10},"
+          + " not \(text)")
     case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _):
       throw CheckInput.Failure(
-        text: "--initial is for registers, counters and banks: a history of the model"
-          + " \(model.rawValue) begins with nothing, so record what was there as operations")
+        text: "--initial applies only to registers, counters and banks; the \(model.rawValue)"
+          + " model starts empty, so record any initial contents as operations")
     }
   }
 

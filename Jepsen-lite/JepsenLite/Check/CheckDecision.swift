@@ -31,7 +31,7 @@ enum CheckDecision {
   private static func doubt(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> String? {
-    guard !history.isEmpty else { return "The history is empty, which proves nothing." }
+    guard !history.isEmpty else { return "The history is empty, so nothing was checked." }
     var minimums = OutcomeMinimums()
     minimums.definiteShare = definiteShare
     minimums.definiteSharePerKind = 0
@@ -40,24 +40,24 @@ enum CheckDecision {
     minimums.triesPerOK = 10
     let counts = OutcomeCounts.verdict(history, minimums)
     if counts.status == .invalid {
-      return "Too little is known to prove anything: \(counts.text)."
+      return "Too few definite outcomes to prove anything: \(counts.text)."
     }
     guard history.contains(where: { $0.isObserved(by: model) }) else {
       return
-        "No operation saw anything (\(observations(of: model))), so that nothing could have been"
-        + " wrong: this proves nothing."
+        "The history contains no observations, so it proves nothing. It needs at least"
+        + " \(observations(of: model))."
     }
     return nil
   }
 
   private static func observations(of model: LinearizabilityChecker.Model) -> String {
     switch model {
-    case .register: "a read, or a cas that was answered"
-    case .counter: "a read, or an add that was answered with the sum"
-    case .list, .set, .bank: "a read that was answered"
-    case .scan: "a scan that was answered"
-    case .ids: "an id that was handed out"
-    case .locks: "an acquire that was answered"
+    case .register: "one completed read or cas"
+    case .counter: "one completed read, or one add that returned the sum"
+    case .list, .set, .bank: "one completed read"
+    case .scan: "one completed scan"
+    case .ids: "one generated ID"
+    case .locks: "one successful acquire"
     }
   }
 }

@@ -26,13 +26,12 @@ enum CheckInput {
       }
       return try reader.finish()
     } catch {
-      if error.line == 0 { throw Failure(text: "\(name(file)) can't be read: \(error.text)") }
+      if error.line == 0 { throw Failure(text: "cannot read \(name(file)): \(error.text)") }
       let advice =
         options.format == nil && error.line == 1 && error.column == 1
-        ? ", or say with --format how it is written" : ""
+        ? ", or specify the format with --format" : ""
       throw Failure(
-        text: "\(name(file)) is no history that can be checked: \(error): mend that"
-          + " line\(advice)")
+        text: "invalid history in \(name(file)): \(error); fix that line\(advice)")
     }
   }
 
@@ -43,7 +42,7 @@ enum CheckInput {
     let descriptor = unsafe Glibc.open(file, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else {
       throw Failure(
-        text: "\(file) can't be opened: \(reason()); name a history, or - for standard input")
+        text: "cannot open \(file): \(reason()); pass a history file, or - for standard input")
     }
     var information = stat()
     guard unsafe fstat(descriptor, &information) == 0,
@@ -51,7 +50,7 @@ enum CheckInput {
     else {
       close(descriptor)
       throw Failure(
-        text: "\(file) is a folder: name the history within it, as \(file)/history.jsonl")
+        text: "\(file) is a directory; pass the history file in it, such as \(file)/history.jsonl")
     }
     return descriptor
   }
@@ -59,7 +58,7 @@ enum CheckInput {
   static func write(_ text: String, to file: String) throws(Failure) {
     let descriptor = unsafe Glibc.open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else {
-      throw Failure(text: "\(file) can't be written: \(reason()); give --witness another file")
+      throw Failure(text: "cannot write \(file): \(reason()); pass another file to --witness")
     }
     defer { close(descriptor) }
     var remaining = Array(text.utf8)[...]
@@ -68,7 +67,7 @@ enum CheckInput {
         unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
       }
       guard count > 0 else {
-        throw Failure(text: "\(file) can't be written: \(reason()); give --witness another file")
+        throw Failure(text: "cannot write \(file): \(reason()); pass another file to --witness")
       }
       remaining = remaining.dropFirst(count)
     }

@@ -28,18 +28,18 @@ struct CheckReport {
         + " of \(form) read in \(Self.seconds(readNanoseconds)) s",
       columns: Self.columns)
     var outcomes =
-      "\(Measure.grouped(counts.ok)) ok, \(Measure.grouped(counts.mismatched)) found another value,"
+      "\(Measure.grouped(counts.ok)) ok, \(Measure.grouped(counts.mismatched)) failed cas,"
       + " \(Measure.grouped(counts.refused)) refused, \(Measure.grouped(counts.unknown)) unknown"
     if recorded.skippedEvents > 0 {
-      outcomes += "; \(Measure.grouped(recorded.skippedEvents)) events (nemesis) left out"
+      outcomes += "; \(Measure.grouped(recorded.skippedEvents)) nemesis events skipped"
     }
     lines += WitnessPicture.wrapped(outcomes, columns: Self.columns, indent: "  ")
-    lines.append("  model: \(model.rawValue)" + (isModelGiven ? "" : " (seen from the operations)"))
+    lines.append("  model: \(model.rawValue)" + (isModelGiven ? "" : " (inferred)"))
     lines.append("")
     let decided =
       switch verdict.status {
       case .invalid: ""
-      case .unknown: ", given up after \(Self.seconds(decisionNanoseconds)) s"
+      case .unknown: ", undecided after \(Self.seconds(decisionNanoseconds)) s"
       case .passed, .violated:
         ", decided in \(Self.seconds(decisionNanoseconds)) s by \(verdict.method)"
       }

@@ -6,15 +6,13 @@ struct ComparisonArguments {
   /// The keyspaces that can be compared, with their column names in the report.
   static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
     ("cp", .first, "a cp keyspace: linearizable"),
-    ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace, each call at quorum"),
-    (
-      "one", KVKeyspace("one", level: .one), "an ap keyspace, each call at one; the last write wins"
-    ),
+    ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace at level quorum"),
+    ("one", KVKeyspace("one", level: .one), "an ap keyspace at level one; last write wins"),
     (
       "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
-      "an ap keyspace, each call at one; concurrent writes stay as siblings"
+      "an ap keyspace at level one; concurrent writes are kept as siblings"
     ),
-    ("all", KVKeyspace("all", level: .all), "an ap keyspace, each call at all"),
+    ("all", KVKeyspace("all", level: .all), "an ap keyspace at level all"),
   ]
 
   /// Length of the fault-free periods before the first fault and after the last one.
@@ -31,27 +29,27 @@ struct ComparisonArguments {
 
   static let help = """
     usage: jepsen-lite compare [options]
-    One cluster with a cp keyspace and several ap ones, as many operations in each
-    at the same time, and the same failure for all. Clients are beside nodes: what
-    cuts a node off cuts them off, too. Says what each keyspace gave and took.
-      --partition G    who is cut off from whom: n3, or n1,n2/n3 (the last node)
-      --seconds S      how long the partition, or what nemeses do, lasts (60)
-      --schedule FILE  faults of a file instead: lines 'at 10 s: cut n3 for 5 s'
-                       (Jepsen-lite/README.md has all orders)
-      --nemesis N,…    these instead: see jepsen-lite run --help
-      --levels L,…     beside cp: quorum, one, siblings, all (the first three);
-                       cp: nothing beside it
-      --rate N         operations a second in each keyspace; 0: no limit (150)
-      --clients N      of each keyspace, in turn beside each node (two a node)
-      --nodes N        up to 7 (3)
-      --timeout S      of an operation (2)
-      --seed N         (1)
-      --out DIR        (comparison-TIME)
-      --force          replace what an earlier one left in DIR
-      --bin DIR        where kvnode is (beside jepsen-lite)
-    DIR receives report.html, report.txt, summary.json, schedule.txt, and a folder
-    for each keyspace that jepsen-lite judge reads.
-    exit codes: 0 all promises were kept, 1 violated, 2 usage, 3 unknown, 4 invalid
+    Starts one cluster with a cp keyspace and several ap keyspaces, and applies the
+    same load and the same faults to all. Each client is placed at a node and is cut
+    off together with it. Reports the availability and consistency of each keyspace.
+      --partition G    network partition: n3, or n1,n2/n3 (isolate the last node)
+      --seconds S      duration of the network partition or of the nemeses (60)
+      --schedule FILE  read faults from a file instead: 'at 10 s: cut n3 for 5 s'
+                       (syntax: docs/testing/schedules.md)
+      --nemesis N,…    use these nemeses instead: see jepsen-lite run --help
+      --levels L,…     ap keyspaces to compare with cp: quorum, one, siblings, all
+                       (the first three); 'cp' tests only the cp keyspace
+      --rate N         operations per second in each keyspace; 0: no limit (150)
+      --clients N      clients per keyspace, spread over the nodes (two per node)
+      --nodes N        number of nodes, at most 7 (3)
+      --timeout S      timeout of each operation (2)
+      --seed N         random seed (1)
+      --out DIR        output directory (comparison-TIME)
+      --force          overwrite an earlier comparison in DIR
+      --bin DIR        directory that contains kvnode (that of jepsen-lite)
+    Writes report.html, report.txt, summary.json and schedule.txt to DIR, plus one
+    directory per keyspace that jepsen-lite judge can check again.
+    exit codes: 0 all guarantees held, 1 violated, 2 usage, 3 unknown, 4 invalid
     """
 
   init(
@@ -66,7 +64,7 @@ struct ComparisonArguments {
         passed.append(flag)
         continue
       }
-      guard Self.flags.contains(flag) else { throw .init(text: "there is no option \(flag)") }
+      guard Self.flags.contains(flag) else { throw .init(text: "unknown option \(flag)") }
       guard let value = remaining.popFirst() else { throw .init(text: "\(flag) needs a value") }
       switch flag {
       case "--partition": partition = try Self.groups(value)
@@ -87,16 +85,17 @@ struct ComparisonArguments {
     load = try RunArguments(passed + ["--workload", "shop"], readFile: readFile)
     if !hasClients { load.clients = 2 * load.nodes }
     guard load.clients >= load.nodes else {
-      throw .init(text: "each of the \(load.nodes) nodes needs a client beside it: give more")
+      throw .init(text: "--clients must be at least \(load.nodes): each node needs a client")
     }
     guard load.nodes <= Self.mostNodes else {
-      throw .init(text: "compare takes up to \(Self.mostNodes) nodes, which all hold every record")
+      throw .init(
+        text: "compare supports at most \(Self.mostNodes) nodes, since each stores every record")
     }
     let ways = [
       partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,
     ]
     guard ways.count(where: \.self) <= 1 else {
-      throw .init(text: "give one of --partition, --schedule and --nemesis")
+      throw .init(text: "use only one of --partition, --schedule and --nemesis")
     }
     if load.schedule == nil {
       if load.nemeses == ["none"] { try usePartition() } else { try useNemeses() }
@@ -147,7 +146,7 @@ struct ComparisonArguments {
     let names = text.split(separator: ",").map(String.init)
     if let strange = names.first(where: { name in !known.contains { $0.name == name } }) {
       let all = known.dropFirst().map(\.name).joined(separator: ", ")
-      throw .init(text: "there is no level '\(strange)': choose among \(all)")
+      throw .init(text: "unknown level '\(strange)': choose from \(all)")
     }
     return known.filter { $0.name == "cp" || names.contains($0.name) }
   }
@@ -155,7 +154,7 @@ struct ComparisonArguments {
   /// Converts the network partition to a schedule with a fault-free period before and after it.
   private mutating func usePartition() throws(RunArguments.Problem) {
     guard load.nodes > 1 else {
-      throw .init(text: "one node alone can't be cut off: give --nodes 3")
+      throw .init(text: "a network partition needs more than one node: use --nodes 3")
     }
     var groups = partition ?? [[load.nodes]]
     if groups.count == 1 {
@@ -165,8 +164,8 @@ struct ComparisonArguments {
     let strange = groups.flatMap(\.self).first { !(1...load.nodes).contains($0) }
     guard strange == nil, groups.allSatisfy({ !$0.isEmpty }) else {
       throw .init(
-        text: strange.map { "--partition: there is no n\($0) among \(load.nodes) nodes" }
-          ?? "--partition names all nodes: some must be left to be cut off from")
+        text: strange.map { "--partition: no node n\($0) in a cluster of \(load.nodes) nodes" }
+          ?? "--partition lists all nodes: leave at least one for the other side")
     }
     partition = groups
     load.nemeses = [NemesisCatalog.schedule]

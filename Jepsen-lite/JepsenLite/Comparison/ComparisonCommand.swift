@@ -17,7 +17,7 @@ package enum ComparisonCommand {
         readFile: { Scratch.exists($0) ? Scratch.read($0) : nil })
     } catch {
       SimulationCommand.say(
-        RunCommand.wrapped(error.text) + "\njepsen-lite compare --help says what there is")
+        RunCommand.wrapped(error.text) + "\nsee jepsen-lite compare --help for usage")
       return .usage
     }
     let folder: RunFolder

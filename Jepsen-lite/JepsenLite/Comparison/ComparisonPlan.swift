@@ -68,7 +68,7 @@ struct ComparisonPlan {
     var keyspaces: [ComparedKeyspace] = []
     var askedOf: [[Verdict]] = []
     for (column, result) in zip(columns, converged) {
-      say("reading \(column.name) once more, and judging it")
+      say("running the final reads and checks for keyspace \(column.name)")
       let (keyspace, asked) = await conclude(column, result, healed, stage, run, stop)
       keyspaces.append(keyspace)
       askedOf.append(asked)
@@ -90,7 +90,7 @@ struct ComparisonPlan {
     var run = arguments.asRun(keyspace)
     run.out = folder.file(name)
     guard Scratch.makeDirectory(run.out) else {
-      throw StageFailure("the folder \(run.out) can't be made")
+      throw StageFailure("can't create directory \(run.out)")
     }
     let clients = try (0..<run.clients).map { number in
       // Place the clients at the nodes round-robin, starting with n1.
@@ -120,7 +120,7 @@ struct ComparisonPlan {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
         guard Interrupt.wasAsked, !stop.isSet else { continue }
-        say("told to end: healing, then judging what there is (once more ends at once)")
+        say("interrupted: healing, then checking the history so far (interrupt again to exit now)")
         stop.set()
         faults.cancel()
       }

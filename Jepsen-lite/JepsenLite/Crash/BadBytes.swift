@@ -57,7 +57,7 @@ struct BadBytes: Sendable {
     let types = Self.frames(answer)
     if types.contains(.goaway) || types.contains(.response) { tallies[at].told += 1 }
     if staysOpen, ending == .closed {
-      problems.append("\(kind.rawValue): the connection was closed for one bad request")
+      problems.append("\(kind.rawValue): the node closed the connection after one bad request")
     } else if !staysOpen, ending == .stillOpen {
       problems.append("\(kind.rawValue): the connection was still open after 3 s")
     }

@@ -70,23 +70,23 @@ enum BadInput {
     let caughtUp = (SystemClock.instant() - restartedAt).nanoseconds
     let flood = await held
     report.say(
-      "\(flood.opened) \(kind.rawValue) connections at a limit of \(fileLimit) files: the node "
+      "\(flood.opened) \(kind.rawValue) connections (open file limit \(fileLimit)): the node "
         + "closed \(flood.closed) of them, the first after \(flood.firstClosed) ms")
     report.fact("\(kind.rawValue)_opened", .integer(flood.opened))
     report.fact("\(kind.rawValue)_closed", .integer(flood.closed))
     if flood.opened < idleConnections {
       report.proves(nothing: "only \(flood.opened) \(kind.rawValue) connections could be opened")
     }
-    report.times("peer restarted meanwhile, ready", "\(kind.rawValue)_peer", [caughtUp])
+    report.times("peer restart to caught up", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
-      report.violated("a peer needed \(Spread.text(caughtUp)) ms to get in during the flood")
+      report.violated("a restarted peer took \(Spread.text(caughtUp)) ms to catch up in the flood")
     }
     let lap = await service.lap()
     report.add(lap, "\(kind.rawValue) flood", servesNew: kind == .silent)
     if kind == .greeting {
       let told = lap.failures.first { $0.contains("limit of open files") }
-      report.say("a client beyond the limit is told: \(told ?? "nothing")")
-      if told == nil { report.violated("nobody was told of the limit: \(lap.failures)") }
+      report.say("error for a client over the connection limit: \(told ?? "none")")
+      if told == nil { report.violated("no client error mentions the file limit: \(lap.failures)") }
       // The flood has ended, so the node must accept new clients again.
       try await Task.sleep(for: .seconds(2))
       report.add(await service.lap(), "after the flood", servesNew: true, fewest: 3)
@@ -99,21 +99,21 @@ enum BadInput {
     for (kind, tally) in zip(BadBytes.Kind.allCases, attack.tallies) {
       report.say(
         "\(kind.rawValue): \(tally.made) connections, \(tally.closed) closed, "
-          + "\(tally.told) told why"
+          + "\(tally.told) given a reason"
       )
       report.fact(kind.rawValue, .integer(tally.made))
     }
     for problem in attack.problems { report.violated(problem) }
     let made = attack.tallies.reduce(0) { $0 + $1.made }
     if made < badConnections * 9 / 10 {
-      report.proves(nothing: "only \(made) of \(badConnections) bad connections could be made")
+      report.proves(nothing: "only \(made) of \(badConnections) bad connections could be opened")
     }
   }
 
   private static func judge(_ half: HalfOpen, _ report: inout CrashReport) {
     report.times("half-open, until closed", "half_open_closed", half.closedAfter)
     if half.stillOpen > 0 {
-      report.violated("\(half.stillOpen) half-open connections were open after 13 s")
+      report.violated("\(half.stillOpen) half-open connections were still open after 13 s")
     }
     if let early = half.closedAfter.min(), early < 9_500_000_000 {
       report.violated("a half-open connection was closed after \(Spread.text(early)) ms: too early")
@@ -122,10 +122,10 @@ enum BadInput {
 
   private static func judgeLog(_ text: String, _ seconds: UInt64, _ report: inout CrashReport) {
     let lines = text.split(separator: "\n")
-    report.say("the node's log: \(lines.count) lines in \(seconds) s, among them:")
+    report.say("node log: \(lines.count) lines in \(seconds) s, including:")
     for expected in ["make no sense", "no HELLO", "connections"] {
       guard let line = lines.first(where: { $0.contains(expected) }) else {
-        report.violated("the node's log never says '\(expected)'")
+        report.violated("the node's log does not contain '\(expected)'")
         continue
       }
       report.say("  \(line)")

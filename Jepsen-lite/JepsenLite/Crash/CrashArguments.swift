@@ -40,25 +40,26 @@ package struct CrashArguments: Sendable {
 
   package static let usage = """
     usage: jepsen-lite crash [options]
-    Starts three nodes as processes of this machine, loads them through the client
-    library, does them harm, and judges what clients saw.
+    Starts three local nodes, applies load through the client library, injects
+    failures, and checks the results that the clients observed.
       --scenario S    \(CrashScenario.allCases.map(\.rawValue).joined(separator: ", ")),
-                      or all (all); several with commas
-      --rounds N      kills of leader-kill (50); term, kill-all: a fifth of it, but
-                      N where one of them is asked for alone
-      --bin DIR       where kvnode is (beside jepsen-lite)
-      --dir DIR       data and logs of the nodes (a temporary folder)
-      --clients N     writers in the background (8)
-      --rate N        operations a second of each of them (100)
-      --value-bytes N size of what they write (128)
-      --base-port N   the first of three ports (17401)
+                      or all (all); separate several with commas
+      --rounds N      number of kills in leader-kill (50); term and kill-all run
+                      N/5 rounds, or N if they are the only scenario
+      --bin DIR       directory that contains kvnode (that of jepsen-lite)
+      --dir DIR       directory for the nodes' data and logs (a temporary one)
+      --clients N     number of background writers (8)
+      --rate N        operations per second for each writer (100)
+      --value-bytes N size of the written values (128)
+      --base-port N   first of three consecutive ports (17401)
       --down MS       how long a killed node stays down (2000)
-      --limit MS      the longest time without service that passes (1000)
-      --seed N        of keys, values and bad bytes (1)
-      --log-keep B    given to the nodes, such as 1MiB
-      --linearizable-reads K  given to the nodes: read-index or lease
-      --plant rollback  in kill-all, sets all disks back by a round: must be found
-      -o simple|json  a summary to read, or one JSON object (simple)
+      --limit MS      longest acceptable outage (1000)
+      --seed N        random seed for keys, values and malformed input (1)
+      --log-keep B    passed to the nodes, for example 1MiB
+      --linearizable-reads K  passed to the nodes: read-index or lease
+      --plant rollback  in kill-all, roll all data directories back by one round;
+                      the run must then report a violation
+      -o simple|json  output format: a text summary or one JSON object (simple)
     exit codes: 0 passed, 1 violated, 2 usage, 4 invalid run
     """
 
@@ -70,8 +71,8 @@ package struct CrashArguments: Sendable {
   package init(_ arguments: [String]) throws(Problem) {
     var remaining = arguments[...]
     while let flag = remaining.popFirst() {
-      guard flag.hasPrefix("-") else { throw Problem(text: "there is no argument '\(flag)'") }
-      guard Self.flags.contains(flag) else { throw Problem(text: "there is no option \(flag)") }
+      guard flag.hasPrefix("-") else { throw Problem(text: "unexpected argument '\(flag)'") }
+      guard Self.flags.contains(flag) else { throw Problem(text: "unknown option \(flag)") }
       guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
       try apply(flag, value)
     }
@@ -102,15 +103,17 @@ package struct CrashArguments: Sendable {
     case "--log-keep": logKeep = value
     case "--linearizable-reads":
       guard value == "read-index" || value == "lease" else {
-        throw Problem(text: "\(flag) is read-index or lease, not \(value)")
+        throw Problem(text: "\(flag) must be read-index or lease, not \(value)")
       }
       reads = value
     case "--plant":
-      guard value == "rollback" else { throw Problem(text: "\(flag) is rollback, not \(value)") }
+      guard value == "rollback" else {
+        throw Problem(text: "\(flag) must be rollback, not \(value)")
+      }
       plantsRollback = true
     default:
       guard value == "json" || value == "simple" else {
-        throw Problem(text: "-o is simple or json, not \(value)")
+        throw Problem(text: "-o must be simple or json, not \(value)")
       }
       isJSON = value == "json"
     }
@@ -122,12 +125,12 @@ package struct CrashArguments: Sendable {
     for name in text.split(separator: ",") {
       guard let scenario = CrashScenario(rawValue: String(name)) else {
         throw Problem(
-          text: "there is no scenario \(name): "
+          text: "unknown scenario \(name): choose from "
             + CrashScenario.allCases.map(\.rawValue).joined(separator: ", ") + ", all")
       }
       found.append(scenario)
     }
-    guard !found.isEmpty else { throw Problem(text: "--scenario names none") }
+    guard !found.isEmpty else { throw Problem(text: "--scenario needs at least one scenario") }
     return found
   }
 

@@ -38,15 +38,15 @@ final class CrashCluster {
     self.spawner = spawner
     program = (arguments.bin ?? Scratch.ownFolder) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
-      throw CrashFailure("there is no program \(program): give its folder with --bin")
+      throw CrashFailure("executable \(program) not found: specify its directory with --bin")
     }
     guard Scratch.makeDirectory(directory) else {
-      throw CrashFailure("the folder \(directory) can't be made")
+      throw CrashFailure("can't create directory \(directory)")
     }
     let ports = Self.nodes.map { "127.0.0.1:\(Self.port(arguments, $0))" }
     admin = try Client(endpoints: ports)
     for node in Self.nodes where RawSocket.connects(to: port(of: node)) {
-      throw CrashFailure("port \(port(of: node)) is taken: choose others with --base-port")
+      throw CrashFailure("port \(port(of: node)) is in use: choose other ports with --base-port")
     }
   }
 
@@ -99,7 +99,7 @@ final class CrashCluster {
     Self.nodes.compactMap { node in
       guard let process = processes[node], let status = process.poll() else { return nil }
       let last = Scratch.read(log(of: node)).split(separator: "\n").last ?? "nothing"
-      return "node \(node) ended by itself (\(status)); it said last: \(last)"
+      return "node \(node) exited unexpectedly (\(status)); last log line: \(last)"
     }
   }
 
@@ -111,12 +111,12 @@ final class CrashCluster {
       if Scratch.exists(before) {
         Scratch.remove(now)
         guard unsafe rename(before, now) == 0 else {
-          throw CrashFailure("\(before) can't be renamed")
+          throw CrashFailure("can't rename \(before)")
         }
       }
       let copy = try await spawner.start(["/bin/cp", "-a", now, before], output: log(of: node))
       guard await copy.waitForEnd(within: .seconds(30)) == .code(0) else {
-        throw CrashFailure("\(now) can't be copied")
+        throw CrashFailure("can't copy \(now)")
       }
     }
   }
@@ -172,7 +172,7 @@ final class CrashCluster {
       try checkRunning()
       guard ContinuousClock.now < deadline else {
         throw CrashFailure(
-          violation: "leaders were not in their places within \(timeout): see \(directory)")
+          violation: "preferred leaders were not restored within \(timeout): see \(directory)")
       }
       try? await Task.sleep(for: HarnessLimits.poll)
     }
@@ -199,7 +199,7 @@ final class CrashCluster {
     while await leaders(by: client).contains(0) {
       try checkRunning()
       guard ContinuousClock.now < deadline else {
-        throw CrashFailure(violation: "groups were without leaders \(timeout) after the restart")
+        throw CrashFailure(violation: "some groups had no leader \(timeout) after the restart")
       }
       try? await Task.sleep(for: .milliseconds(5))
     }

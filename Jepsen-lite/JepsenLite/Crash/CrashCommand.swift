@@ -20,7 +20,7 @@ package enum CrashCommand {
     let isTemporary = arguments.directory == nil
     guard let directory = arguments.directory ?? Scratch.make(), Scratch.makeDirectory(directory)
     else {
-      SimulationCommand.say("the folder for data and logs can't be made: give one with --dir")
+      SimulationCommand.say("can't create the directory for data and logs: specify one with --dir")
       return .usage
     }
     ChildTable.install()
@@ -48,7 +48,7 @@ package enum CrashCommand {
     if isTemporary, verdict == .passed {
       Scratch.remove(directory)
     } else {
-      SimulationCommand.say("data and logs of the nodes: \(directory)")
+      SimulationCommand.say("node data and logs are in \(directory)")
     }
     return verdict.exitCode
   }
@@ -61,7 +61,7 @@ package enum CrashCommand {
       if Scratch.exists(directory) {
         guard Scratch.exists("\(directory)/node-1.log") else {
           throw CrashFailure(
-            "\(directory) is there and not of an earlier run: choose another --dir")
+            "\(directory) exists and is not from an earlier run: choose another --dir")
         }
         Scratch.remove(directory)
       }

@@ -117,7 +117,7 @@ package struct Spread: Hashable, Sendable, CustomStringConvertible {
 
   /// - Parameter times: At least one duration, in nanoseconds.
   package init(_ times: [UInt64]) {
-    precondition(!times.isEmpty, "a spread of \(times.count) times")
+    precondition(!times.isEmpty, "need at least one duration, got \(times.count)")
     let sorted = times.sorted()
     func rank(_ share: Double) -> UInt64 {
       sorted[max(0, Int((Double(sorted.count) * share).rounded(.up)) - 1)]

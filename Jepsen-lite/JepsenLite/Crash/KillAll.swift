@@ -21,7 +21,7 @@ enum KillAll {
       for process in processes { process.send(SIGKILL) }
       for process in processes
       where await process.waitForEnd(within: HarnessLimits.processEnd) == nil {
-        throw CrashFailure("a node did not end when it was killed")
+        throw CrashFailure("a node did not exit after SIGKILL")
       }
       if arguments.plantsRollback { try await cluster.setDisksBack() }
       let restartedAt = SystemClock.instant()
@@ -38,12 +38,12 @@ enum KillAll {
         report.proves(nothing: "round \(round): only \(written) writes were acknowledged")
       }
       SimulationCommand.say(
-        "kill-all \(round)/\(rounds): served again \(Spread.text(toServe.last ?? 0)) ms after the "
+        "kill-all \(round)/\(rounds): recovered \(Spread.text(toServe.last ?? 0)) ms after the "
           + "restart; \(written) writes acknowledged, \(crew.unknown) unknown so far")
     }
     await crew.close()
     report.say("\(rounds) x kill -9 of all three nodes at once, under load; every key read back")
-    report.times("restart to all leaders known", "to_serve", toServe)
+    report.times("restart to all leaders elected", "to_serve", toServe)
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }
   }

@@ -60,7 +60,7 @@ enum LeaderFault {
     let victim = CrashCluster.nodes[round % CrashCluster.nodes.count]
     let led = await cluster.leaders().dropFirst().enumerated().filter { $0.element == victim }
       .map(\.offset)
-    guard !led.isEmpty else { throw CrashFailure("node \(victim) leads nothing to be probed") }
+    guard !led.isEmpty else { throw CrashFailure("node \(victim) leads no partition to probe") }
     let plan = Probe.Plan(round: round, partitions: led, of: cluster.placement.count)
     let process = try cluster.process(victim)
     let eventsAt = Scratch.size(cluster.events(of: victim))
@@ -95,7 +95,7 @@ enum LeaderFault {
     for problem in undecided { report.proves(nothing: "round \(round): \(problem)") }
     SimulationCommand.say(
       "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim), \(led.count) partitions, "
-        + "without service \(Spread.text(outage.overall)) ms (slowest partition "
+        + "unavailable for \(Spread.text(outage.overall)) ms (slowest partition "
         + "\(Spread.text(outage.worstPartition)) ms; before the fault "
         + "\(Spread.text(outage.before)) ms), caught up by "
         + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in \(Spread.text(caughtUp)) ms")
@@ -129,13 +129,13 @@ enum LeaderFault {
     switch kind {
     case .kill:
       if status != .signal(SIGKILL) {
-        report.proves(nothing: "node \(victim) was killed and ended otherwise")
+        report.proves(nothing: "node \(victim) was sent SIGKILL but did not exit from that signal")
       }
     case .term:
       if status != .code(0) {
         report.violated(
           "node \(victim) was sent SIGTERM and "
-            + (status.map { "ended with \($0), not 0" } ?? "had not ended after 20 s"))
+            + (status.map { "exited with \($0), expected 0" } ?? "was still running after 20 s"))
       }
     }
   }
@@ -143,16 +143,16 @@ enum LeaderFault {
   private static func judge(_ outage: Outage, _ round: Int, _ report: inout CrashReport) {
     if outage.successesBefore < fewestSuccesses {
       report.proves(
-        nothing: "round \(round): the probe had \(outage.successesBefore) successes before the "
-          + "fault, \(fewestSuccesses) are the least")
+        nothing: "round \(round): only \(outage.successesBefore) probes succeeded before the "
+          + "fault; at least \(fewestSuccesses) are required")
     }
     if outage.servedByVictim * 10 < outage.successesBefore * 9 {
       report.proves(
-        nothing: "round \(round): the fault did not bite: the node had answered "
+        nothing: "round \(round): the fault had no effect: the target node had served only "
           + "\(outage.servedByVictim) of \(outage.successesBefore) probes")
     }
     if outage.servedByOthers == 0 {
-      report.violated("round \(round): no other node ever took over")
+      report.violated("round \(round): no other node served a probe after the fault")
     }
   }
 
@@ -162,10 +162,10 @@ enum LeaderFault {
   ) {
     let what = kind == .kill ? "kill -9" : "SIGTERM"
     report.say(
-      "\(rounds) x \(what) of a node that leads; then \(arguments.downMilliseconds) ms down")
-    report.times("without service, any partition", "without_service", times.overall)
-    report.times("the slowest partition", "slowest_partition", times.worst)
-    report.times("the same without a fault", "without_fault", times.before)
+      "\(rounds) x \(what) of a leader node, each with \(arguments.downMilliseconds) ms downtime")
+    report.times("outage, all probed partitions", "without_service", times.overall)
+    report.times("outage, slowest partition", "slowest_partition", times.worst)
+    report.times("longest gap before the fault", "without_fault", times.before)
     if kind == .term { report.times("from signal to exit", "exit", times.toExit) }
     report.times("from restart to caught up", "caught_up", times.caughtUp)
     report.say(
@@ -180,17 +180,17 @@ enum LeaderFault {
     for violation in crew.violations { report.violated(violation) }
     let failures = times.failed + crew.refused + crew.unknown
     if kind == .term, failures > 0 {
-      report.violated("\(failures) calls failed: a node that is stopped must not be noticed")
+      report.violated("\(failures) calls failed: a graceful shutdown must not affect clients")
     }
     let limit = UInt64(arguments.limitMilliseconds) * 1_000_000
     let late = times.worst.count { $0 > limit }
     if late > 0 {
       report.violated(
-        "\(late) of \(rounds) times a partition was without service for more than "
+        "in \(late) of \(rounds) rounds a partition was unavailable for more than "
           + "\(arguments.limitMilliseconds) ms")
     }
     if crew.operations < rounds * 100 {
-      report.proves(nothing: "the writers did \(crew.operations) operations: too few to judge")
+      report.proves(nothing: "too few operations to check: the writers ran \(crew.operations)")
     }
   }
 }

@@ -100,7 +100,7 @@ final class Probe: @unchecked Sendable {
   // MARK: Event loop thread
 
   private func begin(_ plan: Plan) {
-    precondition(pending == 0, "\(pending) operations of the last run are pending")
+    precondition(pending == 0, "\(pending) operations of the previous run are still pending")
     self.plan = plan
     keys = plan.partitions.indices.map { target in
       (0..<Plan.keysPerPartition).map { Bytes(Array(plan.name(target, $0).utf8)) }
@@ -161,7 +161,7 @@ final class Probe: @unchecked Sendable {
           node: receipt.node.rawValue)
       case .rejected(let failure): .refused(failure.message)
       case .unknown(let failure): .unknown(failure.message)
-      default: .unknown("the answer does not fit the request")
+      default: .unknown("the response does not match the request")
       }
     pending -= 1
     handOver()

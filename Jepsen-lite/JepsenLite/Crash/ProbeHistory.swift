@@ -27,13 +27,13 @@ enum ProbeHistory {
             startNanoseconds: end + 1,
             endNanoseconds: end + 2, outcome: .ok))
       } catch {
-        violations.append("\(name) can't be read: \(error.message)")
+        violations.append("final read of \(name) failed: \(error.message)")
         continue
       }
       switch LinearizabilityChecker(maximumSteps: 1_000_000).checkKey(history, model: .register) {
       case .linearizable: break
       case .violated(let why): violations.append("\(name) is not linearizable: \(why)")
-      case .unknown(let steps): undecided.append("\(name): undecided after \(steps) steps")
+      case .unknown(let steps): undecided.append("\(name): check undecided after \(steps) steps")
       }
     }
     return (violations, undecided)

@@ -113,8 +113,8 @@ extension CrashReport {
     times("put and get, new client", "\(phase)_new_client", lap.fresh)
     if lap.established.count < fewest * 10 || (servesNew && lap.fresh.count < fewest) {
       violated(
-        "\(phase): \(lap.established.count) operations on an established connection and "
-          + "\(lap.fresh.count) new clients were served: too few")
+        "\(phase): too few requests served: \(lap.established.count) on an established "
+          + "connection, \(lap.fresh.count) from new clients")
     }
     let failures = lap.failures.filter { servesNew || $0.contains("the established") }
     if !failures.isEmpty {

@@ -28,11 +28,13 @@ enum SessionAttack {
         return raw.addEach(stamps)
       }
       report.say(
-        "\(sessions) sessions created \(ahead) ms ahead: \(answers.written) written, "
-          + "\(answers.refusedUnstarted) refused before they were proposed, "
-          + "\(answers.refusedApplied) refused by an entry")
+        "\(sessions) sessions created \(ahead) ms in the future: \(answers.written) written, "
+          + "\(answers.refusedUnstarted) rejected before being proposed, "
+          + "\(answers.refusedApplied) rejected when applied")
       report.fact("ahead_\(ahead)_written", .integer(answers.written))
-      if answers.other > 0 { report.proves(nothing: "\(answers.other) had another answer") }
+      if answers.other > 0 {
+        report.proves(nothing: "\(answers.other) commands got an unexpected reply or none")
+      }
       await serve(cluster, key, "\(ahead) ms ahead", &report)
     }
     try await restart(cluster)
@@ -77,11 +79,11 @@ enum SessionAttack {
         let found = try await client.get(key)
         await client.close()
         if found?.text != value {
-          report.violated("\(when): a client read what it had not written")
+          report.violated("\(when): a client did not read back the value that it had written")
         }
         times.append((SystemClock.instant() - began).nanoseconds)
       } catch {
-        report.violated("\(when): a correct client was not served: \(error)")
+        report.violated("\(when): a well-behaved client was not served: \(error)")
       }
     }
     report.times("new client, \(when)", "served", times)
@@ -140,10 +142,12 @@ enum SessionAttack {
     }
     let (served, failures) = progress.withLock { ($0.served, $0.failures) }
     let seconds = (SystemClock.instant() - began).milliseconds / 1000
-    report.say("\(served) short clients in \(seconds) s, beside \(active.sequence) commands of one")
+    report.say(
+      "\(served) short-lived clients in \(seconds) s; "
+        + "the active client ran \(active.sequence) commands")
     report.fact("short_clients", .integer(served))
     if !failures.isEmpty {
-      report.violated("\(failures.count) short clients were not served: \(failures[0])")
+      report.violated("\(failures.count) short-lived clients were not served: \(failures[0])")
     }
     let silent = active.raw
     for _ in 0..<(sessions + 99) / 100 {
@@ -156,7 +160,7 @@ enum SessionAttack {
       await active.add()
     }
     report.say(
-      "\(sessions) more that leave without a word, beside \(active.sequence) commands of one")
+      "\(sessions) abandoned sessions; the active client ran \(active.sequence) commands in total")
     report.fact("commands_of_the_active", .integer(Int(active.sequence)))
     for problem in active.problems { report.violated(problem) }
   }
@@ -188,7 +192,7 @@ private struct ActiveClient {
     raw = after
     guard case .applied(.added(let sum, _), _)? = answers.replies[0], sum == sequence else {
       problems.append(
-        "command \(sequence) of the client at work: \(String(describing: answers.replies[0]))")
+        "active client's command \(sequence) failed: \(String(describing: answers.replies[0]))")
       return
     }
   }

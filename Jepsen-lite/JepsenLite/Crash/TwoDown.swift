@@ -58,8 +58,8 @@ enum TwoDown {
     await crew.close()
     report.times("kill to UNAVAILABLE, put", "put_unavailable", puts)
     report.times("kill to UNAVAILABLE, get", "get_unavailable", gets)
-    report.times("restart to all leaders known", "recovered", recovered)
-    report.say("stale reads answered by the last node: \(stale)")
+    report.times("restart to all leaders elected", "recovered", recovered)
+    report.say("stale reads served by the surviving node: \(stale)")
     report.fact("stale_reads", .integer(stale))
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }
@@ -114,33 +114,33 @@ enum TwoDown {
       }
       let refused = mine.filter { $0.error?.kind == .unavailable && $0.error?.isNoQuorum == true }
       guard let first = refused.first, let error = first.error else {
-        let said = mine.first { $0.error != nil }?.error?.message ?? "nothing"
-        report.violated("round \(round): no \(name) was answered with UNAVAILABLE; said: \(said)")
+        let said = mine.first { $0.error != nil }?.error?.message ?? "none"
+        report.violated("round \(round): no \(name) failed with UNAVAILABLE; first error: \(said)")
         continue
       }
       if isPut { puts.append(first.ended) } else { gets.append(first.ended) }
       if first.ended > bound {
         report.violated(
-          "round \(round): the first UNAVAILABLE to a \(name) came \(Spread.text(first.ended)) ms "
-            + "after the kill, and two election time-outs are 1200 ms")
+          "round \(round): the first \(name) failed with UNAVAILABLE \(Spread.text(first.ended)) "
+            + "ms after the kill; the limit is 1200 ms (two election timeouts)")
       }
       let late = refused.filter { $0.ended - $0.began > bound }
       if !late.isEmpty {
-        report.violated("round \(round): \(late.count) \(name)s took longer than 1200 ms to refuse")
+        report.violated("round \(round): \(late.count) \(name)s took longer than 1200 ms to fail")
       }
       if let unsure = refused.first(where: {
         $0.error?.outcome == .unknown && (!isPut || $0.began > bound)
       }) {
         report.violated(
-          "round \(round): a \(name) begun \(Spread.text(unsure.began)) ms after the kill is of "
-            + "unknown outcome")
+          "round \(round): a \(name) started \(Spread.text(unsure.began)) ms after the kill has "
+            + "an unknown outcome instead of a definite failure")
       }
       if round == 1, let last = refused.last?.error {
-        report.say("\(name) is told: \(last.message)")
+        report.say("error message for \(name): \(last.message)")
         report.fact("\(name)_sentence", .text(last.message))
       }
       if !error.message.contains("quorum") || !error.message.contains("retry") {
-        report.violated("round \(round): the sentence does not help: \(error.message)")
+        report.violated("round \(round): error message lacks 'quorum' or 'retry': \(error.message)")
       }
     }
   }

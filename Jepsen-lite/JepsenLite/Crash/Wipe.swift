@@ -21,7 +21,7 @@ enum Wipe {
     }
     Scratch.remove(cluster.dataDirectory(of: victim))
     guard !Scratch.exists(cluster.dataDirectory(of: victim)) else {
-      throw CrashFailure("the data directory of node \(victim) can't be removed")
+      throw CrashFailure("can't remove the data directory of node \(victim)")
     }
     let logAt = Scratch.size(cluster.log(of: victim))
     let restartedAt = SystemClock.instant()
@@ -34,14 +34,14 @@ enum Wipe {
     switch status {
     case nil: report.violated("the wiped node was still running after 10 s")
     case .code(0): report.violated("the wiped node exited with 0")
-    case .some(let status): report.say("the wiped node ended with \(status)")
+    case .some(let status): report.say("the wiped node exited with \(status)")
     }
-    report.times("start to refusal", "refused_after", [elapsed])
+    report.times("wiped node, start to exit", "refused_after", [elapsed])
     if let advice {
-      report.say("it said: \(advice)")
+      report.say("advice in its log: \(advice)")
       report.fact("advice", .text(String(advice)))
     } else {
-      report.violated("the wiped node gave no advice; it said: \(said.last ?? "nothing")")
+      report.violated("the wiped node logged no advice; last log line: \(said.last ?? "none")")
     }
     if status != nil { cluster.forget(victim) }
     await crew.stop()
@@ -50,14 +50,16 @@ enum Wipe {
     try await Task.sleep(for: .seconds(2))
     await crew.stop()
     if crew.acknowledged - before < 100 {
-      report.violated("the cluster did not go on: \(crew.acknowledged - before) writes in 2 s")
+      report.violated("cluster stalled: only \(crew.acknowledged - before) writes in 2 s")
     }
     for problem in try await crew.readBack(endpoints: cluster.endpoints) {
       report.violated(problem)
     }
     await crew.close()
     report.add(crew)
-    if crew.refused + crew.unknown > 0 { report.violated("calls failed meanwhile: see above") }
+    if crew.refused + crew.unknown > 0 {
+      report.violated("client calls failed while the wiped node was down: see the failures above")
+    }
     for violation in crew.violations { report.violated(violation) }
   }
 }

@@ -38,7 +38,7 @@ final class WriterCrew {
   }
 
   func start() {
-    precondition(tasks.isEmpty, "\(tasks.count) writers run already")
+    precondition(tasks.isEmpty, "\(tasks.count) writers are already running")
     stopping = Flag()
     starts += 1
     for (client, ledger) in zip(clients, ledgers) {
@@ -143,7 +143,7 @@ final class WriterCrew {
   /// Reads every key and counter with a new client and checks them against the acknowledged writes.
   /// The writers must be stopped.
   func readBack(endpoints: [String]) async throws -> [String] {
-    precondition(tasks.isEmpty, "\(tasks.count) writers run while their keys are read back")
+    precondition(tasks.isEmpty, "can't verify keys while \(tasks.count) writers are running")
     let reader = try Client(endpoints: endpoints)
     let options = Options(timeout: .seconds(20))
     var problems: [String] = []
@@ -154,7 +154,7 @@ final class WriterCrew {
           let value = try await reader.get(ledgers[client].name(ofKey: key), options: options)
           ledgers[client].found(key, value)
         } catch {
-          problems.append("\(ledgers[client].name(ofKey: key)) can't be read: \(error.message)")
+          problems.append("can't read \(ledgers[client].name(ofKey: key)): \(error.message)")
         }
       }
       problems += ledgers[client].violations[before...]
@@ -165,7 +165,7 @@ final class WriterCrew {
         let final = value.map { Int64($0.text ?? "") ?? -1 } ?? 0
         problems += WriterLedger.problems(withCounter: counter, final: final, ledgers)
       } catch {
-        problems.append("\(WriterLedger.name(ofCounter: counter)) can't be read: \(error.message)")
+        problems.append("can't read \(WriterLedger.name(ofCounter: counter)): \(error.message)")
       }
     }
     await reader.close()

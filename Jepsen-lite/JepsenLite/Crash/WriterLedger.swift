@@ -68,8 +68,8 @@ struct WriterLedger: Sendable {
     acknowledged += 1
     if version <= keys[key].version {
       violations.append(
-        "\(name(ofKey: key)): write \(sequence) was acknowledged with version \(version), and "
-          + "version \(keys[key].version) had been acknowledged before")
+        "\(name(ofKey: key)): write \(sequence) was acknowledged with version \(version), but "
+          + "version \(keys[key].version) had already been acknowledged")
     }
     keys[key] = Key(acknowledged: sequence, version: version)
   }
@@ -83,9 +83,9 @@ struct WriterLedger: Sendable {
   /// key.
   mutating func conditionFailed(_ key: Int, _ sequence: UInt64, found: UInt64?) {
     violations.append(
-      "\(name(ofKey: key)): write \(sequence) on version \(keys[key].version) was answered with "
-        + "a failed condition (version \(found ?? 0) was there), and nobody else writes this key: "
-        + "an acknowledged write is gone, or this one took effect twice")
+      "\(name(ofKey: key)): conditional write \(sequence) expected version \(keys[key].version) "
+        + "but found version \(found ?? 0), although no other client writes this key: "
+        + "an acknowledged write was lost, or this write took effect twice")
   }
 
   mutating func failed(_ what: String, _ error: KVError, key: Int? = nil, counter: Int? = nil) {
@@ -114,7 +114,7 @@ struct WriterLedger: Sendable {
     guard let value else {
       if known.acknowledged > 0 {
         violations.append(
-          "\(name(ofKey: key)) is absent, and write \(known.acknowledged) was acknowledged")
+          "\(name(ofKey: key)) is missing, although write \(known.acknowledged) was acknowledged")
       }
       return
     }
@@ -126,7 +126,7 @@ struct WriterLedger: Sendable {
       if value.version != known.version, known.version > 0 {
         violations.append(
           "\(name(ofKey: key)): write \(sequence) was acknowledged with version \(known.version)"
-            + " and is found with version \(value.version): it was applied twice")
+            + " but was read with version \(value.version): it was applied twice")
       }
     } else if known.unknown.contains(sequence) {
       keys[key] = Key(
@@ -135,8 +135,9 @@ struct WriterLedger: Sendable {
     } else {
       let later = known.unknown.map { "\($0)" }.joined(separator: ", ")
       violations.append(
-        "\(name(ofKey: key)) holds write \(sequence), and write \(known.acknowledged) was "
-          + "acknowledged last" + (later.isEmpty ? "" : " (unknown since: \(later))"))
+        "\(name(ofKey: key)) holds write \(sequence), but the last acknowledged write is "
+          + "\(known.acknowledged)"
+          + (later.isEmpty ? "" : " (later writes with unknown outcome: \(later))"))
     }
   }
 
@@ -155,19 +156,19 @@ struct WriterLedger: Sendable {
     var problems: [String] = []
     if final < known {
       problems.append(
-        "\(name) is \(final), and \(known) increments were acknowledged: some are gone")
+        "\(name) is \(final), but \(known) increments were acknowledged: some were lost")
     }
     if final > known + unknown {
       problems.append(
-        "\(name) is \(final), and only \(known) increments were acknowledged and \(unknown) are "
-          + "unknown: some were applied twice")
+        "\(name) is \(final), but only \(known) increments were acknowledged and \(unknown) have "
+          + "an unknown outcome: some were applied twice")
     }
     sums.sort()
     if let twice = zip(sums, sums.dropFirst()).first(where: { $0 == $1 }) {
-      problems.append("\(name): two increments were both answered with the sum \(twice.0)")
+      problems.append("\(name): two increments returned the same value \(twice.0)")
     }
     if let last = sums.last, last > final {
-      problems.append("\(name) is \(final), and an increment was answered with the sum \(last)")
+      problems.append("\(name) is \(final), but an increment returned the higher value \(last)")
     }
     return problems
   }

@@ -5,16 +5,20 @@ internal import KVSimulator
 package enum GossipCommand {
   private static let usage = """
     usage: jepsen-lite gossip [options]
-    The failure detector of many nodes on a simulated network: how long it takes until
-    all know all after a start, until all know of one that was restarted at another
-    address, and until one that died is suspected, taken for down, and known to be down
-    by all; what that costs; and how many nodes were taken for down that were not.
-      --nodes N,…      from 3 to 1000 (10,100,1000)
-      --loss PERCENT   datagrams that get lost (10)
-      --slow N         so many nodes get little processor time for a minute; only the
-                       messages and who was wrongly taken for down are shown then (0)
-      --plain          without Lifeguard
-      --seed N         of the run (1)
+    Measures the gossip failure detector on a simulated network. Defaults are in
+    parentheses. For each cluster size it reports:
+      - the time until all nodes see each other as up after a start
+      - the time until all nodes learn the new address of a restarted node
+      - the time until a dead node is suspected, declared down, and known to all as down
+      - messages and bytes per node and second
+      - the number of live nodes wrongly declared down
+
+      --nodes N,…      cluster sizes, from 3 to 1000 (10,100,1000)
+      --loss PERCENT   datagram loss rate (10)
+      --slow N         starve N nodes of CPU time for a minute, and report only the
+                       traffic and the nodes wrongly declared down (0)
+      --plain          disable the Lifeguard extensions to SWIM
+      --seed N         random seed (1)
     exit codes: 0 measured, 2 usage
     """
 
@@ -32,7 +36,7 @@ package enum GossipCommand {
           continue
         }
         guard ["--nodes", "--loss", "--slow", "--seed"].contains(flag) else {
-          throw Problem(text: "there is no option \(flag)")
+          throw Problem(text: "unknown option \(flag)")
         }
         guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
         try apply(flag, value)

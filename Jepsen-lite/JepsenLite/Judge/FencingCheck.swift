@@ -20,7 +20,7 @@ enum FencingCheck {
     for operation in guarded where operation.outcome == .ok {
       guard let version = operation.index, let text = operation.value?.text else { continue }
       guard let token = Int64(text.prefix { $0 != ":" }) else {
-        return violated(operation.key, [operation], "what is guarded holds something without token")
+        return violated(operation.key, [operation], "a guarded record holds a value with no token")
       }
       seen[operation.key, default: []].append(
         Sight(version: version, token: token, operation: operation))
@@ -30,15 +30,15 @@ enum FencingCheck {
       for (older, newer) in zip(order, order.dropFirst()) where newer.token < older.token {
         return violated(
           key, [older.operation, newer.operation],
-          "what \(key) guards accepted a write with the token \(newer.token) after one with "
-            + "\(older.token): its writer had lost the lock")
+          "the record guarded by \(key) accepted a write with token \(newer.token) after a write "
+            + "with token \(older.token), although the writer had lost the lock")
       }
     }
     var verdict = checker.check(guarded, model: .register)
     verdict.name = name
     if verdict.status == .passed {
       let writes = guarded.count { $0.kind == .write && $0.outcome == .ok }
-      verdict.text = "\(writes) guarded writes, none with a token below that of an earlier one."
+      verdict.text = "\(writes) guarded writes, none with a lower token than an earlier write."
     }
     return verdict
   }

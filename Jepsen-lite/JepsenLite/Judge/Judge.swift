@@ -78,11 +78,11 @@ struct Judge {
       return Verdict(
         name, found.unread > 0 ? .unknown : .invalid, method: "counting",
         text: found.unread > 0
-          ? "\(found.unread) sets were not read in the end" : "nothing was added")
+          ? "\(found.unread) sets have no final read" : "no addition was acknowledged")
     }
     var verdict = Verdict(
       name, .passed, method: "counting",
-      text: "\(found.lost.count) of \(found.acknowledged) acknowledged additions are gone.")
+      text: "\(found.lost.count) of \(found.acknowledged) acknowledged additions were lost.")
     if found.emptied > 0 {
       verdict.status = .violated
       verdict.text +=
@@ -90,9 +90,9 @@ struct Judge {
     }
     guard let first = found.lost.first else { return verdict }
     let operations = [first.write] + (first.survivor.map { [$0] } ?? [])
-    var explanation = ["\(first.write.words) was acknowledged, and is not there in the end."]
+    var explanation = ["\(first.write.words) was acknowledged but is missing from the final read."]
     if let survivor = first.survivor {
-      explanation.append("It raced with \(survivor.words), which is there.")
+      explanation.append("It raced with \(survivor.words), which survived.")
     }
     verdict.witness = Witness(
       key: first.write.key,
@@ -106,20 +106,20 @@ struct Judge {
   private func staleness(_ found: Promises.Staleness, of what: String) -> Verdict {
     let name = "staleness is measured"
     guard let oldest = found.times.last, let furthest = found.versions.last else {
-      return Verdict(name, .invalid, method: "counting", text: "nothing was read")
+      return Verdict(name, .invalid, method: "counting", text: "there were no reads to examine")
     }
     let stale = found.versions.count { $0 > 0 }
     func milliseconds(_ percent: Double) -> UInt64 {
       (Promises.Staleness.percentile(found.times, percent) ?? 0) / 1_000_000
     }
     let text =
-      "\(stale) of \(found.versions.count) reads of \(what) were stale, by "
-      + "\(milliseconds(50)) ms (p50), "
-      + "\(milliseconds(99)) ms (p99), \(oldest / 1_000_000) ms and \(furthest) writes at most"
+      "\(stale) of \(found.versions.count) reads of \(what) were stale; staleness: "
+      + "p50 \(milliseconds(50)) ms, "
+      + "p99 \(milliseconds(99)) ms, max \(oldest / 1_000_000) ms and \(furthest) writes behind"
     guard found.unwritten == 0 else {
       return Verdict(
         name, .violated, method: "counting",
-        text: "\(found.unwritten) reads found what nobody had begun to write; " + text + ".")
+        text: "\(found.unwritten) reads returned a value that had not been written; " + text + ".")
     }
     return Verdict(name, .passed, method: "counting", text: text + ".")
   }

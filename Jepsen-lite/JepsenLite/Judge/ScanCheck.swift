@@ -25,17 +25,17 @@ enum ScanCheck {
       case .scan where operation.outcome == .ok:
         scans += 1
         guard case .list(let elements) = operation.value else {
-          return violated(operation, "a scan was answered with something else than keys")
+          return violated(operation, "a scan did not return a list of keys")
         }
         let found = elements.compactMap(\.text)
         if zip(found, found.dropFirst()).contains(where: {
           $0.utf8.lexicographicallyPrecedes($1.utf8) == false
         }) {
-          return violated(operation, "a scan gave keys out of order, or twice")
+          return violated(operation, "a scan returned duplicate or unsorted keys")
         }
         let known = keys[operation.key] ?? []
         if let stranger = found.first(where: { !known.contains($0) }) {
-          return violated(operation, "a scan found \(stranger), which nobody put")
+          return violated(operation, "a scan returned \(stranger), which was never written")
         }
         expanded += reads(of: operation, Set(found), known)
       default: break
@@ -44,7 +44,7 @@ enum ScanCheck {
     var verdict = checker.check(expanded, model: .register)
     verdict.name = name
     if verdict.status == .passed {
-      verdict.text = "\(scans) scans, taken as \(expanded.count) operations on single keys"
+      verdict.text = "\(scans) scans, checked as \(expanded.count) single-key operations"
     }
     return verdict
   }

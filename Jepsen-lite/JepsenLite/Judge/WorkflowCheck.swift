@@ -40,13 +40,13 @@ struct WorkflowCheck {
     var unread = expected.filter { $0.value.integer != nil && !uncertain.contains($0.key) }
     if let violation = checkReads(uncertain, &unread) { return violation }
     let text =
-      "\(counts[.completed, default: 0]) completed, \(counts[.undone, default: 0]) undone, each "
-      + "answered once"
+      "\(counts[.completed, default: 0]) completed, \(counts[.undone, default: 0]) compensated, "
+      + "each with a single outcome"
     guard open.isEmpty, unread.isEmpty else {
       return Verdict(
         Self.name, .unknown, method: "counting",
-        text: text + "; of \(open.count) nobody knows how they have ended, and \(unread.count) "
-          + "counters were not read in the end.")
+        text: text + "; \(open.count) workflows have an unknown outcome, and \(unread.count) "
+          + "counters have no final read.")
     }
     return Verdict(
       Self.name, ends.isEmpty ? .invalid : .passed, method: "counting", text: text + ".")
@@ -56,10 +56,12 @@ struct WorkflowCheck {
   /// operation reported a different outcome.
   private mutating func note(_ operation: HistoryOperation) -> Verdict? {
     guard let end = operation.result?.text.flatMap({ WorkflowEnd(rawValue: $0) }), end != .stuck
-    else { return violated([operation], "\(operation.key) neither completed nor was undone") }
+    else {
+      return violated([operation], "\(operation.key) was neither completed nor compensated")
+    }
     if let before = ends[operation.key] {
       guard before.result == operation.result else {
-        return violated([before, operation], "\(operation.key) has ended in two ways")
+        return violated([before, operation], "\(operation.key) reported two different outcomes")
       }
       return nil
     }
@@ -89,10 +91,10 @@ struct WorkflowCheck {
   ) -> Verdict? {
     for read in history where read.kind == .read && read.outcome == .ok {
       if read.value != nil, undone.contains(read.key) {
-        return violated([read], "somebody saw \(read.key), whose workflow was undone")
+        return violated([read], "a read saw \(read.key), whose workflow was compensated")
       }
       if case .integer(let sum)? = read.value, sum < 0 {
-        return violated([read], "\(read.key) was \(sum)")
+        return violated([read], "counter \(read.key) was negative: \(sum)")
       }
       guard read.startNanoseconds >= finalFrom else { continue }
       unread[read.key] = nil
@@ -100,7 +102,7 @@ struct WorkflowCheck {
       func text(_ value: HistoryValue?) -> String { value?.json ?? "absent" }
       return violated(
         [read],
-        "\(read.key) is \(text(read.value)) in the end, and the completed workflows have made it "
+        "the final value of \(read.key) is \(text(read.value)), but the completed workflows imply "
           + text(expected[read.key]))
     }
     return nil

@@ -19,9 +19,9 @@ struct MemberChange: Hashable, Sendable, CustomStringConvertible {
 /// The ordered membership changes of a run, derived from its nemeses and seed or from its schedule.
 struct MemberChanges: Hashable, Sendable {
   static let nemeses: [(name: String, text: String, kinds: [MemberChange.Kind])] = [
-    ("grow", "a node joins; the other nemeses act while replicas move", [.join]),
-    ("shrink", "a node is removed, likewise; needs a grow before it", [.remove]),
-    ("replace", "a node is killed, loses its disk, and is replaced, likewise", [.replace]),
+    ("grow", "add a node; the other nemeses run while replicas move", [.join]),
+    ("shrink", "remove a node, with faults as for grow; needs an earlier grow", [.remove]),
+    ("replace", "kill a node, erase its disk and replace it, with faults as for grow", [.replace]),
     ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
   ]
   /// The cluster size is limited because each pair of nodes needs two proxies.
@@ -58,9 +58,9 @@ struct MemberChanges: Hashable, Sendable {
   /// The reason why these changes are not possible, or `nil` if they are.
   var problem: String? {
     guard !all.isEmpty else { return nil }
-    guard founders >= 3 else { return "members change in a cluster of 3 or more: add --nodes 3" }
+    guard founders >= 3 else { return "membership changes need at least 3 nodes: add --nodes 3" }
     guard nodes <= Self.mostNodes else {
-      return "a run has \(Self.mostNodes) nodes at most, including those that join"
+      return "a run supports at most \(Self.mostNodes) nodes, including those that join"
     }
     var members = Array(1...founders)
     var next = founders + 1
@@ -69,11 +69,11 @@ struct MemberChanges: Hashable, Sendable {
         guard change.node == next else { return "\(change): the next node to join is n\(next)" }
         next += 1
       } else if !members.contains(change.node) {
-        return "\(change): it is no member by then"
+        return "\(change): the node is not a member at that point"
       }
       change.apply(to: &members)
       guard members.count >= founders else {
-        return "\(change) leaves fewer nodes than the \(founders) at the start: grow first"
+        return "\(change) would shrink the cluster below its initial \(founders) nodes: grow first"
       }
     }
     return nil

@@ -23,7 +23,7 @@ struct MemberOperation {
     var effect = FaultEffect(what: "\(change)", nodes: [change.node], proof: "", didBite: false)
     do {
       guard let control = stage.system?.memberControl else {
-        throw StageFailure("the system's members are fixed")
+        throw StageFailure("the system under test does not support membership changes")
       }
       let before = try await settled(control) { _ in true }
       let proof =
@@ -38,7 +38,7 @@ struct MemberOperation {
         + "replicas before: \(before.shares); after: \(after.shares)"
       effect.didBite = after.moves > before.moves
     } catch {
-      effect.proof = "not complete: \(error)"
+      effect.proof = "did not complete: \(error)"
     }
     return effect
   }
@@ -55,12 +55,13 @@ struct MemberOperation {
         ![0, lost].contains(member.incarnation), member.replicas > 0
       else { throw Self.unsettled(view) }
       guard await control.replicas(on: node.number) == member.replicas else {
-        throw StageFailure("n\(node.number) does not report its \(member.replicas) replicas")
+        throw StageFailure(
+          "n\(node.number) does not report the \(member.replicas) replicas assigned to it")
       }
       return member.replicas
     }
     node.allow(memberEnds: [])
-    return "n\(node.number) began empty and reports \(replicas) replicas"
+    return "n\(node.number) started empty and now reports \(replicas) replicas"
   }
 
   private func remove(_ control: any MemberControl) async throws -> String {
@@ -73,9 +74,9 @@ struct MemberOperation {
     control.dismiss(node.number)
     defer { node.isPresent = false }
     try await retry {
-      guard node.hasMetMemberEnd else { throw StageFailure("n\(node.number) has not ended") }
+      guard node.hasMetMemberEnd else { throw StageFailure("n\(node.number) has not exited") }
     }
-    return "n\(node.number) is out of the map and ended by itself"
+    return "n\(node.number) was removed from the cluster map and exited on its own"
   }
 
   private func replace(_ control: any MemberControl, _ before: MemberView) async throws -> String {
@@ -87,7 +88,7 @@ struct MemberOperation {
     let directory = stage.layout.directory(of: node.number)
     for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
     try await retry { try await control.giveUp(incarnation: lost, of: node.number) }
-    return "killed and erased; under a new incarnation \(try await join(control, replacing: lost))"
+    return "killed, erased and replaced; \(try await join(control, replacing: lost))"
   }
 
   // MARK: Waiting
@@ -103,7 +104,9 @@ struct MemberOperation {
   }
 
   private static func unsettled(_ view: MemberView?) -> StageFailure {
-    StageFailure(view.map { "the map stands at epoch \($0.epoch), with \($0.shares)" } ?? "no map")
+    StageFailure(
+      view.map { "the cluster map is still at epoch \($0.epoch); replicas per node: \($0.shares)" }
+        ?? "can't read the cluster map")
   }
 
   /// Retries `attempt` until it succeeds. Throws the last error if the deadline passes or a node

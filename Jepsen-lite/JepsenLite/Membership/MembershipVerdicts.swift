@@ -22,13 +22,13 @@ struct MembershipVerdicts {
   /// also have taken effect during a change.
   func completion(needsOverlap: Bool) -> Verdict {
     func verdict(_ status: Verdict.Status, _ text: String) -> Verdict {
-      Verdict("members changed", status, method: "the map and the nodes' reports", text: text)
+      Verdict("members changed", status, method: "cluster map and node status", text: text)
     }
     if let failed = changes.first(where: { !$0.didBite }) {
       return verdict(.invalid, "\(failed.what): \(failed.proof)")
     }
     guard changes.count == planned.all.count else {
-      return verdict(.invalid, "only \(changes.count) of \(planned.all.count) changes were begun")
+      return verdict(.invalid, "only \(changes.count) of \(planned.all.count) changes were started")
     }
     let times = changes.map {
       "\($0.what) in \(Tenths.text(Double($0.endNanoseconds - $0.startNanoseconds) / 1e9)) s"
@@ -40,7 +40,7 @@ struct MembershipVerdicts {
     }
     return verdict(
       hits == 0 && needsOverlap ? .invalid : .passed,
-      "\(text); \(hits) of \(others.count) other faults bit during a change")
+      "\(text); \(hits) of \(others.count) other faults took effect during a change")
   }
 
   /// Reports latency and failures during joins and removals. Only failures can fail the run,
@@ -64,7 +64,7 @@ struct MembershipVerdicts {
     let slowdown = during.p99 / before.p99
     var text =
       "before: \(before); during joins and removals: \(during); "
-      + "\(Tenths.text(slowdown)) times the p99 before"
+      + "p99 is \(Tenths.text(slowdown)) times the baseline"
     if !kills.isEmpty { text += "; during the kill and replacement: \(begun(during: kills))" }
     let hasFailed = during.answered == 0 || during.refused + during.unknown > 0
     let isMet = slowdown <= Self.slowdownTarget && !hasFailed
@@ -91,7 +91,7 @@ struct MembershipVerdicts {
     }
 
     var description: String {
-      "p99 \(Tenths.text(p99)) ms of \(answered) answered, \(refused) refused, \(unknown) unknown"
+      "p99 \(Tenths.text(p99)) ms, \(answered) completed, \(refused) refused, \(unknown) unknown"
     }
   }
 }

@@ -89,30 +89,30 @@ extension FaultAction {
 
   /// An example of each kind of fault, with a description.
   static let examples = [
-    ("cut n3", "from all others; `n1,n2/n3` names the sides, `n1->n2` one direction of one link"),
-    ("cut leader", "whoever leads then; so also `follower`, `majority`, and with other orders"),
-    ("flap n3 every 500 ms", "cut and healed in turn"),
-    ("cut-in-turn n1->n2,n2->n1 heal n2->n1,n1->n2", "link by link, and healed in that order"),
-    ("slow 50 ms and 20 ms", "each message by so long, and by up to so much more"),
-    ("throttle 100000", "bytes a second on each link"),
-    ("duplicate 50", "of 1,000 frames so many come twice"),
-    ("reorder 50", "of 1,000 frames so many change places with the next"),
-    ("flip-bytes 5", "of 1,000 frames so many come damaged"),
-    ("reset-connections every 500 ms", "all of them"),
-    ("kill n1", "kill -9; it is started again at the end"),
-    ("pause n1", "stopped by a signal"),
-    ("clock n1 by 5000 ms", "ahead; `by -5000 ms every 300 ms`: to and fro"),
-    ("clock-rates 990,1010,1000 cut n1", "thousandths, a rate for each node; n1 is cut off"),
-    ("clock-rate 20 of n1", "thousandths: all its clocks hardly go on"),
-    ("power-loss n1", "kill -9, and what it had not synced is gone"),
-    ("fsync-error n1", "its next sync fails"),
-    ("full-disk n1", "no space is left"),
-    ("slow-disk n1 by 20 ms", "each sync takes so much longer"),
-    ("stalled-disk n1", "syncs do not end before the fault does"),
-    ("flip-bits 3 on n1", "in its files, after an orderly stop"),
-    ("join n4", "a new node; this and the next two last until all replicas have moved"),
-    ("remove n1", "it hands its replicas over, and ends"),
-    ("replace n1", "kill -9, its data directory is erased, and it joins with an empty one"),
+    ("cut n3", "isolate n3; `n1,n2/n3` lists both sides, `n1->n2` cuts one direction of a link"),
+    ("cut leader", "the current leader; `follower` and `majority` also work, in other faults too"),
+    ("flap n3 every 500 ms", "repeatedly isolate and reconnect n3"),
+    ("cut-in-turn n1->n2,n2->n1 heal n2->n1,n1->n2", "cut, then heal, one link at a time"),
+    ("slow 50 ms and 20 ms", "delay each message by 50 ms plus up to 20 ms of jitter"),
+    ("throttle 100000", "limit each link to this many bytes per second"),
+    ("duplicate 50", "deliver 50 of 1,000 frames twice"),
+    ("reorder 50", "swap 50 of 1,000 frames with the following frame"),
+    ("flip-bytes 5", "corrupt 5 of 1,000 frames"),
+    ("reset-connections every 500 ms", "reset all connections of a random node"),
+    ("kill n1", "kill -9; the node is restarted when the fault ends"),
+    ("pause n1", "suspend the process with SIGSTOP"),
+    ("clock n1 by 5000 ms", "set the clock ahead; `by -5000 ms every 300 ms` jumps back and forth"),
+    ("clock-rates 990,1010,1000 cut n1", "clock rate of each node (1000 is normal); isolate n1"),
+    ("clock-rate 20 of n1", "run n1's clocks at 20/1000 of normal speed and isolate it"),
+    ("power-loss n1", "kill -9 and discard unsynced data"),
+    ("fsync-error n1", "make the node's syncs fail"),
+    ("full-disk n1", "make the node run out of disk space"),
+    ("slow-disk n1 by 20 ms", "delay each sync by this time"),
+    ("stalled-disk n1", "block syncs until the fault ends"),
+    ("flip-bits 3 on n1", "stop the node gracefully and flip bits in its files"),
+    ("join n4", "add a node; join, remove and replace last until all replicas have moved"),
+    ("remove n1", "move the node's replicas away, after which it exits"),
+    ("replace n1", "kill -9, erase the data directory, and rejoin with an empty one"),
   ]
 
   private static func verb(_ order: String) -> Substring { order.prefix { $0 != " " } }
@@ -129,7 +129,7 @@ extension FaultAction {
   }
 
   init(order words: inout ScheduleWords) throws(FaultSchedule.Problem) {
-    let verb = try words.word("what is to be done")
+    let verb = try words.word("a fault type")
     switch verb {
     case "cut": self = .partition(try Partition(order: &words))
     case "flap":
@@ -153,11 +153,11 @@ extension FaultAction {
         period.map { .strobe(milliseconds: amount, periodMilliseconds: $0) }
           ?? .jump(milliseconds: amount))
     case "clock-rates":
-      let word = try words.word("the rates")
+      let word = try words.word("the clock rates")
       let rates = word.split(separator: ",").compactMap { Int($0) }
       guard rates.count == word.split(separator: ",").count, !rates.isEmpty,
         rates.allSatisfy((1...10_000).contains)
-      else { throw .init(text: "'\(word)' are no rates, in thousandths, as 990,1010,1000") }
+      else { throw .init(text: "invalid clock rates '\(word)': use thousandths, as 990,1010,1000") }
       try words.take("cut")
       self = .rates(rates, try NodeChoice(order: &words))
     case "clock-rate":
@@ -178,10 +178,10 @@ extension FaultAction {
       self = .flipBits(try NodeChoice(order: &words), bits: bits)
     default:
       guard let kind = MemberChange.Kind(rawValue: String(verb)) else {
-        throw .init(text: "there is no order '\(verb)': choose among \(Self.orders)")
+        throw .init(text: "unknown fault type '\(verb)': choose from \(Self.orders)")
       }
       let nodes = try NodeChoice.nodes(try words.word("a node"))
-      guard nodes.count == 1 else { throw .init(text: "it is done to one node at a time") }
+      guard nodes.count == 1 else { throw .init(text: "a membership change takes a single node") }
       self = .members(MemberChange(kind: kind, node: nodes[0]))
     }
   }
@@ -225,7 +225,7 @@ extension NodeChoice {
     case "majority": self = .majority(order: Array(1...9))
     case _ where word.first != "n":
       throw .init(
-        text: "'\(word)' names no nodes: give them as n1,n2, or leader, follower or majority")
+        text: "invalid node list '\(word)': use the form n1,n2, or leader, follower or majority")
     default: self = .these(try Self.nodes(word))
     }
   }
@@ -235,7 +235,7 @@ extension NodeChoice {
     let names = word.split(separator: ",", omittingEmptySubsequences: false)
     let nodes = names.compactMap { $0.first == "n" ? Int($0.dropFirst()) : nil }
     guard nodes.count == names.count, Set(nodes).count == nodes.count else {
-      throw .init(text: "'\(word)' names no nodes: give them as n1,n2")
+      throw .init(text: "invalid node list '\(word)': use the form n1,n2")
     }
     return nodes.sorted()
   }
@@ -254,7 +254,7 @@ extension NodeLink {
       guard ends.count == 2, ends[0].last == "-",
         let from = try NodeChoice.nodes(ends[0].dropLast()).first,
         let to = try NodeChoice.nodes(ends[1]).first, from != to
-      else { throw .init(text: "'\(name)' is no link: give it as n1->n2") }
+      else { throw .init(text: "invalid link '\(name)': use the form n1->n2") }
       links.append(NodeLink(from: from, to: to))
     }
     return links
@@ -293,7 +293,7 @@ extension Partition {
       groups.append(try NodeChoice.nodes(group))
     }
     guard groups.count > 1, Set(groups.flatMap(\.self)).count == groups.flatMap(\.self).count else {
-      throw .init(text: "'\(word)' are no groups: give each node once, as n1,n2/n3")
+      throw .init(text: "invalid node groups '\(word)': list each node once, as in n1,n2/n3")
     }
     return groups
   }

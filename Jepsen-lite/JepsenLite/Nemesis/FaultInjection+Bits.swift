@@ -70,7 +70,7 @@ extension FaultInjection {
         parts.append("n\(node.number): \(error)")
       }
       node.excuse(
-        "bits of its files were flipped", expecting: stage.expectedEnds(under: .flippedBits))
+        "bits were flipped in its files", expecting: stage.expectedEnds(under: .flippedBits))
     }
     parts += await start(nodes)
     await hold()
@@ -89,7 +89,8 @@ extension FaultInjection {
   private func repair(_ node: StageNode, _ damage: [DamagedBit]) async -> String {
     node.notice()
     let reaction =
-      node.excusedEnd.map { "refused (\($0): \(node.lastWords))" } ?? "ran with the damage"
+      node.excusedEnd.map { "refused to run (\($0): \(node.lastWords))" }
+      ?? "kept running with the corruption"
     _ = await node.end(by: SIGKILL)
     node.endExcuse()
     let root = stage.layout.directory(of: node.number) + "/"
@@ -100,8 +101,8 @@ extension FaultInjection {
     }
     let restored = damage.count { $0.restore() }
     var text = "n\(node.number) had bits flipped at \(flips.joined(separator: ", ")), \(reaction)"
-    text += "; \(restored) of \(damage.count) bits found flipped and set right"
-    if restored < damage.count { text += ", the node had written over the rest" }
+    text += "; \(restored) of \(damage.count) flipped bits restored"
+    if restored < damage.count { text += ", the node had overwritten the rest" }
     return text
   }
 }

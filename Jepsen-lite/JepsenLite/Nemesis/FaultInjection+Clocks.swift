@@ -34,7 +34,7 @@ extension FaultInjection {
     for (at, (node, handle)) in hit.enumerated() {
       let changed = handle.counters.clockReadsChanged - before[at]
       let text = "n\(node): clock read back \(looks[at].text), \(Measure.grouped(changed)) reads"
-      parts.append(text + " answered while it was off")
+      parts.append(text + " returned a skewed time")
       if changed == 0 || !looks[at].isAsExpected(fault) { didBite = false }
       handle.healClocks()
     }
@@ -88,7 +88,7 @@ struct ClockLooks {
 
   var text: String {
     let seconds = Tenths.text(Double(furthest) / 1e9)
-    return "\(furthest < 0 ? "" : "+")\(seconds) s off at \(off) of \(looks) looks"
+    return "\(furthest < 0 ? "" : "+")\(seconds) s off in \(off) of \(looks) samples"
   }
 }
 
@@ -122,8 +122,8 @@ extension FaultInjection {
     finish()
     return FaultEffect(
       what:
-        "clocks run apart (\(text)), and \(victim.map { "n\($0)" } ?? "nobody") cut off in the "
-        + "second part",
+        "clock rates changed (\(text)), then \(victim.map { "n\($0)" } ?? "no node") was "
+        + "isolated",
       nodes: nodes, proof: "\(clocks.text); \(Measure.grouped(blocked)) bytes blocked",
       didBite: clocks.didBite && blocked > 0)
   }
@@ -132,7 +132,7 @@ extension FaultInjection {
   /// has just been renewed.
   mutating func slowClocks(_ victims: [Int], _ rate: Int) async -> FaultEffect {
     guard let victim = victims.first else { return noHandle("clocks at \(rate)/1000", []) }
-    let what = "n\(victim): clocks at \(rate)/1000, and cut off from all others"
+    let what = "n\(victim): clocks run at \(rate)/1000 of normal speed, and the node is isolated"
     let hit = handles([victim])
     guard !hit.isEmpty else { return noHandle(what, [victim]) }
     begin()
@@ -179,7 +179,7 @@ extension FaultInjection {
       asked += 1
       parts.append(
         "n\(node): clock read back \(drift.shown / 1_000_000) ms off, "
-          + "set \(drift.expected / 1_000_000) ms")
+          + "expected \(drift.expected / 1_000_000) ms")
       if drift.isAsExpected { bitten += 1 }
     }
     return (parts.joined(separator: "; "), asked > 0 && bitten == asked)

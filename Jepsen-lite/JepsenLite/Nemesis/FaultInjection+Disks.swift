@@ -45,7 +45,7 @@ extension FaultInjection {
         if report.didBite, damagesData { bites += 1 }
         parts.append(
           "n\(victims[at]) (\(mode.rawValue)): \(report)"
-            + (report.didBite && !damagesData ? " (nothing that it answers for)" : ""))
+            + (report.didBite && !damagesData ? " (no served data was affected)" : ""))
       } catch {
         parts.append("n\(victims[at]): \(error)")
       }
@@ -95,25 +95,25 @@ extension FaultInjection {
     switch fault {
     case .failSync:
       let failed = after.syncsFailed - before.syncsFailed
-      (text, didBite) = ("\(failed) failed fsyncs delivered", failed > 0)
+      (text, didBite) = ("\(failed) fsync errors injected", failed > 0)
       if didBite, !hasEnded {
         node.find(
           NodeFinding(
-            text: "n\(victim) went on after \(failed) of its fsyncs had failed: what it answers "
-              + "for may not be on its disk", isViolation: true))
+            text: "n\(victim) kept running after \(failed) failed fsyncs: data that it "
+              + "acknowledged may not be on its disk", isViolation: true))
       }
     case .full:
       let refused = after.spaceRefusals - before.spaceRefusals
-      (text, didBite) = ("ENOSPC delivered \(refused) times", refused > 0)
+      (text, didBite) = ("ENOSPC returned \(refused) times", refused > 0)
     case .slow:
       let delays = after.delays - before.delays
       let seconds = Double(after.delayNanoseconds - before.delayNanoseconds) / 1e9
       (text, didBite) = (
-        "\(Measure.grouped(delays)) calls delayed by \(Tenths.text(seconds)) s in all", delays > 0
+        "\(Measure.grouped(delays)) calls delayed, \(Tenths.text(seconds)) s in total", delays > 0
       )
     case .stalled:
       let stalls = after.stalls - before.stalls
-      (text, didBite) = ("\(stalls) calls stood still", stalls > 0)
+      (text, didBite) = ("\(stalls) calls stalled", stalls > 0)
     }
     if case .failSync = fault, hasEnded { text += "; " + afterFailedSync(handle) }
     handle.healDisk()
@@ -125,7 +125,7 @@ extension FaultInjection {
 
   /// After a failed sync, the data may or may not be on disk, so discard it half of the time.
   private mutating func afterFailedSync(_ handle: FaultHandle) -> String {
-    guard random.chance(1, in: 2) else { return "what was written is still there" }
+    guard random.chance(1, in: 2) else { return "unsynced data was kept" }
     do {
       return "\(try PowerLoss.apply(handle, mode: .loseAll, seed: random.next()))"
     } catch {
@@ -141,9 +141,9 @@ extension FaultInjection {
     let status = node.excusedEnd
     let words = node.lastWords
     node.endExcuse()
-    guard let status else { return "the node ran on" }
+    guard let status else { return "the node kept running" }
     let problems = await start([node])
-    return (["the node stopped (\(status): \(words)) and was started again"] + problems)
+    return (["the node exited (\(status): \(words)) and was restarted"] + problems)
       .joined(separator: "; ")
   }
 }

@@ -78,9 +78,9 @@ extension FaultInjection {
     if !silent.isEmpty {
       text +=
         "; nothing was blocked on \(silent.map(\.description).joined(separator: ", "))"
-        + ", in use before"
+        + ", despite traffic before the cut"
     }
-    if !open.isEmpty { text += "; the other way \(Measure.grouped(passedBack)) bytes passed" }
+    if !open.isEmpty { text += "; \(Measure.grouped(passedBack)) bytes passed the other way" }
     let isOneWay = open.isEmpty || passedBack > 0
     let isTight = passed == 0 && leaked == 0
     return (text, stopped.contains { $0 > 0 } && isTight && silent.isEmpty && isOneWay)
@@ -126,7 +126,7 @@ extension FaultInjection {
     let blocked = traffic.since(\.blockedBytes)
     let total = blocked.reduce(0, +)
     return FaultEffect(
-      what: "\(order.count) links cut one by one and healed in another order",
+      what: "\(order.count) links cut one by one and healed in a different order",
       nodes: present,
       proof: "bytes blocked: "
         + zip(order, blocked).map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", "),
@@ -153,7 +153,7 @@ extension FaultInjection {
     let blocked = traffic.total(\.blockedBytes)
     return FaultEffect(
       what: partition.text(nodes: stage.layout.nodes, leader: leader)
-        + ", and not, every \(period) ms",
+        + ", toggled every \(period) ms",
       nodes: partition.nodes(of: stage.layout.nodes, leader: leader),
       proof:
         "cut \(times) times; \(Measure.grouped(blocked)) bytes blocked on \(links.count) links",
@@ -185,7 +185,7 @@ extension FaultInjection {
     switch fault {
     case .slow, .throttle: return sentence(traffic.total(\.delayedBytes), "bytes delayed")
     case .duplicate: return sentence(traffic.total(\.duplicatedFrames), "frames sent twice")
-    case .reorder: return sentence(traffic.total(\.reorderedFrames), "frames overtaken")
+    case .reorder: return sentence(traffic.total(\.reorderedFrames), "frames reordered")
     case .flip: return sentence(traffic.total(\.flippedBits), "bits flipped")
     case .reset: return sentence(traffic.total(\.resetConnections), "connections reset")
     }

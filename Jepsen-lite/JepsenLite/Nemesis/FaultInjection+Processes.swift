@@ -15,8 +15,8 @@ extension FaultInjection {
     var parts: [String] = []
     for (at, node) in nodes.enumerated() {
       let before = pids[at].map { "process \($0)" } ?? "no process"
-      let ended = ends[at].map { "ended by \($0)" } ?? "did not end"
-      let now = node.pid.map { "started again as \($0)" } ?? "not started again"
+      let ended = ends[at].map { "exited with \($0)" } ?? "did not exit"
+      let now = node.pid.map { "restarted as process \($0)" } ?? "not restarted"
       parts.append("n\(node.number) (\(before)) \(ended), \(now)")
     }
     parts.append("down for \(Tenths.text(seconds)) s")
@@ -45,7 +45,7 @@ extension FaultInjection {
       do {
         try await stage.launch(node)
       } catch {
-        problems.append("n\(node.number) can't be started: \(error)")
+        problems.append("can't start n\(node.number): \(error)")
       }
     }
     return problems
@@ -75,8 +75,8 @@ extension FaultInjection {
     }
     let still = nodes.filter { $0.processState == "T" }.map(\.number)
     var proof =
-      "stopped (state T) at \(stopped) of \(looks) looks over \(Tenths.text(seconds)) s"
-    proof += still.isEmpty ? ", and then went on" : "; still stopped: \(NodeChoice.list(still))"
+      "stopped (state T) in \(stopped) of \(looks) samples over \(Tenths.text(seconds)) s"
+    proof += still.isEmpty ? ", then resumed" : "; still stopped: \(NodeChoice.list(still))"
     return FaultEffect(
       what: "\(NodeChoice.list(victims)) stopped by SIGSTOP", nodes: victims, proof: proof,
       didBite: looks > 0 && stopped == looks && still.isEmpty)

@@ -52,9 +52,9 @@ struct FaultInjection: Sendable {
     present = stage.present
     if let obstacle = obstacle(leader) {
       return FaultRecord(
-        nemesis: plan.nemesis, what: "not done: \(plan.action)", nodes: [], reason: obstacle,
+        nemesis: plan.nemesis, what: "skipped: \(plan.action)", nodes: [], reason: obstacle,
         startNanoseconds: startNanoseconds, endNanoseconds: clock.now,
-        proof: "nothing was done", didBite: false)
+        proof: "the fault was not injected", didBite: false)
     }
     let effect: FaultEffect
     switch plan.action {
@@ -78,7 +78,7 @@ struct FaultInjection: Sendable {
     var record = FaultRecord(
       nemesis: plan.nemesis, what: effect.what, nodes: effect.nodes,
       reason: plan.isOrdered && !(choice?.needsLeader ?? false)
-        ? "named by the schedule" : choice?.reason(sighting?.text ?? "") ?? "drawn from the seed",
+        ? "named by the schedule" : choice?.reason(sighting?.text ?? "") ?? "chosen at random",
       startNanoseconds: startNanoseconds, endNanoseconds: endNanoseconds, proof: effect.proof,
       didBite: effect.didBite)
     record.changesMembers = plan.action.change != nil
@@ -98,9 +98,9 @@ struct FaultInjection: Sendable {
   private func obstacle(_ leader: Int?) -> String? {
     guard let choice = plan.action.choice else { return nil }
     if choice.needsLeader, leader == nil {
-      return "it is about the leader, and nobody was known to lead"
+      return "the fault depends on the leader, but no leader was known"
     }
-    return nodes(choice, leader).first { !present.contains($0) }.map { "n\($0) was no member" }
+    return nodes(choice, leader).first { !present.contains($0) }.map { "n\($0) was not a member" }
   }
 
   /// Waits until `milliseconds` before the planned start time.
@@ -138,7 +138,7 @@ struct FaultInjection: Sendable {
     guard stage.system?.hasLeaders ?? true else {
       let nodes = stage.present
       let drawn = nodes[Int(random.below(UInt64(nodes.count)))]
-      return LeaderSighting(leader: drawn, text: "nobody leads, and n\(drawn) was drawn")
+      return LeaderSighting(leader: drawn, text: "leaderless mode: n\(drawn) was chosen at random")
     }
     guard plan.action.choice?.needsLeader ?? false else { return nil }
     for _ in 0..<30 {
@@ -146,8 +146,8 @@ struct FaultInjection: Sendable {
       if let sighting = await stage.askForLeader() {
         return LeaderSighting(
           leader: sighting.leader,
-          text: "n\(sighting.leader) led the group of \(sighting.key), as the system said within "
-            + "\((clock.now - asked) / 1_000_000) ms before")
+          text: "n\(sighting.leader) led the group of key \(sighting.key), as reported at most "
+            + "\((clock.now - asked) / 1_000_000) ms earlier")
       }
       try? await Task.sleep(for: .milliseconds(100))
     }

@@ -94,13 +94,13 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .traffic(let fault): "\(fault)"
     case .members(let change): "\(change)"
     case .kill(let choice): "kill \(choice)"
-    case .pause(let choice): "stop \(choice)"
+    case .pause(let choice): "pause \(choice)"
     case .clock(let choice, let fault): "\(choice): \(fault)"
     case .rates(let rates, let choice):
       "clocks run at " + rates.map { "\($0)/1000" }.joined(separator: ", ")
-        + ", then \(choice) is cut off"
+        + ", then \(choice) is isolated"
     case .slowClocks(let choice, let rate):
-      "\(choice): clocks run at \(rate)/1000, and it is cut off"
+      "\(choice): clocks run at \(rate)/1000, and the node is isolated"
     case .powerLoss(let choice): "power loss of \(choice)"
     case .disk(let choice, let fault): "\(choice): \(fault)"
     case .flipBits(let choice, let bits): "flip \(bits) bits in a file of \(choice)"
@@ -119,11 +119,11 @@ enum TrafficFault: Hashable, Sendable, CustomStringConvertible {
 
   var description: String {
     switch self {
-    case .slow(let delay, let jitter): "links slowed by \(delay) ms and up to \(jitter) ms more"
-    case .throttle(let rate): "links held to \(rate) bytes/s"
+    case .slow(let delay, let jitter): "links delayed by \(delay) ms plus up to \(jitter) ms jitter"
+    case .throttle(let rate): "links throttled to \(rate) bytes/s"
     case .duplicate(let share): "\(share) of 1,000 frames sent twice"
-    case .reorder(let share): "\(share) of 1,000 frames sent after the next one"
-    case .flip(let share): "a bit flipped in \(share) of 1,000 pieces"
+    case .reorder(let share): "\(share) of 1,000 frames swapped with the next frame"
+    case .flip(let share): "a bit flipped in \(share) of 1,000 chunks of traffic"
     case .reset(let period): "a node's connections reset every \(period) ms"
     }
   }
@@ -161,9 +161,9 @@ enum ClockFault: Hashable, Sendable, CustomStringConvertible {
 
   var description: String {
     switch self {
-    case .jump(let milliseconds): "wall clock set by \(milliseconds) ms"
+    case .jump(let milliseconds): "wall clock shifted by \(milliseconds) ms"
     case .strobe(let milliseconds, let period):
-      "wall clock set to and fro by \(milliseconds) ms every \(period) ms"
+      "wall clock shifted back and forth by \(milliseconds) ms every \(period) ms"
     }
   }
 }
@@ -181,9 +181,9 @@ enum DiskFault: Hashable, Sendable, CustomStringConvertible {
   var description: String {
     switch self {
     case .failSync: "fsync fails"
-    case .full: "no space on the disk"
+    case .full: "disk full"
     case .slow(let milliseconds): "every fsync takes \(milliseconds) ms longer"
-    case .stalled: "fsync does not come back"
+    case .stalled: "fsync hangs"
     }
   }
 }

@@ -68,28 +68,28 @@ extension FaultSchedule {
         throw Problem(text: "line \(number + 1) of the schedule: \(error.text)")
       }
     }
-    guard !faults.isEmpty else { throw Problem(text: "the schedule has no fault") }
+    guard !faults.isEmpty else { throw Problem(text: "the schedule contains no faults") }
     return faults
   }
 
   private static func fault(_ words: inout ScheduleWords) throws(Problem) -> ScheduledFault {
     guard words.skip("at") else {
-      throw Problem(text: "'at' is expected first: lines are like 'at 10 s: cut n3 for 5 s'")
+      throw Problem(text: "a line must start with 'at', as in 'at 10 s: cut n3 for 5 s'")
     }
     let start = try words.time()
     guard start >= leastStartMilliseconds else {
-      throw Problem(text: "a fault begins at 1 s at the earliest, when clients are at work")
+      throw Problem(text: "a fault can't start before 1 s, because the clients must be running")
     }
     let (action, length) = try order(&words)
-    guard length > 0 else { throw Problem(text: "a fault lasts for some time") }
+    guard length > 0 else { throw Problem(text: "a fault's duration must be greater than zero") }
     var fault = ScheduledFault(
       startMilliseconds: start, lengthMilliseconds: length, action: action)
     if words.skip("seed") {
       let word = try words.word("the seed")
-      guard let seed = UInt64(word) else { throw Problem(text: "'\(word)' is no seed") }
+      guard let seed = UInt64(word) else { throw Problem(text: "invalid seed '\(word)'") }
       fault.seed = seed
     }
-    guard words.isEmpty else { throw Problem(text: "'\(words.remaining)' is too much") }
+    guard words.isEmpty else { throw Problem(text: "unexpected text '\(words.remaining)'") }
     return fault
   }
 }
@@ -106,7 +106,7 @@ extension FaultSchedule {
       return (action, try words.time())
     } catch {
       guard let example else { throw error }
-      throw Problem(text: "\(error.text); write it like 'at 10 s: \(example) for 5 s'")
+      throw Problem(text: "\(error.text); example: 'at 10 s: \(example) for 5 s'")
     }
   }
 }
@@ -127,7 +127,7 @@ struct ScheduleWords {
 
   mutating func word(_ what: String) throws(FaultSchedule.Problem) -> Substring {
     guard let word = words.popFirst() else {
-      throw FaultSchedule.Problem(text: "\(what) is missing at its end")
+      throw FaultSchedule.Problem(text: "expected \(what) at the end of the line")
     }
     return word
   }
@@ -141,14 +141,14 @@ struct ScheduleWords {
   mutating func take(_ expected: String) throws(FaultSchedule.Problem) {
     guard !skip(expected) else { return }
     throw FaultSchedule.Problem(
-      text: "'\(expected)' is expected \(words.first.map { "before '\($0)'" } ?? "at its end")")
+      text: "expected '\(expected)' \(words.first.map { "before '\($0)'" } ?? "at end of line")")
   }
 
   mutating func number(_ range: ClosedRange<Int>) throws(FaultSchedule.Problem) -> Int {
     let word = try word("a number")
     guard let number = Int(word), range.contains(number) else {
       throw FaultSchedule.Problem(
-        text: "'\(word)' is no whole number from \(range.lowerBound) to \(range.upperBound)")
+        text: "'\(word)' is not a whole number from \(range.lowerBound) to \(range.upperBound)")
     }
     return number
   }
@@ -160,7 +160,7 @@ struct ScheduleWords {
     var unit = first.dropFirst(digits.count)
     var text = String(first)
     if unit.isEmpty {
-      unit = try word("the unit of a time")
+      unit = try word("a time unit")
       text += " \(unit)"
     }
     _ = skip(":")
@@ -173,7 +173,7 @@ struct ScheduleWords {
       }
     guard let scale, let count = Double(digits), count * scale < 864e5 else {
       throw FaultSchedule.Problem(
-        text: "'\(text)' is no time: give it as 10 s, 250 ms or 2 min, a day at most")
+        text: "invalid time '\(text)': use a form like 10 s, 250 ms or 2 min, below one day")
     }
     return Int((count * scale).rounded())
   }

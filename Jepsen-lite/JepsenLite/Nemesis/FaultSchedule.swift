@@ -24,8 +24,8 @@ enum FaultSchedule {
     let turns = names.count { $0 != "none" }
     let least = (turns * leastSlotMilliseconds + quietEndMilliseconds) / 1000
     guard turns > 1, seconds < Double(least) else { return nil }
-    return "the \(turns) nemeses take turns, and so many need \(least) seconds: give --seconds "
-      + "\(least), or fewer of them"
+    return "\(turns) nemeses need a run of at least \(least) seconds: use --seconds \(least), "
+      + "or fewer nemeses"
   }
 
   /// - Parameters:

@@ -34,7 +34,7 @@ enum NemesisCatalog {
       + MemberChanges.nemeses.map { ($0.name, $0.text, 3) }
   }
 
-  private static let fixedMembers = "members change only in `jepsen-lite run` of kvnode"
+  private static let fixedMembers = "membership changes require `jepsen-lite run` with kvnode"
   /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
   /// Nemesis name used for faults that come from a schedule file.
@@ -42,7 +42,7 @@ enum NemesisCatalog {
 
   /// A random mixture of nemeses. `FaultSchedule` chooses the faults, so `make` returns `nil`.
   static let mix = Nemesis(
-    name: "mix", text: "a random mixture of all that follows from the seed, up to three at once",
+    name: "mix", text: "a seeded random mixture of the other nemeses, up to three at once",
     nodes: 3, make: { _, _ in nil })
 
   static let nemeses: [Nemesis] = [none] + partitions + traffic + processes + clocks + disks
@@ -58,7 +58,7 @@ enum NemesisCatalog {
       if let problem = problem(fault.action, abilities) { return "\(problem): \(fault)" }
       let clash = faults[..<at].first { $0.clashes(with: fault) }
       if let clash {
-        return "both hit one node at a time, and would end each other: \(clash); \(fault)"
+        return "two faults overlap on the same node and would end each other: \(clash); \(fault)"
       }
     }
     return nil
@@ -72,14 +72,14 @@ enum NemesisCatalog {
     case .partition(let partition), .flapping(let partition, _):
       links = Array(partition.cuts(nodes: abilities.nodes, leader: 1))
       if links.isEmpty, !named.contains(where: { $0 > abilities.nodes }) {
-        return "nothing would be cut"
+        return "the network partition cuts no links"
       }
     case .swizzle(let cut, let heal): links = cut + heal
     case .members where !abilities.changesMembers: return fixedMembers
     case .disk, .slowClocks:
-      if named.count > 1 { return "it is done to one node at a time" }
+      if named.count > 1 { return "this fault takes a single node" }
     case .rates(let rates, _) where rates.count != abilities.nodes && !abilities.changesMembers:
-      return "there are \(abilities.nodes) nodes, and each needs a rate"
+      return "expected one clock rate for each of the \(abilities.nodes) nodes"
     default: break
     }
     var groups: [[Int]] = []
@@ -89,12 +89,12 @@ enum NemesisCatalog {
     let unknown = all.first {
       !(1...abilities.nodes).contains($0)
     }
-    if let unknown { return "there is no n\(unknown) among \(abilities.nodes) nodes" }
+    if let unknown { return "no node n\(unknown) in a cluster of \(abilities.nodes) nodes" }
     if action.needsFrames, !abilities.hasFramedLinks {
-      return "it needs links whose frames can be told apart, and those of this system can't"
+      return "this fault works on frames, but the harness can't parse this system's protocol"
     }
     if action.needsFaultLibrary, !abilities.usesFaultLibrary {
-      return "it needs the fault library, and this system is run without it"
+      return "this fault needs the fault library, but this system runs without it"
     }
     return nil
   }
@@ -106,7 +106,7 @@ enum NemesisCatalog {
 
   /// Returns the reason why the named nemeses cannot be used, or `nil` if they can.
   static func problem(_ names: [String], _ abilities: StageAbilities) -> String? {
-    if names.isEmpty { return "give at least one nemesis, or none by its name" }
+    if names.isEmpty { return "specify at least one nemesis, or 'none' for no faults" }
     for name in names {
       if MemberChanges.isNemesis(name) {
         guard abilities.changesMembers else { return fixedMembers }
@@ -114,7 +114,7 @@ enum NemesisCatalog {
       }
       guard let nemesis = named(name) else {
         let known = all.map(\.name).joined(separator: ", ")
-        return "there is no nemesis '\(name)': choose among \(known)"
+        return "unknown nemesis '\(name)': choose from \(known)"
       }
       if let problem = problem(nemesis, abilities) { return problem }
     }
@@ -123,16 +123,16 @@ enum NemesisCatalog {
 
   private static func problem(_ nemesis: Nemesis, _ abilities: StageAbilities) -> String? {
     if abilities.nodes < nemesis.nodes {
-      return "the nemesis \(nemesis.name) needs \(nemesis.nodes) nodes, and there are "
+      return "the nemesis \(nemesis.name) needs \(nemesis.nodes) nodes, but the cluster has "
         + "\(abilities.nodes): add --nodes \(nemesis.nodes)"
     }
     if nemesis.needsFrames, !abilities.hasFramedLinks {
-      return "the nemesis \(nemesis.name) needs links whose frames can be told apart, and those of "
-        + "this system can't"
+      return "the nemesis \(nemesis.name) works on frames, but the harness can't parse this "
+        + "system's protocol"
     }
     if nemesis.needsFaultLibrary, !abilities.usesFaultLibrary {
-      return "the nemesis \(nemesis.name) needs the fault library in the nodes' processes, and "
-        + "this system is run without it"
+      return "the nemesis \(nemesis.name) needs the fault library, but this system runs "
+        + "without it"
     }
     return nil
   }
@@ -144,34 +144,34 @@ enum NemesisCatalog {
 
   private static let partitions: [Nemesis] = [
     Nemesis(
-      name: "isolate-leader", text: "the leader is cut off from all other nodes", nodes: 2,
+      name: "isolate-leader", text: "isolate the leader from all other nodes", nodes: 2,
       make: { _, _ in .partition(.isolate(.leader)) }),
     Nemesis(
-      name: "isolate-follower", text: "a follower is cut off from all other nodes", nodes: 2,
+      name: "isolate-follower", text: "isolate a follower from all other nodes", nodes: 2,
       make: { nodes, random in .partition(.isolate(.follower(index(nodes.count - 1, &random)))) }),
     Nemesis(
-      name: "halves", text: "a minority and a majority are cut off from each other", nodes: 3,
+      name: "halves", text: "split the network into a minority and a majority", nodes: 3,
       make: { nodes, random in .partition(.halves(order: order(nodes, &random))) }),
     Nemesis(
-      name: partition, text: "nodes are cut off from each other as --groups says, such as n1,n2/n3",
+      name: partition, text: "split the network as given by --groups, such as n1,n2/n3",
       nodes: 2, isApart: true,
       make: { nodes, random in .partition(.halves(order: order(nodes, &random))) }),
     Nemesis(
-      name: "bridge", text: "two halves that only one node hears and is heard by", nodes: 5,
+      name: "bridge", text: "split the network in two, with one node that reaches both", nodes: 5,
       make: { nodes, random in .partition(.bridge(order: order(nodes, &random))) }),
     Nemesis(
-      name: "ring", text: "each node sees only its two neighbours: a majority, each another one",
+      name: "ring", text: "each node reaches only its two neighbours, so all majorities differ",
       nodes: 5, make: { nodes, random in .partition(.ring(order: order(nodes, &random))) }),
     Nemesis(
       name: "one-way",
-      text: "a node, mostly the leader, can send and hears nothing, or the reverse",
+      text: "a node, usually the leader, can send but not receive, or the reverse",
       nodes: 2,
       make: { nodes, random in
         let who = leaderOrAny(nodes, &random)
         return .partition(random.chance(1, in: 2) ? .deaf(who) : .mute(who))
       }),
     Nemesis(
-      name: "swizzle", text: "links are cut one by one, and healed in another order", nodes: 2,
+      name: "swizzle", text: "cut links one by one, then heal them in a different order", nodes: 2,
       length: 6_000...10_000,
       make: { nodes, random in
         let links = NodeLink.among(nodes).shuffled(using: &random)
@@ -179,7 +179,7 @@ enum NemesisCatalog {
         return .swizzle(cut: cut, heal: cut.shuffled(using: &random))
       }),
     Nemesis(
-      name: "flapping", text: "a node's links are cut and opened again and again", nodes: 2,
+      name: "flapping", text: "repeatedly cut and heal a node's links", nodes: 2,
       make: { nodes, random in
         .flapping(
           .isolate(leaderOrAny(nodes, &random)),
@@ -189,57 +189,57 @@ enum NemesisCatalog {
 
   private static let traffic: [Nemesis] = [
     Nemesis(
-      name: "slow-links", text: "bytes between nodes are late, each by another time", nodes: 2,
+      name: "slow-links", text: "delay traffic between nodes, with jitter", nodes: 2,
       make: { _, random in
         .traffic(
           .slow(
             delayMilliseconds: 5 + index(60, &random), jitterMilliseconds: 5 + index(60, &random)))
       }),
     Nemesis(
-      name: "throttle", text: "few bytes a second pass between nodes", nodes: 2,
+      name: "throttle", text: "limit the bandwidth between nodes", nodes: 2,
       make: { _, random in .traffic(.throttle(bytesPerSecond: 20_000 + index(60_000, &random))) }),
     Nemesis(
-      name: "duplicate", text: "frames between nodes arrive twice", nodes: 2, needsFrames: true,
+      name: "duplicate", text: "duplicate frames between nodes", nodes: 2, needsFrames: true,
       make: { _, random in .traffic(.duplicate(perThousand: 50 + index(250, &random))) }),
     Nemesis(
-      name: "reorder", text: "frames between nodes overtake each other", nodes: 2,
+      name: "reorder", text: "reorder frames between nodes", nodes: 2,
       needsFrames: true,
       make: { _, random in .traffic(.reorder(perThousand: 50 + index(250, &random))) }),
     Nemesis(
-      name: "flip-bytes", text: "bits of what nodes send each other are flipped on the way",
+      name: "flip-bytes", text: "flip bits in network traffic",
       nodes: 2, needsFrames: true,
       make: { _, random in .traffic(.flip(perThousand: 5 + index(30, &random))) }),
     Nemesis(
-      name: "reset-connections", text: "connections of nodes and clients are reset", nodes: 1,
+      name: "reset-connections", text: "reset the connections of nodes and clients", nodes: 1,
       make: { _, random in .traffic(.reset(periodMilliseconds: 300 + index(1200, &random))) }),
   ]
 
   private static let processes: [Nemesis] = [
     Nemesis(
-      name: "kill-one", text: "kill -9 of a node, which is started again", length: 1_000...6_000,
+      name: "kill-one", text: "kill -9 a random node, then restart it", length: 1_000...6_000,
       make: { nodes, random in .kill(.these([nodes[index(nodes.count, &random)]])) }),
     Nemesis(
-      name: "kill-leader", text: "kill -9 of the leader", length: 1_000...6_000,
+      name: "kill-leader", text: "kill -9 the leader", length: 1_000...6_000,
       make: { _, _ in .kill(.leader) }),
     Nemesis(
-      name: "kill-majority", text: "kill -9 of the leader and as many as make a majority",
+      name: "kill-majority", text: "kill -9 a majority that includes the leader",
       length: 1_000...6_000,
       make: { nodes, random in .kill(.majority(order: order(nodes, &random))) }),
     Nemesis(
-      name: "kill-all", text: "kill -9 of all nodes at once", length: 500...3_000,
+      name: "kill-all", text: "kill -9 all nodes at once", length: 500...3_000,
       make: { nodes, _ in .kill(.these(nodes)) }),
     Nemesis(
-      name: "pause-leader", text: "the leader is stopped for longer than an election, and goes on",
+      name: "pause-leader", text: "pause the leader for longer than an election, then resume it",
       length: 2_000...8_000, make: { _, _ in .pause(.leader) }),
     Nemesis(
-      name: "pause-one", text: "a node is stopped for a while, and goes on",
+      name: "pause-one", text: "pause a random node, then resume it",
       length: 2_000...8_000,
       make: { nodes, random in .pause(.these([nodes[index(nodes.count, &random)]])) }),
   ]
 
   private static let clocks: [Nemesis] = [
     Nemesis(
-      name: "clock-jump", text: "a node's wall clock is set forward or back",
+      name: "clock-jump", text: "set a node's wall clock forward or back",
       needsFaultLibrary: true,
       make: { nodes, random in
         let size = [500, 5_000, 60_000, 3_600_000][index(4, &random)]
@@ -247,7 +247,8 @@ enum NemesisCatalog {
         return .clock(leaderOrAny(nodes, &random), .jump(milliseconds: amount))
       }),
     Nemesis(
-      name: "clock-strobe", text: "a node's wall clock is set to and fro", needsFaultLibrary: true,
+      name: "clock-strobe", text: "make a node's wall clock jump back and forth",
+      needsFaultLibrary: true,
       make: { nodes, random in
         .clock(
           leaderOrAny(nodes, &random),
@@ -257,48 +258,48 @@ enum NemesisCatalog {
       }),
     Nemesis(
       name: "clock-rate",
-      text: "clocks run apart by what leases allow for (up to 4 %), then the leader is cut off",
+      text: "let clocks drift within the lease bound (up to 4 %), then isolate the leader",
       nodes: 2, needsFaultLibrary: true,
       make: { nodes, random in
         .rates((0..<(nodes.max() ?? 0)).map { _ in 960 + index(81, &random) }, .leader)
       }),
     Nemesis(
       name: "clock-rate-beyond",
-      text: "the leader's clocks hardly go on, then it is cut off: lease reads may be stale",
+      text: "almost stop the leader's clocks and isolate it; lease reads may be stale",
       nodes: 2, needsFaultLibrary: true, isApart: true,
       make: { _, random in .slowClocks(.leader, [10, 20, 50][index(3, &random)]) }),
   ]
 
   private static let disks: [Nemesis] = [
     Nemesis(
-      name: "power-loss-one", text: "a node ends, and what it has not synced is gone",
+      name: "power-loss-one", text: "kill a node and discard its unsynced data",
       needsFaultLibrary: true, length: 1_000...5_000,
       make: { nodes, random in .powerLoss(leaderOrAny(nodes, &random)) }),
     Nemesis(
-      name: "power-loss-majority", text: "the same for the leader and a majority with it",
+      name: "power-loss-majority", text: "power loss on a majority that includes the leader",
       needsFaultLibrary: true, length: 1_000...5_000,
       make: { nodes, random in .powerLoss(.majority(order: order(nodes, &random))) }),
     Nemesis(
-      name: "power-loss-all", text: "the same for all nodes at once", needsFaultLibrary: true,
+      name: "power-loss-all", text: "power loss on all nodes at once", needsFaultLibrary: true,
       length: 500...3_000, make: { nodes, _ in .powerLoss(.these(nodes)) }),
     Nemesis(
-      name: "fsync-error", text: "a node's fsync fails: it must stop, and is started again",
+      name: "fsync-error", text: "make a node's fsync fail; it must exit, and is then restarted",
       needsFaultLibrary: true,
       make: { nodes, random in .disk(leaderOrAny(nodes, &random), .failSync) }),
     Nemesis(
-      name: "full-disk", text: "a node's disk is full for a while", needsFaultLibrary: true,
+      name: "full-disk", text: "fill a node's disk temporarily", needsFaultLibrary: true,
       make: { nodes, random in .disk(leaderOrAny(nodes, &random), .full) }),
     Nemesis(
-      name: "slow-disk", text: "a node's fsync takes long", needsFaultLibrary: true,
+      name: "slow-disk", text: "delay a node's fsync calls", needsFaultLibrary: true,
       make: { nodes, random in
         .disk(leaderOrAny(nodes, &random), .slow(milliseconds: 20 + index(180, &random)))
       }),
     Nemesis(
-      name: "stalled-disk", text: "a node's fsync does not come back for seconds",
+      name: "stalled-disk", text: "block a node's fsync calls for several seconds",
       needsFaultLibrary: true,
       make: { nodes, random in .disk(leaderOrAny(nodes, &random), .stalled) }),
     Nemesis(
-      name: "flip-bits", text: "bits are flipped in files of a minority of stopped nodes", nodes: 3,
+      name: "flip-bits", text: "stop a minority of nodes and flip bits in their files", nodes: 3,
       make: { nodes, random in
         let some = order(nodes, &random).prefix(1 + index((nodes.count - 1) / 2, &random))
         return .flipBits(.these(some.sorted()), bits: 1 + index(4, &random))

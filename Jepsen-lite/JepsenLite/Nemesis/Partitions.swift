@@ -60,10 +60,10 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   func reason(_ sighting: String) -> String {
     switch self {
     case .leader: sighting
-    case .follower(let number): "follower \(number + 1) of those that do not lead: \(sighting)"
-    case .these: "drawn from the seed"
+    case .follower(let number): "follower number \(number + 1): \(sighting)"
+    case .these: "chosen at random"
     case .majority(let order):
-      "the leader, and as many as make a majority, first of \(Self.list(order)): \(sighting)"
+      "a majority including the leader, picked in the order \(Self.list(order)): \(sighting)"
     }
   }
 
@@ -72,7 +72,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     case .leader: "the leader"
     case .follower(let number): "follower \(number + 1)"
     case .these(let nodes): Self.list(nodes)
-    case .majority(let order): "the leader and a majority with it, first of \(Self.list(order))"
+    case .majority(let order): "a majority including the leader (order: \(Self.list(order)))"
     }
   }
 
@@ -180,23 +180,23 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
   func text(nodes count: Int, leader: Int?) -> String {
     let hit = NodeChoice.list(nodes(of: count, leader: leader))
     switch self {
-    case .isolate: return "\(hit) cut off from all others"
+    case .isolate: return "\(hit) isolated from all other nodes"
     case .halves(let order):
       return "\(hit) cut off from \(NodeChoice.list(order.dropFirst(order.count / 2).sorted()))"
     case .groups(let groups):
       return groups.map { NodeChoice.list($0) }.joined(separator: " cut off from ")
     case .links(let links):
-      return "nothing passes on " + links.map(\.description).joined(separator: ", ")
+      return "traffic blocked on " + links.map(\.description).joined(separator: ", ")
     case .bridge(let order):
       let ends = Array(order.dropLast())
       let (one, other) = (ends.prefix(ends.count / 2), ends.dropFirst(ends.count / 2))
       return "\(NodeChoice.list(one.sorted())) cut off from \(NodeChoice.list(other.sorted())), "
-        + "and n\(order.last ?? 0) sees both"
+        + "while n\(order.last ?? 0) reaches both sides"
     case .ring(let order):
-      return "each node sees only its neighbours in the ring "
+      return "each node reaches only its neighbours in the ring "
         + order.map { "n\($0)" }.joined(separator: "-")
-    case .deaf: return "\(hit) can send and hears no node"
-    case .mute: return "\(hit) hears and can't send to any node"
+    case .deaf: return "\(hit) can send but can't receive from any node"
+    case .mute: return "\(hit) can receive but can't send to any node"
     }
   }
 
@@ -209,7 +209,7 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
     case .halves(let order): "halves of \(NodeChoice.list(order))"
     case .bridge(let order): "bridge over \(NodeChoice.list(order))"
     case .ring(let order): "ring of \(NodeChoice.list(order))"
-    case .deaf(let choice): "\(choice) hears nothing"
+    case .deaf(let choice): "\(choice) can't receive"
     case .mute(let choice): "\(choice) can't send"
     }
   }

@@ -5,10 +5,10 @@ internal import JepsenHistory
 package enum JudgeCommand {
   private static let help = """
     usage: jepsen-lite judge DIR
-    Judges the run in DIR once more, from its history: with the checks of its
-    workload, as `run` did. What was found by asking its nodes is repeated as it
-    was found then. DIR may also be one keyspace of a comparison.
-    exit codes: as those of `run`
+    Checks the recorded history of the run in DIR again, with the same workload
+    checks as `run`. Verdicts that required querying the nodes are printed as they
+    were recorded. DIR may also be one keyspace directory of a comparison.
+    exit codes: the same as for `run`
     """
 
   package static func run(_ arguments: [String]) -> SimulationCommand.ExitCode {
@@ -20,7 +20,7 @@ package enum JudgeCommand {
       let option = arguments.first { $0.hasPrefix("-") }
       SimulationCommand.say(
         (option.map { "jepsen-lite judge has no option \($0)" }
-          ?? "jepsen-lite judge takes the folder of one run") + "\n" + help)
+          ?? "jepsen-lite judge takes one run directory") + "\n" + help)
       return .usage
     }
     do throws(SystemProblem) {
@@ -41,7 +41,7 @@ package enum JudgeCommand {
   static func judge(_ folder: String) throws(SystemProblem) -> [Verdict] {
     let stored = try StoredRun(folder: folder)
     guard let finalFrom = stored.finalNanoseconds else {
-      throw SystemProblem("the run in \(folder) was cut off before its last reads: run it again")
+      throw SystemProblem("the run in \(folder) ended before its final reads: run it again")
     }
     let history: RecordedHistory
     do throws(CheckInput.Failure) {

@@ -5,12 +5,12 @@ internal import JepsenHistory
 package enum ReplayCommand {
   private static let help = """
     usage: jepsen-lite replay DIR --out NEW [--shrink] [--force]
-    Does the run in DIR again with the faults that it had: DIR/schedule.txt has
-    them, victims by name. Says how far the times were apart.
-      --out NEW   a folder for the new run; with --shrink, for many of them
-      --shrink    the run was violated: look for the fewest faults that still do it
-      --force     replace what an earlier run left in NEW
-    exit codes: as those of `run`
+    Repeats the run in DIR with the faults and target nodes in DIR/schedule.txt.
+    Reports how far the faults' start times deviated from the original run.
+      --out NEW   directory for the new run; with --shrink, a prefix for several
+      --shrink    find the smallest set of faults that still causes the violation
+      --force     overwrite an earlier run in NEW
+    exit codes: the same as for `run`
     """
 
   private struct Request {
@@ -53,15 +53,15 @@ package enum ReplayCommand {
       case "--out": out = remaining.popFirst()
       case "--shrink": request.shrinks = true
       case "--force": request.replaces = true
-      case _ where word.hasPrefix("-"): throw SystemProblem("there is no option \(word)")
+      case _ where word.hasPrefix("-"): throw SystemProblem("unknown option \(word)")
       default: folder = word
       }
     }
     guard let folder, let out else {
-      throw SystemProblem("give the folder of a run, and --out for the new one")
+      throw SystemProblem("specify the directory of the run to replay, and --out for the new run")
     }
     guard !Scratch.isSame(folder, out) else {
-      throw SystemProblem("\(out) is the run that is to be repeated: choose another --out")
+      throw SystemProblem("\(out) is the run being replayed: choose another --out")
     }
     request.folder = folder
     request.out = out
@@ -76,7 +76,7 @@ package enum ReplayCommand {
     // Write the schedule next to the output directory, because the run clears that directory.
     let schedule = "\(out).schedule"
     guard Scratch.write(faults.map { "\($0)\n" }.joined(), to: schedule) else {
-      throw SystemProblem("\(schedule) can't be written")
+      throw SystemProblem("can't write \(schedule)")
     }
     arguments.nemeses = [NemesisCatalog.schedule]
     arguments.schedule = schedule
@@ -103,10 +103,10 @@ package enum ReplayCommand {
   static func difference(_ faults: [ScheduledFault], _ done: [ScheduledFault]) -> String {
     let before = faults.sorted { $0.startMilliseconds < $1.startMilliseconds }
     guard before.map(\.action.order) == done.map(\.action.order) else {
-      return "the replay did other faults: \(done.map { "\($0)" }.joined(separator: "; "))"
+      return "the replay injected other faults: \(done.map { "\($0)" }.joined(separator: "; "))"
     }
     let apart = zip(before, done).map { abs($0.startMilliseconds - $1.startMilliseconds) }.max()
-    return "\(done.count) faults, the same victims, each begun within \(apart ?? 0) ms of its time"
+    return "replayed \(done.count) faults on the same nodes, starts at most \(apart ?? 0) ms off"
   }
 
   // MARK: Shrinking
@@ -118,7 +118,7 @@ package enum ReplayCommand {
     let changes = all.filter { $0.action.change != nil }
     let faults = all.filter { $0.action.change == nil }
     if Verdict.Status(of: try JudgeCommand.judge(request.folder)) == .passed {
-      SimulationCommand.show("the run in \(request.folder) has passed: there is nothing to shrink")
+      SimulationCommand.show("nothing to shrink: the run in \(request.folder) passed")
       return .passed
     }
     var number = 0
@@ -135,7 +135,7 @@ package enum ReplayCommand {
       if first == .usage { return first }
     }
     guard first == .violated else {
-      SimulationCommand.show("with all of its faults the run is not violated: nothing to shrink")
+      SimulationCommand.show("nothing to shrink: replaying all faults reproduced no violation")
       return first
     }
     var shrinker = RealShrinker(faults: faults)
@@ -148,9 +148,9 @@ package enum ReplayCommand {
     let kept = shrinker.faults
     SimulationCommand.show(
       Interrupt.wasAsked
-        ? "told to end: \(kept.count) of \(faults.count) faults are left so far"
-        : "\(kept.count) of \(faults.count) faults are left: none of them could be left out in "
-          + "\(RealShrinker.tries) tries")
+        ? "interrupted: \(kept.count) of \(faults.count) faults remain so far"
+        : "\(kept.count) of \(faults.count) faults remain; without any one of them, the violation "
+          + "did not recur in \(RealShrinker.tries) attempts")
     for fault in changes + kept { SimulationCommand.show("\(fault)") }
     return .violated
   }

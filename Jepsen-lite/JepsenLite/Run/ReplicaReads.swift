@@ -41,7 +41,7 @@ struct ReplicaReads {
       guard found.status == .violated, !isLast else {
         if found.status == .passed {
           let time = (ContinuousClock.now - began) / .seconds(1)
-          found.text += ", within \(Tenths.text(time)) s of the heal"
+          found.text += ", within \(Tenths.text(time)) s after healing"
         }
         return found
       }
@@ -93,7 +93,7 @@ struct ReplicaReads {
   static func judge(
     _ found: [(node: Int, records: Found)], keys: [String], leftOut: Int
   ) -> Verdict {
-    let method = "stale reads from one node after the other"
+    let method = "stale reads from each node separately"
     var unread = 0
     for key in keys {
       var first: (node: Int, values: [String])?
@@ -117,13 +117,13 @@ struct ReplicaReads {
       }
     }
     let reads = found.reduce(0) { $0 + $1.records.count }
-    let remaining = leftOut > 0 ? "; \(leftOut) keys more were left out" : ""
+    let remaining = leftOut > 0 ? "; \(leftOut) more keys were skipped" : ""
     guard unread == 0, !keys.isEmpty else {
       return Verdict(
         name, .unknown, method: method,
         text: keys.isEmpty
-          ? "there is no key to read"
-          : "\(unread) of \(reads) reads were not answered" + remaining)
+          ? "there are no keys to read"
+          : "\(unread) of \(reads) reads got no response" + remaining)
     }
     return Verdict(
       name, .passed, method: method,

@@ -50,20 +50,20 @@ package struct RunArguments: Hashable, Sendable {
     var given: [(flag: String, value: String)] = []
     var remaining = arguments[...]
     while let flag = remaining.popFirst() {
-      guard flag.hasPrefix("--") else { throw Problem(text: "there is no argument '\(flag)'") }
+      guard flag.hasPrefix("--") else { throw Problem(text: "unexpected argument '\(flag)'") }
       let name = String(flag.dropFirst(2))
       if name == "keep-data" || name == "force" {
         given.append((name, "true"))
         continue
       }
-      guard Self.flags.contains(name) else { throw Problem(text: "there is no option \(flag)") }
+      guard Self.flags.contains(name) else { throw Problem(text: "unknown option \(flag)") }
       guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
       given.append((name, value))
     }
     // Apply config files first, so that command-line flags override them.
     for (flag, value) in given where flag == "config" {
       guard let text = readFile(value) else {
-        throw Problem(text: "the file \(value) can't be read")
+        throw Problem(text: "can't read the config file \(value)")
       }
       try apply(file: text, path: value)
     }
@@ -71,20 +71,20 @@ package struct RunArguments: Hashable, Sendable {
     if let schedule {
       try read(schedule, readFile, isLengthGiven: given.contains { $0.flag == "seconds" })
     }
-    guard !out.isEmpty else { throw Problem(text: "--out is missing: give a folder for the run") }
+    guard !out.isEmpty else { throw Problem(text: "--out is missing: specify an output directory") }
     if system == .etcd {
-      guard bin != nil else { throw Problem(text: "--system etcd needs --bin: the folder of etcd") }
+      guard bin != nil else { throw Problem(text: "--system etcd needs --bin (etcd's directory)") }
       for (flag, _) in given
       where ["reads", "log-keep", "plant", "mode", "level", "conflict"].contains(flag) {
-        throw Problem(text: "--\(flag) is for kvnode, and the system is etcd")
+        throw Problem(text: "--\(flag) applies only to kvnode, not to --system etcd")
       }
     }
     if let groups {
       guard nemeses.contains(NemesisCatalog.partition) else {
-        throw Problem(text: "--groups is for --nemesis partition")
+        throw Problem(text: "--groups requires --nemesis partition")
       }
       guard groups.flatMap(\.self).allSatisfy((1...nodes).contains) else {
-        throw Problem(text: "--groups names more than the \(nodes) nodes that there are")
+        throw Problem(text: "--groups names an unknown node: the cluster has \(nodes) nodes")
       }
     }
     if let problem = problemWithMode(given.map(\.flag)) { throw Problem(text: problem) }
@@ -96,10 +96,10 @@ package struct RunArguments: Hashable, Sendable {
     _ schedule: String, _ readFile: (String) -> String?, isLengthGiven: Bool
   ) throws(Problem) {
     guard let text = readFile(schedule) else {
-      throw Problem(text: "the schedule \(schedule) can't be read")
+      throw Problem(text: "can't read the schedule \(schedule)")
     }
     guard nemeses == ["none"] else {
-      throw Problem(text: "--schedule says what goes wrong: leave --nemesis out")
+      throw Problem(text: "--schedule and --nemesis can't be combined: omit --nemesis")
     }
     do throws(FaultSchedule.Problem) {
       faults = try FaultSchedule.parse(text)
@@ -110,7 +110,7 @@ package struct RunArguments: Hashable, Sendable {
     if !isLengthGiven { seconds = (end + Self.calmAfterSchedule).rounded(.up) }
     // A run with membership changes extends the load automatically, so any length is accepted.
     guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
-      throw Problem(text: "the last fault ends at \(Self.short(end)) s: give --seconds more")
+      throw Problem(text: "the last fault ends at \(Self.short(end)) s: increase --seconds")
     }
     nemeses = [NemesisCatalog.schedule]
   }
@@ -121,15 +121,15 @@ package struct RunArguments: Hashable, Sendable {
   private func problemWithMode(_ given: [String]) -> String? {
     guard mode == .ap else {
       let flag = ["level", "conflict"].first { given.contains($0) }
-      return flag.map { "--\($0) is for keyspaces of --mode ap" }
+      return flag.map { "--\($0) requires --mode ap" }
     }
     guard WorkloadCatalog.named(workload)?.quorum != nil else {
       let fitting = WorkloadCatalog.all.filter { $0.quorum != nil }.map(\.name)
-      return "the workload \(workload) needs consensus or what is judged by it, and an ap keyspace "
-        + "has none: use \(fitting.joined(separator: ", ")), or --mode cp"
+      return "the workload \(workload) and its checks rely on consensus, which an ap keyspace does "
+        + "not provide: use \(fitting.joined(separator: ", ")), or --mode cp"
     }
     guard !keepsSiblings || ["set", "shop"].contains(workload) else {
-      return "the workload \(workload) writes values as if there were no others: siblings are for "
+      return "the workload \(workload) does not handle siblings: use --conflict siblings only with "
         + "the workloads set and shop"
     }
     return nil
@@ -150,11 +150,11 @@ package struct RunArguments: Hashable, Sendable {
       let source = "line \(number + 1) of \(path)"
       let parts = line.split(separator: "=", maxSplits: 1)
       guard parts.count == 2 else {
-        throw Problem(text: "\(source) is not 'flag = value': \(line)")
+        throw Problem(text: "\(source) is not of the form 'flag = value': \(line)")
       }
       let flag = Self.trimmed(parts[0])
       guard Self.flags.contains(flag) || flag == "keep-data", flag != "config" else {
-        throw Problem(text: "there is no option \(flag) (\(source))")
+        throw Problem(text: "unknown option \(flag) (\(source))")
       }
       try apply(flag, Self.trimmed(parts[1]), source)
     }
@@ -170,7 +170,7 @@ package struct RunArguments: Hashable, Sendable {
     case "workload":
       guard WorkloadCatalog.named(value) != nil else {
         let known = WorkloadCatalog.all.map(\.name).joined(separator: ", ")
-        throw Problem(text: "there is no workload \(value): choose among \(known)")
+        throw Problem(text: "unknown workload \(value): choose from \(known)")
       }
       workload = value
     case "nemesis": nemeses = value.split(separator: ",").map { Self.trimmed($0) }
@@ -183,7 +183,7 @@ package struct RunArguments: Hashable, Sendable {
       }
     case "conflict":
       guard value == "lww" || value == "siblings" else {
-        throw Problem(text: "\(source): conflicts are resolved by lww or siblings, not \(value)")
+        throw Problem(text: "\(source): conflict resolution must be lww or siblings, not \(value)")
       }
       keepsSiblings = value == "siblings"
     case "seconds": seconds = try Self.number(source, value, 1...86_400)
@@ -203,22 +203,22 @@ package struct RunArguments: Hashable, Sendable {
     case "force": replacesRun = true
     case "mode":
       guard let named = Mode(rawValue: value) else {
-        throw Problem(text: "\(source): the mode is cp or ap, not \(value)")
+        throw Problem(text: "\(source): the mode must be cp or ap, not \(value)")
       }
       mode = named
     case "level":
       guard let named = QuorumLevel.allCases.first(where: { $0.name == value }) else {
-        throw Problem(text: "\(source): the level is one, quorum or all, not \(value)")
+        throw Problem(text: "\(source): the level must be one, quorum or all, not \(value)")
       }
       level = named
     case "system":
       guard let named = System(rawValue: value) else {
-        throw Problem(text: "\(source): the system is kvnode or etcd, not \(value)")
+        throw Problem(text: "\(source): the system must be kvnode or etcd, not \(value)")
       }
       system = named
     default:
       guard value == "read-index" || value == "lease" else {
-        throw Problem(text: "\(source): reads are read-index or lease, not \(value)")
+        throw Problem(text: "\(source): reads must be read-index or lease, not \(value)")
       }
       reads = value
     }

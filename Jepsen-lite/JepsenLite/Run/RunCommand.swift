@@ -12,7 +12,7 @@ package enum RunCommand {
     do throws(RunArguments.Problem) {
       return await run(try RunArguments(arguments, readFile: read))
     } catch {
-      SimulationCommand.say(wrapped(error.text) + "\njepsen-lite run --help says what there is")
+      SimulationCommand.say(wrapped(error.text) + "\nsee jepsen-lite run --help for usage")
       return .usage
     }
   }

@@ -15,22 +15,22 @@ struct RunFolder: Sendable {
   /// that this run uses.
   init(
     _ path: String, command: String, replacing: Bool = false, schedule: String? = nil,
-    advice: String = ", or replace it with --force"
+    advice: String = ", or overwrite it with --force"
   ) throws(SystemProblem) {
     self.path = path.count > 1 && path.hasSuffix("/") ? String(path.dropLast()) : path
     if Scratch.exists(self.path) {
       let names = Scratch.names(in: self.path)
       guard names.isEmpty || names.contains(Self.mark) else {
         throw SystemProblem(
-          "\(self.path) is not empty, and not of an earlier run: choose another --out")
+          "\(self.path) is not empty and is not from an earlier run: choose another --out")
       }
       guard names.isEmpty || replacing else {
         throw SystemProblem(
-          "\(self.path) holds an earlier run: choose another --out\(advice)")
+          "\(self.path) contains an earlier run: choose another --out\(advice)")
       }
       if let schedule, Scratch.isSame(schedule, file(StoredRun.schedule)) {
         throw SystemProblem(
-          "\(schedule) is of the run that would be replaced: choose another --out")
+          "\(schedule) belongs to the run that would be overwritten: choose another --out")
       }
       for name in names
       where Self.files.contains(name)
@@ -41,7 +41,7 @@ struct RunFolder: Sendable {
       }
     }
     guard Self.make(self.path), write(Self.mark, command + "\n") else {
-      throw SystemProblem("the folder \(self.path) can't be written")
+      throw SystemProblem("can't write to directory \(self.path)")
     }
   }
 

@@ -2,33 +2,34 @@
 enum RunHelp {
   static let options = """
     usage: jepsen-lite run --out DIR [options]
-    Starts nodes as processes of this machine, loads them through proxies, injects
-    faults, and judges what clients saw. DIR receives report.html, report.txt,
+    Starts local nodes, applies load through proxies, injects faults, and checks
+    the results that the clients observed. Writes report.html, report.txt,
     summary.json, junit.xml, row.md, history.jsonl, faults.jsonl, schedule.txt (the
-    faults, to be done again), and the nodes' logs.
-      --workload W     what clients do (register); see below
-      --nemesis N,…    what goes wrong (none); see below
-      --groups G       who is cut off from whom by partition, as n1,n2/n3
-      --schedule FILE  these faults instead: lines 'at 10 s: cut n3 for 5 s'
-      --seconds S      how long the load lasts (60); longer while members change
-      --rate N         operations a second of all clients; 0: no limit (200)
-      --clients N      (10)
-      --nodes N        (3)
-      --seed N         of the load and of the faults (1)
-      --keys N         how many keys are in use (depends on the workload)
-      --timeout S      of an operation (2)
-      --min-rate N     fewer answers a second prove nothing (rate / 5, or 10)
-      --system S       kvnode or etcd (kvnode)
-      --bin DIR        where the program of the nodes is (beside jepsen-lite)
-      --reads K        read-index or lease, for kvnode (read-index)
-      --mode M         cp or ap: how the keyspace that is used answers (cp)
-      --level L        one, quorum or all replicas for each call, for ap (quorum)
-      --conflict C     lww or siblings, for ap (lww)
-      --log-keep B     how much log a kvnode keeps, such as 1MiB
-      --plant NAME     a fault built into kvnode, for a build that has some
-      --force          replace what an earlier run left in DIR
-      --keep-data      keep the nodes' data where all went well, too
-      --config FILE    lines 'flag = value'; the command line goes first
+    injected faults, for replay) and the nodes' logs to DIR.
+      --workload W     client workload (register); see below
+      --nemesis N,…    faults to inject (none); see below
+      --groups G       sides for the partition nemesis, such as n1,n2/n3
+      --schedule FILE  read faults from a file instead: 'at 10 s: cut n3 for 5 s'
+      --seconds S      duration of the load (60); membership changes may extend it
+      --rate N         operations per second across all clients; 0: no limit (200)
+      --clients N      number of clients (10)
+      --nodes N        number of nodes (3)
+      --seed N         random seed for the load and the faults (1)
+      --keys N         number of keys in use (depends on the workload)
+      --timeout S      timeout of each operation (2)
+      --min-rate N     the run is invalid if fewer operations complete per second
+                       (rate / 5, or 10 with --rate 0)
+      --system S       system under test: kvnode or etcd (kvnode)
+      --bin DIR        directory of the node executable (that of jepsen-lite)
+      --reads K        kvnode's linearizable reads: read-index or lease (read-index)
+      --mode M         mode of the keyspace under test: cp or ap (cp)
+      --level L        consistency level for ap: one, quorum or all (quorum)
+      --conflict C     conflict resolution for ap: lww or siblings (lww)
+      --log-keep B     amount of log that each kvnode retains, such as 1MiB
+      --plant NAME     enable a planted fault; needs a kvnode built with them
+      --force          overwrite an earlier run in DIR
+      --keep-data      keep the nodes' data even if the run passes
+      --config FILE    read 'flag = value' lines; command-line flags override them
     exit codes: 0 passed, 1 violated, 2 usage, 3 unknown, 4 invalid run
     """
 

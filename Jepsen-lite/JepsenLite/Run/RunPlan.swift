@@ -28,8 +28,8 @@ struct RunPlan {
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
     if let problem = changes.problem { return problem }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
-      return "a write at level one may be on the replaced disk alone, and is lost with it: use "
-        + "--level quorum, or the nemeses grow and shrink"
+      return "replace is unsafe at level one, where the erased disk may hold the only copy of a "
+        + "write: use --level quorum, or the nemeses grow and shrink"
     }
     guard arguments.faults.isEmpty else {
       abilities.nodes = changes.nodes
@@ -37,7 +37,7 @@ struct RunPlan {
     }
     if let problem = NemesisCatalog.problem(arguments.nemeses, abilities) { return problem }
     guard changes.all.isEmpty else {
-      return arguments.groups.map { _ in "--groups needs members that stay: use --schedule" }
+      return arguments.groups.map { _ in "--groups requires fixed membership: use --schedule" }
     }
     return FaultSchedule.problem(arguments.nemeses, seconds: arguments.seconds)
   }
@@ -93,9 +93,9 @@ struct RunPlan {
     var copies: [Verdict] = []
     if healed.status == .passed {
       // Compare the replicas first, because read repair during quorum reads would hide differences.
-      say("reading every node's copies")
+      say("comparing the replicas on all nodes")
       copies = await readCopies(stage, recorder.history())
-      say("reading everything once more")
+      say("running the final reads")
       await workload.finish(caller, recorder.history())
     }
     recorder.flush()
@@ -103,7 +103,7 @@ struct RunPlan {
     let inside = healed.status == .passed ? await system.inspect(stage.layout) : []
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
-    say("judging \(record.history.count) operations")
+    say("checking \(record.history.count) operations")
     record.verdicts = Judge(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
     record.asked = [healed] + copies + inside.map { Verdict($0) }
     if let ends = RunValidity.verdict(ofEnds: stage.unexpectedEnds()) { record.asked.append(ends) }
@@ -128,7 +128,7 @@ struct RunPlan {
     reads.level = .linearizable
     var served = await reads.verdict(history)
     served.name = "every node serves reads at \(arguments.level.name)"
-    served.method = "reads through one node after the other"
+    served.method = "reads through each node separately"
     return [copies, served]
   }
 
@@ -155,7 +155,7 @@ struct RunPlan {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
         if Interrupt.wasAsked, !stop.isSet {
-          say("told to end: healing, then judging what there is (once more ends at once)")
+          say("interrupted: healing, then checking the history so far (interrupt again to exit)")
           stop.set()
           isOver.set()
           faults.cancel()
@@ -170,7 +170,7 @@ struct RunPlan {
         lastSaid = now
         let counts = recorder.counts
         say(
-          "\(now / 1_000_000_000) s: \(counts.all) operations, \(counts.answered) answered, "
+          "\(now / 1_000_000_000) s: \(counts.all) operations, \(counts.answered) completed, "
             + "\(counts.refused) refused, \(counts.unknown) unknown")
       }
     }
@@ -201,7 +201,7 @@ struct RunPlan {
       all.append(
         (
           name: "keyspace",
-          value: "ap, each call at \(arguments.level.name)"
+          value: "ap, at level \(arguments.level.name)"
             + (arguments.keepsSiblings ? ", keeping siblings" : "")
         ))
     } else if arguments.system == .kvnode {
@@ -219,7 +219,7 @@ struct RunPlan {
   ) -> RunValidity {
     var problems: [String] = []
     if let call = recorder.unsupported {
-      problems.append("\(system.name) has no such call: \(call)")
+      problems.append("\(system.name) does not support this call: \(call)")
     }
     if let problem = recorder.fileProblem { problems.append(problem) }
     let lasted = Double(record.loadEndNanoseconds) / 1e9
@@ -250,6 +250,6 @@ extension Verdict {
     self.init(
       inspection.name,
       inspection.isGood ? .passed : inspection.couldCheck ? .violated : .unknown,
-      method: "asking the nodes", text: inspection.text)
+      method: "querying the nodes", text: inspection.text)
   }
 }

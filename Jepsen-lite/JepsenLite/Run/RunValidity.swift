@@ -29,19 +29,19 @@ struct RunValidity {
     let rate = seconds > 0 ? Double(counts.answered) / seconds : 0
     if rate < leastRate {
       problems.append(
-        "\(Tenths.text(rate)) operations were answered a second, and "
-          + "\(Tenths.text(leastRate)) are the least"
+        "only \(Tenths.text(rate)) operations completed per second; the minimum is "
+          + "\(Tenths.text(leastRate))"
       )
     }
     if counts.all > 0, (counts.all - counts.unknown) * 100 < counts.all * Self.leastDefinitePercent
     {
-      problems.append("\(counts.unknown) of \(counts.all) operations ended unknown")
+      problems.append("\(counts.unknown) of \(counts.all) operations have an unknown outcome")
     }
     problems += kindProblems
     problems += faultProblems
-    if finalReadsFailed > 0 { problems.append("\(finalReadsFailed) of the last reads failed") }
+    if finalReadsFailed > 0 { problems.append("\(finalReadsFailed) of the final reads failed") }
     problems += otherProblems
-    if wasInterrupted { problems.append("the load ended early: told to") }
+    if wasInterrupted { problems.append("the load ended early: the run was interrupted") }
     let name = "the run is a test"
     guard problems.isEmpty else {
       return Verdict(
@@ -50,9 +50,9 @@ struct RunValidity {
     }
     let biting = faults.count(where: \.didBite)
     let text =
-      "\(counts.answered) of \(counts.all) operations answered (\(Tenths.text(rate)) a second), "
+      "\(counts.answered) of \(counts.all) operations completed (\(Tenths.text(rate)) per second), "
       + "\(counts.refused) refused, \(counts.unknown) unknown; \(biting) of \(faults.count) faults "
-      + "bit" + (wasFull ? "; the load ended early: the history was full" : "") + "."
+      + "took effect" + (wasFull ? "; the load ended early: the history was full" : "") + "."
       + missedText
     return Verdict(name, .passed, method: "counting", text: text)
   }
@@ -103,17 +103,17 @@ struct RunValidity {
   private static func problem(_ name: String, _ tried: [FaultRecord]) -> String? {
     let bitten = tried.count(where: \.didBite)
     if bitten == 0 {
-      return tried.isEmpty ? nil : "none of the \(tried.count) faults of \(name) bit"
+      return tried.isEmpty ? nil : "none of the \(tried.count) \(name) faults took effect"
     }
     guard tried.count - bitten > allowedMisses(of: tried.count) else { return nil }
-    return "only \(bitten) of the \(tried.count) faults of \(name) bit"
+    return "only \(bitten) of the \(tried.count) \(name) faults took effect"
   }
 
   /// A sentence that lists the faults with no demonstrable effect. Empty if there are none.
   private var missedText: String {
     let missed = faults.filter { !$0.didBite }
     guard !missed.isEmpty else { return "" }
-    return " Missed: "
+    return " Faults without effect: "
       + missed.map { fault in
         "\(fault.nemesis) at \(Tenths.text(Double(fault.startNanoseconds) / 1e9)) s "
           + "(\(fault.what): \(fault.proof))"
@@ -130,6 +130,6 @@ struct RunValidity {
     guard !ends.isEmpty else { return nil }
     return Verdict(
       "nodes end only by faults", ends.contains(where: \.isViolation) ? .violated : .invalid,
-      method: "watching processes", text: ends.map(\.text).joined(separator: "; ") + ".")
+      method: "monitoring the node processes", text: ends.map(\.text).joined(separator: "; ") + ".")
   }
 }

@@ -33,11 +33,11 @@ struct StoredRun {
     let words = lines.first?.split(separator: " ").map(String.init) ?? []
     guard words.prefix(2) != ["jepsen-lite", "compare"] else {
       throw SystemProblem(
-        "\(folder) holds a comparison: give one keyspace of it, as \(folder)/cp; to do it again,"
-          + " jepsen-lite compare --schedule \(folder)/\(Self.schedule)")
+        "\(folder) contains a comparison: specify one of its keyspaces, such as \(folder)/cp, or"
+          + " repeat it with jepsen-lite compare --schedule \(folder)/\(Self.schedule)")
     }
     guard words.prefix(2) == ["jepsen-lite", "run"] else {
-      throw SystemProblem("\(folder) is not the folder of a run: give the --out of one")
+      throw SystemProblem("\(folder) is not a run directory: specify the --out directory of a run")
     }
     do throws(RunArguments.Problem) {
       arguments = try RunArguments(
@@ -48,7 +48,7 @@ struct StoredRun {
           return Scratch.exists(own) ? Scratch.read(own) : Scratch.read(path)
         })
     } catch {
-      throw SystemProblem("\(folder)/\(Self.file) can't be understood: \(error.text)")
+      throw SystemProblem("can't parse \(folder)/\(Self.file): \(error.text)")
     }
     for line in lines.dropFirst() {
       let parts = line.split(separator: "\t", omittingEmptySubsequences: false).map(String.init)

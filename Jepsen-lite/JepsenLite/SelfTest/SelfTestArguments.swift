@@ -26,27 +26,29 @@ package struct SelfTestArguments: Hashable, Sendable {
   package static let help = """
     usage: jepsen-lite self-test [options]
 
-    Whether the checks catch what they are for: plants one fault after another
-    into the nodes, in simulation and on real processes, and says which check
-    found it and how soon. Then the same runs without a fault must pass. Needs a
-    build with the package trait PlantedFaults.
+    Verifies that the checks catch real bugs. Enables one planted fault (a
+    deliberate bug) at a time, in simulation and on real processes, and reports
+    which check caught it and how long that took. The same runs without a planted
+    fault (the controls) must pass. Needs a build with the package trait
+    PlantedFaults. Defaults are in parentheses.
 
-      --bin DIR       the folder of that build (that of this program)
-      --build         makes it: swift build -c release --traits PlantedFaults
-                      --scratch-path .build-planted, in this folder
-      --only NAME,…   these faults
-      --ways KIND     sim, run or all (all)
-      --seconds N     of each run on real processes (20)
-      --tries N       such runs, with other seeds, before a way is given up (3)
-      --seeds N       simulated seeds before a profile is given up (400)
-      --limit N       seconds for one way, after which nothing new is tried (120)
-      --no-controls   leaves the runs without a fault out
-      --markdown      the table in Markdown
-      --out DIR       keeps what the runs said, and self-test.md
-      --list          the faults, and how they are to be caught
+      --bin DIR       directory of that build (this program's directory)
+      --build         build it first, in the current directory: swift build
+                      -c release --traits PlantedFaults
+                      --scratch-path .build-planted
+      --only NAME,…   test only these planted faults
+      --ways KIND     backends: sim (simulator), run (real processes) or all (all)
+      --seconds N     duration of each run on real processes (20)
+      --tries N       maximum runs on real processes per fault and backend (3)
+      --seeds N       maximum simulated seeds per fault and profile (400)
+      --limit N       start no new run for a fault and backend after N seconds (120)
+      --no-controls   skip the control runs
+      --markdown      print the result table as Markdown
+      --out DIR       save the output of each run, and self-test.md, in DIR
+      --list          list the planted faults and the runs that should catch them
 
-    exit codes: 0 all caught and all controls passed, 1 not so, 2 usage,
-      4 could not be run
+    exit codes: 0 all faults caught and all controls passed, 1 a fault was missed
+      or a control failed, 2 usage, 4 the self-test could not run
     """
 
   package init() {}
@@ -61,10 +63,10 @@ package struct SelfTestArguments: Hashable, Sendable {
       case "--bin", "--only", "--ways", "--seconds", "--tries", "--seeds", "--limit", "--out":
         guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
         try apply(flag, value)
-      default: throw Problem(text: "there is no option \(flag)")
+      default: throw Problem(text: "unknown option \(flag)")
       }
     }
-    if builds, bin != nil { throw Problem(text: "--build and --bin don't go together") }
+    if builds, bin != nil { throw Problem(text: "--build and --bin cannot be used together") }
   }
 
   private mutating func apply(_ flag: String, _ value: String) throws(Problem) {
@@ -75,12 +77,12 @@ package struct SelfTestArguments: Hashable, Sendable {
       only = value.split(separator: ",").map(String.init)
       for name in only where !SelfTestCatalogue.all.contains(where: { $0.name == name }) {
         throw Problem(
-          text: "there is no planted fault \(name): "
+          text: "unknown planted fault \(name); choose from: "
             + SelfTestCatalogue.all.map(\.name).joined(separator: ", "))
       }
     case "--ways":
       guard let known = Ways(rawValue: value) else {
-        throw Problem(text: "--ways is sim, run or all, not \(value)")
+        throw Problem(text: "--ways must be sim, run or all, not \(value)")
       }
       ways = known
     case "--seconds": seconds = try Self.number(flag, value, 5...600)

@@ -7,25 +7,25 @@ enum SelfTestCatalogue {
 
   private static let elections = [
     SelfTestFault(
-      "voteBeforePersist", "a vote is given before it is durable",
+      "voteBeforePersist", "a vote is granted before it is durable",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "voteForgottenOnRestart", "a node that starts again has forgotten its vote",
+      "voteForgottenOnRestart", "a node forgets its vote when it restarts",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "voteWithoutComparingLogs", "a vote is given however short the candidate's log is",
+      "voteWithoutComparingLogs", "a vote is granted even if the candidate's log is behind",
       [.simulation(profile: "network")]),
     SelfTestFault(
-      "electionWithoutMajority", "a candidate leads with its own vote alone",
+      "electionWithoutMajority", "a candidate becomes leader with only its own vote",
       [.simulation(profile: "lease")]),
     SelfTestFault(
       "votesTwice", "a replica votes twice in a term",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "campaignsOnce", "a replica that asked for votes in vain does not ask again",
+      "campaignsOnce", "a replica does not campaign again after a failed pre-vote",
       [.simulation(profile: "network")]),
     SelfTestFault(
-      "campaignsBeforeDurable", "a replica campaigns while its last vote waits for the disk",
+      "campaignsBeforeDurable", "a replica campaigns before its last vote is durable",
       [.simulation(profile: "disk-queue")]),
   ]
 
@@ -34,10 +34,10 @@ enum SelfTestCatalogue {
       "countLeaderBeforeDurable", "a leader counts its own copy before it is durable",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "commitOldTermByCounting", "entries of older terms are committed by counting copies",
+      "commitOldTermByCounting", "a leader commits entries of older terms by counting replicas",
       [.simulation(profile: "figure-8")]),
     SelfTestFault(
-      "commitAtHighestMatch", "what one replica holds is committed, not what a majority does",
+      "commitAtHighestMatch", "an entry is committed once one replica has it, without a majority",
       [
         .simulation(profile: "network"),
         .run(workload: "register", nemesis: "isolate-leader"),
@@ -58,13 +58,13 @@ enum SelfTestCatalogue {
       "leaderRewritesEntry", "a leader writes an entry of its log a second time",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "lostAppendNotRepeated", "appends that got lost are not sent again",
+      "lostAppendNotRepeated", "a leader does not resend lost append requests",
       [.simulation(profile: "network")]),
     SelfTestFault(
-      "appliedBeforeDurable", "entries are applied before the node's log has them",
+      "appliedBeforeDurable", "entries are applied before they are durable in the local log",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "backlogUnbounded", "a follower that can't apply goes on taking entries",
+      "backlogUnbounded", "a follower keeps accepting entries although its apply backlog is full",
       [.simulation(profile: "pressure")]),
   ]
 
@@ -76,19 +76,19 @@ enum SelfTestCatalogue {
         .run(workload: "register", nemesis: "power-loss-all"),
       ]),
     SelfTestFault(
-      "failedSyncIgnored", "a failed sync is taken for a good one",
+      "failedSyncIgnored", "a failed sync is treated as successful",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "persistedBeforeSync", "writes are reported durable before they are",
+      "persistedBeforeSync", "log writes are reported as durable before they are synced",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "neededSegmentRecycled", "a segment of the log that a replica needs is recycled",
+      "neededSegmentRecycled", "a log segment is recycled while a replica still needs it",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "rewriteCutShort", "entries that are rewritten at the log's end lose their tail",
+      "rewriteCutShort", "a log rewrite copies only the first record of a group's entries",
       [.simulation(profile: "members")]),
     SelfTestFault(
-      "compactedPastFlush", "the log forgets what is applied, and not durable in the state",
+      "compactedPastFlush", "the log is compacted past the last flush of the state",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
       "installBeforeDurable", "an installed snapshot is used before it is durable",
@@ -97,34 +97,34 @@ enum SelfTestCatalogue {
 
   private static let members = [
     SelfTestFault(
-      "lostDiskAdmitted", "a node that has lost its disk is let in under its id",
+      "lostDiskAdmitted", "a node that has lost its disk is admitted under its old ID",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "copyJudgedByStartCount", "a data directory is judged by the number of its starts alone",
+      "copyJudgedByStartCount", "rollback detection compares only the number of starts",
       [.simulation(profile: "restored")]),
     SelfTestFault(
-      "positionsForgotten", "a node forgets at a restart how far the logs of others had come",
+      "positionsForgotten", "a node forgets its peers' log positions when it restarts",
       [.simulation(profile: "restored")]),
     SelfTestFault(
-      "formsWithoutAsking", "a blank node takes part without asking anybody",
+      "formsWithoutAsking", "an empty node bootstraps without first querying its peers",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "snapshotLacksVoter", "a snapshot names one voter too few",
+      "snapshotLacksVoter", "a snapshot's configuration omits one voter",
       [.simulation(profile: "snapshot")]),
   ]
 
   private static let reads = [
     SelfTestFault(
-      "leaseReadAfterLease", "lease reads are served after the lease has run out",
+      "leaseReadAfterLease", "lease reads are served after the lease has expired",
       [.simulation(profile: "lease")]),
     SelfTestFault(
-      "readWithoutMajority", "reads are served without asking a majority",
+      "readWithoutMajority", "a leader serves reads without confirming leadership with a majority",
       [
         .simulation(profile: "lease"),
         .run(workload: "register", nemesis: "clock-rate-beyond"),
       ]),
     SelfTestFault(
-      "readBeforeOwnTermCommit", "a new leader reads before it has committed in its term",
+      "readBeforeOwnTermCommit", "a new leader serves reads before committing an entry of its term",
       [.simulation(profile: "lease")]),
     SelfTestFault(
       "readFromFollower", "a follower serves linearizable reads",
@@ -133,67 +133,67 @@ enum SelfTestCatalogue {
         .run(workload: "register", nemesis: "isolate-leader"),
       ]),
     SelfTestFault(
-      "sessionReadTooEarly", "a session's read is served before what it has seen is applied",
+      "sessionReadTooEarly", "a session read is served by a replica that lags behind the session",
       [.simulation(profile: "cp")]),
     SelfTestFault(
-      "ageFromArrival", "a follower counts its age from when its leader's word arrives",
+      "ageFromArrival", "a follower measures staleness from the arrival of the leader's message",
       [.simulation(profile: "stale")]),
     SelfTestFault(
-      "echoBeforeConfirmation", "a leader gives stamps back before a majority has confirmed it",
+      "echoBeforeConfirmation", "a leader echoes freshness stamps before a majority confirms it",
       [.simulation(profile: "succession")]),
   ]
 
   private static let state = [
     SelfTestFault(
-      "conditionIgnored", "a condition of a write is not looked at",
+      "conditionIgnored", "the condition of a conditional write is ignored",
       [
         .simulation(profile: "cp"),
         .run(workload: "register", nemesis: "none"),
       ]),
     SelfTestFault(
-      "sessionsIgnored", "a retry is carried out again",
+      "sessionsIgnored", "a retried mutation is applied again",
       [
         .simulation(profile: "sessions"),
         .run(workload: "counter", nemesis: "reset-connections"),
       ]),
     SelfTestFault(
-      "evictedWithoutFloor", "a session is evicted and its client taken for a new one",
+      "evictedWithoutFloor", "a client whose session was evicted is treated as a new client",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "lastUseForgotten", "a restart forgets when sessions were last used",
+      "lastUseForgotten", "a restart loses the last-use times of client sessions",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "creationTimeUnchecked", "a leader proposes whatever creation time a client names",
+      "creationTimeUnchecked", "a leader accepts any client creation time, however far ahead",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "fingerprintIgnored", "another command under a used number gets the first one's result",
+      "fingerprintIgnored", "a command that reuses a sequence number gets the old command's result",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "forgetSessionsInSnapshot", "a snapshot is made without the sessions",
+      "forgetSessionsInSnapshot", "a snapshot omits the client sessions",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
       "snapshotMissesRecords", "a snapshot lacks some of the records",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
-      "snapshotsMixed", "a snapshot goes on from a part of another one",
+      "snapshotsMixed", "a snapshot transfer resumes from the chunks of a different snapshot",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
-      "appliedTwice", "some entries are carried out twice",
+      "appliedTwice", "some entries are applied twice",
       [
         .simulation(profile: "cp"),
         .run(workload: "counter", nemesis: "none"),
       ]),
     SelfTestFault(
-      "entrySkippedOnOneReplica", "one replica leaves the effect of some entries out",
+      "entrySkippedOnOneReplica", "one replica skips the effect of some entries",
       [
         .simulation(profile: "cp"),
         .run(workload: "register", nemesis: "none"),
       ]),
     SelfTestFault(
-      "oneEffectLost", "one replica leaves the effect of exactly one entry out",
+      "oneEffectLost", "one replica skips the effect of exactly one entry",
       [.simulation(profile: "cp")]),
     SelfTestFault(
-      "deleteLostOnRestart", "deletes are passed over when a node replays its log",
+      "deleteLostOnRestart", "deletes are skipped when a node replays its log",
       [
         .simulation(profile: "disk"),
         .run(workload: "register", nemesis: "kill-all"),
@@ -205,49 +205,49 @@ enum SelfTestCatalogue {
       "linkNeverReconnects", "a link that has failed once is never dialed again",
       [.simulation(profile: "links")]),
     SelfTestFault(
-      "linkWithoutBackoff", "a link that fails is dialed again at once, every time",
+      "linkWithoutBackoff", "a failed link is redialed immediately, without back-off",
       [.simulation(profile: "links")]),
     SelfTestFault(
-      "silentPeerUnnoticed", "a link on which nothing is heard any more is kept",
+      "silentPeerUnnoticed", "a connection to a silent peer is never closed",
       [.simulation(profile: "links")]),
     SelfTestFault(
-      "helloAwaitedTooLong", "a link waits for HELLO longer than it may",
+      "helloAwaitedTooLong", "a link waits for HELLO beyond its timeout",
       [.simulation(profile: "links")]),
     SelfTestFault(
-      "helloInsteadOfPing", "a node says HELLO again instead of PING",
+      "helloInsteadOfPing", "a node sends a second HELLO instead of PING",
       [.simulation(profile: "links")]),
   ]
 
   private static let quorums = [
     SelfTestFault(
-      "hintCountedAsCopy", "a replica that is owed a write counts as one that has it",
+      "hintCountedAsCopy", "a hint counts as a replica's acknowledgement of a write",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "deletionForgottenByAge", "deletions are forgotten when they are two seconds old",
+      "deletionForgottenByAge", "tombstones are purged after two seconds, even if not replicated",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "committedBeforeExchange", "a stable time is committed before all have what came before it",
+      "committedBeforeExchange", "a stable time is committed before the replicas have converged",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fenceIgnored", "a replica takes updates first-hand behind its fence",
+      "fenceIgnored", "a replica accepts a coordinator's updates at or below its fence",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fencedBeforeDurable", "a replica says that it keeps a fence before that is durable",
+      "fencedBeforeDurable", "a replica acknowledges a fence before it is durable",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "fenceJudgedAtReplay", "what the log holds is judged again at a start",
+      "fenceJudgedAtReplay", "log replay rejects accepted updates that are below the latest fence",
       [.simulation(profile: "ap-clocks")]),
     SelfTestFault(
-      "markAboveOpenWrite", "a mark lies above versions that are on their way",
+      "markAboveOpenWrite", "a replica's anti-entropy mark is above one of its in-flight writes",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "exchangeDeletes", "what a round gives deletes what it does not have",
+      "exchangeDeletes", "anti-entropy deletes values that the sending replica lacks",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "versionGivenAgain", "a clock begins anew after a start",
+      "versionGivenAgain", "the hybrid clock resets at a restart, so versions can be reused",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "contextCoversUnseen", "a context covers all that its coordinator has",
+      "contextCoversUnseen", "a causal context also covers siblings that the client never read",
       [
         .simulation(profile: "ap-siblings"),
         .run(
@@ -255,7 +255,7 @@ enum SelfTestCatalogue {
           extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"]),
       ]),
     SelfTestFault(
-      "claimCoversUnseen", "an update claims all that its coordinator ever gave the key",
+      "claimCoversUnseen", "an update supersedes all earlier writes by the same coordinator",
       [
         .simulation(profile: "ap-siblings"),
         .run(
@@ -263,52 +263,52 @@ enum SelfTestCatalogue {
           extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"]),
       ]),
     SelfTestFault(
-      "floorNotSeen", "what lies below a sender's stable time does not count as seen",
+      "floorNotSeen", "a merge does not treat versions below the sender's stable time as seen",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
-      "commitNotTakenFirst", "records are merged as of a stable time that is not taken over",
+      "commitNotTakenFirst", "a replica merges records before adopting the sender's stable time",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "pieceMergedAsWhole", "a piece of a record is merged as if it were the whole",
+      "pieceMergedAsWhole", "the last sibling of a record is merged as if it were the whole record",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
-      "writeWithoutClocks", "a write at 'quorum' does not ask for clocks",
+      "writeWithoutClocks", "a write at 'quorum' gets its version without querying replica clocks",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "readWithoutWriteBack", "a read is answered before a majority holds what it found",
+      "readWithoutWriteBack", "a read returns before read repair has reached a majority",
       [
         .simulation(profile: "ap"),
         .run(workload: "register", nemesis: "flapping", extra: ["--mode", "ap"]),
       ]),
     SelfTestFault(
-      "readBeforeApplied", "a read does not wait for what was acknowledged before it",
+      "readBeforeApplied", "a read does not wait for acknowledged writes to be applied",
       [.simulation(profile: "ap-periodic")]),
     SelfTestFault(
-      "updateCountedForever", "updates that a replica never answered stay counted for ever",
+      "updateCountedForever", "unacknowledged updates count against the in-flight limit forever",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "futureClockAccepted", "times are taken however far they are ahead",
+      "futureClockAccepted", "timestamps are accepted no matter how far in the future they are",
       [.simulation(profile: "ap-clocks")]),
   ]
 
   private static let moves = [
     SelfTestFault(
-      "replicaTakenForAnother", "a new replica takes itself for the lost one before it",
+      "replicaTakenForAnother", "a new replica assumes the identity of its lost predecessor",
       [.simulation(profile: "replaced")]),
     SelfTestFault(
-      "staleMapObeyed", "replicas are made and removed by the map of before a crash",
+      "staleMapObeyed", "a restarted node creates and removes replicas by a stale cluster map",
       [.simulation(profile: "members")]),
     SelfTestFault(
-      "epochIgnored", "replicas heed coordinators that do not know who the others are by now",
+      "epochIgnored", "ap replicas accept writes from coordinators with an outdated replica set",
       [.simulation(profile: "ap-members")]),
     SelfTestFault(
-      "joinerNotFilled", "replicas go before the new one has what they hold",
+      "joinerNotFilled", "old ap replicas are removed before the new one has copied their data",
       [.simulation(profile: "ap-members")]),
     SelfTestFault(
-      "lostReplicasMadeAnew", "a new disk makes the replicas that the lost one had",
+      "lostReplicasMadeAnew", "a node with a new disk recreates the replicas of its lost disk",
       [.simulation(profile: "members")]),
     SelfTestFault(
-      "configurationAtApply", "elections go by the configuration that was last applied",
+      "configurationAtApply", "elections use the last applied configuration, not the last appended",
       [.simulation(profile: "members")]),
     SelfTestFault(
       "removedReplicaVotes", "the vote of a removed replica counts",
@@ -317,75 +317,75 @@ enum SelfTestCatalogue {
       "gossipDecidesOwnership", "members that gossip reports down are left out of quorums",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "clustersMerged", "a node of another cluster at a member's address is let in",
+      "clustersMerged", "a node of another cluster is admitted at a member's address",
       [.simulation(profile: "addresses")]),
     SelfTestFault(
-      "jointQuorumIgnored", "a quorum of the old ap replicas is enough in the joint phase",
+      "jointQuorumIgnored", "the joint phase of a move requires only a quorum of the old replicas",
       [.simulation(profile: "ap-members")]),
   ]
 
   private static let sagas = [
     SelfTestFault(
-      "sagasJudgedEarly", "a home's leader says which sagas have ended before it knows all",
+      "sagasJudgedEarly", "a new coordinator reports sagas as finished before it has loaded all",
       [.simulation(profile: "sagas")]),
     SelfTestFault(
-      "sagaStepRepeated", "a group forgets which steps of sagas it has carried out",
+      "sagaStepRepeated", "a participant forgets which saga steps it has executed",
       [.simulation(profile: "sagas")]),
     SelfTestFault(
-      "undoneTwice", "a compensation takes effect each time that it comes",
+      "undoneTwice", "a duplicated compensation is applied again",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "fenceForgotten", "a step takes effect that was given up before it came",
+      "fenceForgotten", "a cancelled saga step takes effect when it arrives late",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "lockLeftBehind", "a lock stays when its saga has ended",
+      "lockLeftBehind", "a lock is not released when its saga ends",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "pivotNotAwaited", "the step after the pivot is sent before the pivot is done",
+      "pivotNotAwaited", "the step after the pivot is sent before the pivot has completed",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "rowRemovedEarly",
-      "what is remembered of a step goes with its run, and copies are on their way",
+      "a step's deduplication row is dropped while duplicates may still be in flight",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "silenceTakenForRefusal", "a step that was not answered is taken for one that was refused",
+      "silenceTakenForRefusal", "a saga step that timed out is treated as refused",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "pendingShown", "readers find what was written under a lock",
+      "pendingShown", "readers see a saga's uncommitted write to a locked key",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "watermarkPassesLive", "a home says of a saga that it has ended while it goes on",
+      "watermarkPassesLive", "a coordinator reports a running saga as finished",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "ageForgotten", "a saga that begins anew is as young as its last run",
+      "ageForgotten", "a restarted saga loses its age, and with it its priority in conflicts",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "reservationForgotten", "nobody remembers who has waited for a key for the longest",
+      "reservationForgotten", "a contended key is not reserved for the oldest waiting saga",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "markOfSaga", "a late end of one run takes the mark of the next",
+      "markOfSaga", "a late end message of one attempt removes the next attempt's write intent",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "diedWithoutRow", "a step that was turned away leaves nothing behind",
+      "diedWithoutRow", "a step that lost a key conflict is not recorded, so a duplicate can apply",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "undoOverwrites", "what was there before a step comes back, whoever has written since",
+      "undoOverwrites", "a compensation restores the old value over later writes",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "lockShared", "others add to a record that is locked",
+      "lockShared", "other sagas can add to a locked record",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "abortForgetsLastStep",
-      "who gives a saga up undoes what was answered, and not what is on its way",
+      "aborting a saga compensates the acknowledged steps but not the step in flight",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "pivotTakenForRefused", "a pivot that was not answered is taken for one that was refused",
+      "pivotTakenForRefused", "a pivot step that timed out is treated as refused",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "versionGivenAnew", "a step in an ap keyspace is written with a new version each time",
+      "versionGivenAnew", "each retry of a saga step in an ap keyspace uses a new version",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "idStartsAnew", "an id starts a saga again when the first one is forgotten",
+      "idStartsAnew", "a saga ID can start a second saga once the first is purged",
       [.simulation(profile: "saga-rules")]),
   ]
 }

@@ -18,21 +18,21 @@ package enum SelfTestCommand {
     do throws(SelfTestArguments.Problem) {
       return await run(try SelfTestArguments(arguments))
     } catch {
-      SimulationCommand.say(error.text + "\njepsen-lite self-test --help says what there is")
+      SimulationCommand.say(error.text + "\nrun jepsen-lite self-test --help for the options")
       return .usage
     }
   }
 
   private static func run(_ arguments: SelfTestArguments) async -> SimulationCommand.ExitCode {
     ChildTable.install()
-    guard let spawner = try? Spawner() else { return cannot("no processes can be started") }
+    guard let spawner = try? Spawner() else { return cannot("cannot start child processes") }
     var scratch: String?
     let folder: String
     if let out = arguments.out {
-      guard Scratch.makeDirectory(out) else { return cannot("the folder \(out) can't be made") }
+      guard Scratch.makeDirectory(out) else { return cannot("cannot create directory \(out)") }
       folder = out
     } else {
-      guard let made = Scratch.make() else { return cannot("no temporary folder can be made") }
+      guard let made = Scratch.make() else { return cannot("cannot create a temporary directory") }
       scratch = made
       folder = made
     }
@@ -43,12 +43,12 @@ package enum SelfTestCommand {
       bin = built
     } else if arguments.bin == nil, Planting.all.isEmpty {
       SimulationCommand.say(
-        "this build has no planted faults: give the folder of one that has with --bin, or have it "
-          + "made with --build")
+        "this build has no planted faults; pass --bin with the directory of a build that has "
+          + "them, or pass --build to create one")
       return .usage
     }
     guard unsafe access(bin + "/jepsen-lite", X_OK) == 0 else {
-      SimulationCommand.say("there is no program \(bin)/jepsen-lite")
+      SimulationCommand.say("\(bin)/jepsen-lite is missing or not executable")
       return .usage
     }
     let runner = SelfTestRunner(
@@ -106,10 +106,10 @@ package enum SelfTestCommand {
   /// directory of the binaries, or `nil` on failure.
   private static func build(_ spawner: Spawner, _ folder: String) async -> String? {
     guard Scratch.exists("Package.swift") else {
-      SimulationCommand.say("--build is for the folder that Package.swift is in")
+      SimulationCommand.say("--build must be run in the directory that contains Package.swift")
       return nil
     }
-    SimulationCommand.say("building with planted faults into .build-planted: this takes minutes")
+    SimulationCommand.say("building with planted faults in .build-planted; this takes minutes")
     let output = "\(folder)/build.txt"
     Scratch.remove(output)
     let products = ["jepsen-lite", "kvnode", "jepsen-faults"]
@@ -123,7 +123,7 @@ package enum SelfTestCommand {
       else {
         let lines = Scratch.read(output).split(separator: "\n")
         SimulationCommand.say(
-          "\(product) could not be built:\n" + lines.suffix(20).joined(separator: "\n"))
+          "failed to build \(product):\n" + lines.suffix(20).joined(separator: "\n"))
         return nil
       }
     }

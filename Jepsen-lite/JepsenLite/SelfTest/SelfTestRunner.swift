@@ -119,13 +119,14 @@ struct SelfTestOutput {
     case .code(0): break
     case .code(1):
       finding.text = violated(lines)
-      finding.outcome = caught(lines) ? .violated : .nothing("not by its checks: \(finding.text)")
+      finding.outcome =
+        caught(lines) ? .violated : .nothing("unexpected check: \(finding.text)")
     case .code(let code):
-      let last = lines.last { !$0.hasPrefix("report:") } ?? "nothing said"
+      let last = lines.last { !$0.hasPrefix("report:") } ?? "no output"
       let invalid = lines.first { $0.hasPrefix("invalid") || $0.hasPrefix("INVALID:") }
       finding.outcome = .nothing("exit code \(code): \(invalid ?? last)")
-    case .signal(let number): finding.outcome = .nothing("ended by signal \(number)")
-    case nil: finding.outcome = .nothing("did not end in time")
+    case .signal(let number): finding.outcome = .nothing("killed by signal \(number)")
+    case nil: finding.outcome = .nothing("timed out")
     }
     return finding
   }
@@ -148,8 +149,8 @@ struct SelfTestOutput {
     switch way {
     case .simulation:
       guard let line = lines.first(where: { $0.hasPrefix("seed ") }) else {
-        return lines.contains { $0.contains("a core found itself broken") }
-          ? "a core found itself broken" : "violated"
+        return lines.contains { $0.contains("internal assertion failed") }
+          ? "internal assertion failed or process crashed" : "violated"
       }
       let parts = line.split(separator: ":", maxSplits: 2)
       let seed = parts[0].split(separator: " ").dropFirst().first ?? ""

@@ -50,7 +50,7 @@ struct SelfTestTable: Sendable {
     var text = "\(faults - missed.count) of \(faults) planted faults caught"
     if !missed.isEmpty { text += " (missed: \(missed.joined(separator: ", ")))" }
     text += "; \(controls - failedControls.count) of \(controls) controls passed"
-    if !failedControls.isEmpty { text += " (not: \(failedControls.joined(separator: "; ")))" }
+    if !failedControls.isEmpty { text += " (failed: \(failedControls.joined(separator: "; ")))" }
     return text
   }
 
@@ -71,8 +71,8 @@ struct SelfTestTable: Sendable {
   }
 
   static var header: String {
-    pad("fault", widths.fault) + pad("way", widths.way) + pad("result", widths.result)
-      + pad(left: "seconds", widths.seconds) + "  by"
+    pad("fault", widths.fault) + pad("backend", widths.way) + pad("result", widths.result)
+      + pad(left: "seconds", widths.seconds) + "  detail"
   }
 
   private static func pad(_ text: String, _ width: Int) -> String {
@@ -91,7 +91,7 @@ struct SelfTestTable: Sendable {
 
   var markdown: [String] {
     var lines = [
-      "| planted fault | what is wrong | way | result | seconds | by |",
+      "| planted fault | description | backend | result | seconds | detail |",
       "| --- | --- | --- | --- | ---: | --- |",
     ]
     var previous: String?
@@ -99,7 +99,7 @@ struct SelfTestTable: Sendable {
       let isSame = row.fault?.name == previous && previous != nil
       previous = row.fault?.name
       let name = isSame ? "" : row.fault.map { "`\($0.name)`" } ?? "none"
-      let text = isSame ? "" : row.fault?.text ?? "the same without a fault"
+      let text = isSame ? "" : row.fault?.text ?? "control run without a planted fault"
       lines.append(
         "| \(name) | \(text) | \(row.way.text) | \(row.result) | "
           + "\(Tenths.text(row.finding.seconds)) | \(Self.escaped(row.by)) |")

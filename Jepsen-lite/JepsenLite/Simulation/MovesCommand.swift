@@ -5,13 +5,14 @@ package struct MovesCommand {
   private static let changeNames = MoveScenario.allCases.map(\.rawValue).joined(separator: ", ")
   private static let usage = """
     usage: jepsen-lite moves [options]
-    A simulated cluster of five changes its members under load, once for each node and
-    each log write of the change. In each run that node loses power at that write.
+    Tests membership changes under load in a simulated five-node cluster. Repeats each
+    change for every node and every log write of the change, cutting that node's power
+    at that write. Defaults are in parentheses.
       --change NAME    \(changeNames) (all)
-      --mode cp|ap     of the keyspace (both)
-      --seed N         also chooses the node that leaves or is replaced (1)
-      --every N        run only every Nth crash; N should be no multiple of 5 (1)
-      --trace N        run only crash N, and print its events
+      --mode cp|ap     keyspace mode (both)
+      --seed N         random seed; also selects the node that leaves or is replaced (1)
+      --every N        run only every Nth crash; N should not be a multiple of 5 (1)
+      --trace N        run only crash N and print its event trace
     exit codes: 0 passed, 1 violated, 2 usage
     """
 
@@ -41,7 +42,7 @@ package struct MovesCommand {
         for mode in command.modes { failures += try command.sweep(change, mode) }
       }
     } catch {
-      SimulationCommand.say("the simulation can't be set up: \(error)")
+      SimulationCommand.say("cannot set up the simulation: \(error)")
       return .violated
     }
     SimulationCommand.show(failures == 0 ? "PASSED" : "VIOLATED")
@@ -67,11 +68,11 @@ package struct MovesCommand {
     let name = "--change \(change.rawValue) --mode \(mode) --seed \(seed)"
     let sweep = try MoveCrashSweep(change, isAp: mode == "ap", seed: seed)
     if traced == nil, let violation = sweep.violations.first {
-      SimulationCommand.show("\(name): without a crash: \(violation.what)")
+      SimulationCommand.show("\(name): violation in the run without a crash: \(violation.what)")
       return 1
     }
     guard !sweep.isVacuous else {
-      SimulationCommand.show("\(name): the run had no snapshot or no abort to be interrupted")
+      SimulationCommand.show("\(name): invalid run: the expected snapshot or abort never occurred")
       return 1
     }
     let crashes = sweep.crashes.filter { traced == nil ? $0 % every == every / 2 : $0 == traced }
@@ -83,7 +84,7 @@ package struct MovesCommand {
       longest = max(longest, report.simulatedNanoseconds)
       let problems =
         report.violations.map { "\($0.check.rawValue): \($0.what)" }
-        + report.undecided.map { "the history of \($0) is undecided" }
+        + report.undecided.map { "the linearizability check of key \($0) reached no verdict" }
       guard let problem = problems.first else { continue }
       failures += 1
       SimulationCommand.show("jepsen-lite moves \(name) --trace \(crash): \(problem)")

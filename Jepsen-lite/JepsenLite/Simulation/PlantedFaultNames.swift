@@ -13,13 +13,13 @@ enum PlantedFaultNames {
     }
     if name == "list" {
       for fault in known {
-        SimulationCommand.show("\(fault.name) (shows with --profile \(fault.profile))")
+        SimulationCommand.show("\(fault.name) (caught with --profile \(fault.profile))")
       }
       return .passed
     }
     if !known.contains(where: { $0.name == name }) {
       SimulationCommand.say(
-        "there is no planted fault \(name): \(known.map(\.name).joined(separator: ", "))")
+        "unknown planted fault \(name); choose from: \(known.map(\.name).joined(separator: ", "))")
       return .usage
     }
     return nil

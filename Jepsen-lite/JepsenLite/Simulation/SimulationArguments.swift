@@ -49,14 +49,14 @@ package struct SimulationArguments: Sendable {
         "--plant":
         guard let value = remaining.popFirst() else { throw Problem(text: "\(flag) needs a value") }
         try apply(flag, value)
-      default: throw Problem(text: "there is no option \(flag)")
+      default: throw Problem(text: "unknown option \(flag)")
       }
     }
     if isTraced || showsPlan || faults != nil || variant > 0, !isReplay {
-      throw Problem(text: "--trace, --plan, --faults and --variant go with --replay SEED")
+      throw Problem(text: "--trace, --plan, --faults and --variant require --replay SEED")
     }
     if isTraced || showsPlan || faults != nil || variant > 0, hasNoPlan {
-      throw Problem(text: "\(profile) has no nodes, and so no trace and no plan of faults")
+      throw Problem(text: "profile \(profile) runs without nodes and has no trace or fault plan")
     }
   }
 
@@ -71,7 +71,7 @@ package struct SimulationArguments: Sendable {
     case "--faults":
       guard let selection = FaultSelection(parsing: value) else {
         throw Problem(
-          text: "--faults needs rising numbers of the plan such as 3,7:120,12, or none, not "
+          text: "--faults needs ascending fault numbers such as 3,7:120,12, or none, not "
             + value)
       }
       faults = selection
@@ -80,13 +80,13 @@ package struct SimulationArguments: Sendable {
     case "--jobs": jobs = Int(clamping: try Self.number(flag, value, atLeast: 1))
     case "--nodes":
       guard let count = Int(value), count == 3 || count == 5 else {
-        throw Problem(text: "--nodes is 3 or 5, not \(value)")
+        throw Problem(text: "--nodes must be 3 or 5, not \(value)")
       }
       nodes = count
     case "--profile":
       guard SimulationProfile.named(value) != nil else {
         throw Problem(
-          text: "there is no profile \(value): "
+          text: "unknown profile \(value); choose from: "
             + SimulationProfile.names.joined(separator: ", "))
       }
       profile = value

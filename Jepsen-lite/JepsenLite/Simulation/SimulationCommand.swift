@@ -25,7 +25,7 @@ package enum SimulationCommand {
       let parsed = try SimulationArguments(arguments)
       return await run(parsed)
     } catch {
-      say(error.text + "\njepsen-lite sim --help says what there is")
+      say(error.text + "\nrun jepsen-lite sim --help for the options")
       return .usage
     }
   }
@@ -53,7 +53,7 @@ package enum SimulationCommand {
   }
 
   /// Prefix of the line that reports a caught planted fault. `SelfTestOutput` matches it.
-  static let caught = "caught by a check that is there for it: "
+  static let caught = "caught by an expected check: "
 
   /// Returns a line that states whether the first violation came from a check that is expected to
   /// catch the planted fault.
@@ -62,7 +62,7 @@ package enum SimulationCommand {
     guard let found = report.violations.first?.check else { return "not caught" }
     if checks.contains(found) { return caught + found.rawValue }
     let own = checks.map(\.rawValue).joined(separator: ", ")
-    return "not caught by its own checks (\(own)), but by \(found.rawValue)"
+    return "not caught by an expected check (\(own)), but by \(found.rawValue)"
   }
 
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>
@@ -119,10 +119,10 @@ package enum SimulationCommand {
       if let found = try await SimulationShrink(runner: runner, report: report).run() {
         for line in SimulationShrink.lines(found, of: report, runner.arguments) { show(line) }
       } else {
-        say("seed \(report.seed) does not fail in the same way again: this is a fault of ours")
+        say("seed \(report.seed) did not reproduce its violation; this is a bug in the simulator")
       }
     } catch {
-      say("seed \(report.seed) can't be shrunk: \(error.text)")
+      say("cannot shrink the faults of seed \(report.seed): \(error.text)")
     }
   }
 
@@ -141,7 +141,7 @@ package enum SimulationCommand {
       return .invalid
     }
     if !summary.undecided.isEmpty {
-      show("UNKNOWN: the checker gave up on seeds \(summary.undecided.sorted())")
+      show("UNKNOWN: the checker reached no verdict for seeds \(summary.undecided.sorted())")
       return .unknown
     }
     show("PASSED")
@@ -152,7 +152,7 @@ package enum SimulationCommand {
     if arguments.showsPlan {
       let numbers = arguments.faults?.kept.map(\.number) ?? Array(1...report.plan.faults.count + 1)
       for (number, fault) in zip(numbers, report.plan.faults) { show("\(number)  \(fault)") }
-      for fault in report.injected { show("done: \(fault)") }
+      for fault in report.injected { show("injected: \(fault)") }
     }
     for line in report.traceLines { show(line) }
     let found = lines(report.violations)
@@ -162,7 +162,7 @@ package enum SimulationCommand {
       show("  replay: \(arguments.replayCommand(seed: report.seed))")
     }
     if !report.undecided.isEmpty {
-      show("seed \(report.seed): undecided keys \(report.undecided)")
+      show("seed \(report.seed): no linearizability verdict for keys \(report.undecided)")
     }
     if arguments.isReplay {
       show(
@@ -177,7 +177,7 @@ package enum SimulationCommand {
     guard let first = violations.first else { return [] }
     var lines = ["\(Trace.stamp(first.timeNanoseconds)): \(first.check.rawValue): \(first.what)"]
     if let witness = first.witness {
-      lines.append("  operations on \(witness.key) that no order explains:")
+      lines.append("  operations on \(witness.key) that cannot be linearized:")
       for operation in witness.operations { lines.append("    \(operation.jsonLine)") }
       for sentence in witness.explanation { lines.append("  \(sentence)") }
     }

@@ -4,31 +4,32 @@ extension SimulationArguments {
   package static let help = """
     usage: jepsen-lite sim [options]
 
-    Runs the production cores of nodes and clients in simulation: a whole cluster
-    in one process, in simulated time, with faults of network, disks, processes
-    and clocks from a seed. The same seed gives the same run. What broke a promise
-    is shrunk to the fewest faults that still break it.
+    Runs the production node and client code as a whole cluster in one process, in
+    simulated time, and injects network, disk, process and clock faults. The same
+    seed always gives the same run. A run that violates a guarantee is shrunk to
+    the fewest faults that still reproduce it. Defaults are in parentheses.
 
-    which runs
-      --seeds A..B      these seeds (1..20)
-      --first           ends at the first seed that is violated
+    selecting runs
+      --seeds A..B      range of seeds to run (1..20)
+      --first           stop at the first seed with a violation
       --seconds N       simulated seconds of load and faults in each run (60)
-      --profile NAME    what goes wrong (cp); --profiles lists them
-      --nodes N         3 or 5 (the profile's)
-      --jobs N          runs at one time (2)
-      --go-on           does not end a run at its first violation
-      --no-shrink       does not look for the fewest faults
+      --profile NAME    workload and fault mix (cp); --profiles lists them
+      --nodes N         cluster size, 3 or 5 (set by the profile)
+      --jobs N          number of parallel runs (2)
+      --go-on           continue a run after its first violation
+      --no-shrink       do not shrink the faults of a failing run
 
-    one run again
-      --replay SEED     one seed
-      --plan            its faults, numbered, and when they happen
-      --faults LIST     only these of the plan, or none: 3,7:120,12 (7 for 120 ms)
-      --variant N       the same faults, other chances (0)
-      --trace           the log of events
+    replaying one run
+      --replay SEED     run only this seed
+      --plan            print the numbered fault plan with its times
+      --faults LIST     inject only these faults of the plan, or none;
+                        example: 3,7:120,12 (fault 7 lasts 120 ms)
+      --variant N       keep the faults but vary other random choices (0)
+      --trace           print the event trace
 
-    a build with --traits PlantedFaults
-      --plant FAULT     builds a fault in that the checks must catch
-      --plant list      names them
+    in a build with --traits PlantedFaults
+      --plant FAULT     enable a deliberate bug that the checks must catch
+      --plant list      list the planted faults
 
     examples
       jepsen-lite sim --seeds 1..1000 --seconds 20

@@ -33,7 +33,7 @@ struct SimulationRunner: Sendable {
       guard let chosen = faults.applied(to: whole) else {
         throw Failure(
           seed: seed,
-          text: "its plan has \(whole.faults.count) faults, and --faults asks for "
+          text: "the plan has only \(whole.faults.count) faults, but --faults selects fault "
             + "\(faults.kept.last?.number ?? 0)")
       }
       options.plan = chosen
@@ -46,7 +46,7 @@ struct SimulationRunner: Sendable {
 
   private func options(_ seed: UInt64) throws(Failure) -> SimulationOptions {
     guard var profile = SimulationProfile.named(arguments.profile) else {
-      throw Failure(seed: seed, text: "there is no profile \(arguments.profile)")
+      throw Failure(seed: seed, text: "unknown profile \(arguments.profile)")
     }
     if let nodes = arguments.nodes { profile.nodes = nodes }
     var options = SimulationOptions(seed: seed, profile: profile, seconds: arguments.seconds)

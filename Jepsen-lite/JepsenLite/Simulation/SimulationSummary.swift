@@ -53,24 +53,24 @@ package struct SimulationSummary: Sendable {
     let answered = counts.definite + counts.unknown + counts.refusals
     if counts.definite * 2 < answered || counts.definite < UInt64(runs) * 20 {
       found.append(
-        "\(counts.definite) of \(answered) operations had a definite outcome: too few to judge")
+        "too few operations had a definite outcome: \(counts.definite) of \(answered)")
     }
     if counts.definite >= Self.operationsThatFillALog, !kinds.isEmpty {
       // Without compaction, every recovery replayed the whole log and no follower needed a
       // snapshot.
       if counts.compactions == 0 {
-        found.append("\(counts.definite) operations, and no log was ever compacted")
+        found.append("no log was compacted in \(counts.definite) operations")
       } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
         // A snapshot is expected only with faults, because otherwise no follower falls behind.
-        found.append("\(counts.definite) operations, and no snapshot was ever installed")
+        found.append("no snapshot was installed in \(counts.definite) operations")
       }
     }
     // Require at least one membership change per two runs.
     if changesMembers, counts.memberChanges * 2 < UInt64(runs) {
-      found.append("\(counts.memberChanges) members changed in \(runs) runs")
+      found.append("too few membership changes: \(counts.memberChanges) in \(runs) runs")
     }
     if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
-      found.append("moves were aborted in \(counts.runsWithAborts) of \(runs) runs")
+      found.append("replica moves were aborted in only \(counts.runsWithAborts) of \(runs) runs")
     }
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")
@@ -79,7 +79,8 @@ package struct SimulationSummary: Sendable {
       let count = counts.kinds[kind.index]
       // Check each kind separately, because reads alone could supply enough definite outcomes.
       if count.tried >= Self.triesToJudge, count.succeeded * Self.triesPerSuccess < count.tried {
-        found.append("\(count.succeeded) of \(count.tried) \(kind.rawValue) operations succeeded")
+        found.append(
+          "only \(count.succeeded) of \(count.tried) \(kind.rawValue) operations succeeded")
       }
       if counts.definite >= Self.operationsThatFillALog, count.tried == 0 {
         found.append("no \(kind.rawValue) operation was tried")
@@ -88,10 +89,11 @@ package struct SimulationSummary: Sendable {
     for kind in FaultKind.allCases {
       let count = faults[kind.index]
       if count.injected >= 5, count.bit == 0 {
-        found.append("\(kind.rawValue) was injected \(count.injected) times and never bit")
+        found.append(
+          "fault \(kind.rawValue) was injected \(count.injected) times and never took effect")
       } else if count.injected >= Self.faultsToJudge, count.bit * 3 < count.injected {
         found.append(
-          "\(kind.rawValue) was injected \(count.injected) times and bit \(count.bit) times only")
+          "fault \(kind.rawValue) took effect in only \(count.bit) of \(count.injected) injections")
       }
     }
     return found
@@ -102,7 +104,7 @@ package struct SimulationSummary: Sendable {
     var lines = [
       "\(runs) runs, \(Tenths.text(simulated)) simulated seconds "
         + "in \(Tenths.text(realSeconds)) "
-        + "real ones: \(Tenths.text(simulated / max(realSeconds, 1e-9))) a second"
+        + "real seconds (\(Tenths.text(simulated / max(realSeconds, 1e-9)))x real time)"
     ]
     if !counts.sagas.isEmpty {
       let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
@@ -114,21 +116,21 @@ package struct SimulationSummary: Sendable {
       "operations: \(counts.operations), definite \(counts.definite), refused "
         + "\(counts.refusals), unknown \(counts.unknown)",
       "checked: \(counts.entriesChecked) log entries, \(counts.elections) elections, "
-        + "\(counts.readsChecked) reads, \(counts.duplicatesSuppressed) retries answered once, "
-        + "\(counts.leaseReads) reads by lease, \(counts.imagesCompared) states compared",
+        + "\(counts.readsChecked) reads, \(counts.duplicatesSuppressed) deduplicated retries, "
+        + "\(counts.leaseReads) lease reads, \(counts.imagesCompared) states compared",
       "succeeded: "
         + OperationKind.allCases.map {
           "\($0.rawValue) \(counts.kinds[$0.index].succeeded)/\(counts.kinds[$0.index].tried)"
         }.joined(separator: ", "),
       "nodes: \(counts.starts) starts, \(counts.cleanShutdowns) clean shutdowns, "
         + "\(counts.snapshotsInstalled) snapshots installed in \(counts.snapshotChunks) chunks, "
-        + "\(counts.compactions) compactions, \(counts.logReads) reads of the log",
+        + "\(counts.compactions) compactions, \(counts.logReads) log reads",
     ]
     let net = counts.network
     lines.append(
-      "network: \(net.sent) frames, \(net.lost) lost, \(net.duplicated) doubled, "
+      "network: \(net.sent) frames, \(net.lost) lost, \(net.duplicated) duplicated, "
         + "\(net.reordered) reordered, \(net.held) held back, \(net.delayed) slowed, "
-        + "\(net.lostWithConnection) gone with \(net.connectionsBroken) broken and "
+        + "\(net.lostWithConnection) dropped with \(net.connectionsBroken) broken and "
         + "\(net.halfOpened) half-open connections")
     let disk = counts.disk
     lines.append(
@@ -138,7 +140,7 @@ package struct SimulationSummary: Sendable {
     let done = FaultKind.allCases.filter { faults[$0.index].injected > 0 }
     if !done.isEmpty {
       lines.append(
-        "faults (bit/injected): "
+        "faults (took effect/injected): "
           + done.map {
             "\($0.rawValue) \(faults[$0.index].bit)/\(faults[$0.index].injected)"
           }.joined(separator: ", "))

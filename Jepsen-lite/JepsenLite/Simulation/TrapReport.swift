@@ -39,7 +39,7 @@ enum TrapReport {
   /// The signal handler. It may call only async-signal-safe functions.
   private static func tell() {
     let me = UInt64(pthread_self())
-    say("\nVIOLATED: a core found itself broken and stopped. Replay: ")
+    say("\nVIOLATED: internal assertion failed or process crashed. Replay: ")
     unsafe _ = write(2, command, commandLength)
     for slot in 0..<slots where unsafe running[2 * slot] == me {
       say(seed: unsafe running[2 * slot + 1])

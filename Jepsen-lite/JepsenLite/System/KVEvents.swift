@@ -48,7 +48,7 @@ struct KVEvents {
         if let earlier = last[group], index < earlier.index, !earlier.hasNewRole {
           backwards =
             backwards
-            ?? "node \(node) took commits of group \(group) back, from \(earlier.index) to \(index)"
+            ?? "node \(node), group \(group): commit index fell from \(earlier.index) to \(index)"
         }
         last[group] = Commit(index: index, hasNewRole: false)
       default: break
@@ -59,17 +59,17 @@ struct KVEvents {
 
   var inspections: [Inspection] {
     let couldCheck = isEmptyOf.isEmpty
-    let silent = "no events of " + isEmptyOf.map { "n\($0)" }.joined(separator: ", ")
+    let silent = "no events from " + isEmptyOf.map { "n\($0)" }.joined(separator: ", ")
     return [
       Inspection(
         "at most one leader a term", isGood: twoLeaders == nil && couldCheck,
         couldCheck: couldCheck || twoLeaders != nil,
         text: twoLeaders
-          ?? (couldCheck ? "\(leaders.count) elections won, each in a term of its own" : silent)),
+          ?? (couldCheck ? "\(leaders.count) elections won, no two in the same term" : silent)),
       Inspection(
         "commits only rise", isGood: backwards == nil && couldCheck,
         couldCheck: couldCheck || backwards != nil,
-        text: backwards ?? (couldCheck ? "\(commits) commits told, none taken back" : silent)),
+        text: backwards ?? (couldCheck ? "the index never fell in \(commits) commits" : silent)),
     ]
   }
 }

@@ -69,7 +69,7 @@ final class KVQuorumClient: SystemClient {
 
   func perform(_ call: Call, timeout: Duration) async -> Answer {
     let deadline = ContinuousClock.now + timeout
-    var answer = Answer(.refused("no time was left"))
+    var answer = Answer(.refused("timed out before the request was sent"))
     let order = turn.withLock { $0.order() }
     let replicas = holders(of: call)?.map { $0 - 1 } ?? order
     for at in order.filter(replicas.contains) + order.filter({ !replicas.contains($0) }) {

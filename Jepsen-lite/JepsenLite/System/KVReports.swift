@@ -22,7 +22,7 @@ struct KVReports {
   /// Describes a leadership problem. `nil` if every group has one leader that all of its replicas
   /// know.
   var leaderTrouble: String? {
-    if groups.isEmpty { return "no node has said what it holds" }
+    if groups.isEmpty { return "no node reported any replicas" }
     for (group, copies) in groups {
       let leaders = copies.filter { $0.state.role == .leader }
       guard leaders.count == 1 else {
@@ -66,7 +66,7 @@ struct KVReports {
         where other.state.applied == copy.state.applied && other.state.digest != copy.state.digest {
           return "nodes \(other.node.rawValue) and \(copy.node.rawValue) have both applied "
             + "\(copy.state.applied.rawValue) entries of group \(group.rawValue), "
-            + "and not the same ones"
+            + "but their digests differ"
         }
       }
     }
@@ -75,10 +75,10 @@ struct KVReports {
 
   /// Describes a group that has too few replicas, if there is one.
   private var missing: String? {
-    if groups.isEmpty { return "no node has said what it holds" }
+    if groups.isEmpty { return "no node reported any replicas" }
     let short = groups.first { $0.copies.count < expectedCopies }
     return short.map {
-      "group \($0.group.rawValue) has \($0.copies.count) of \(expectedCopies) copies: on "
+      "group \($0.group.rawValue) has only \($0.copies.count) of \(expectedCopies) replicas, on "
         + $0.copies.map { "n\($0.node.rawValue)" }.joined(separator: ", ")
     }
   }
@@ -92,14 +92,14 @@ struct KVReports {
       let applied = copies.map { "n\($0.node.rawValue): \($0.state.applied.rawValue)" }
       return Inspection(
         name, isGood: false,
-        text: "the copies of group \(group.rawValue) did not catch up with each other: "
+        text: "the replicas of group \(group.rawValue) did not reach the same applied index: "
           + applied.joined(separator: ", "))
     }
     let entries = groups.reduce(UInt64(0)) { $0 + ($1.copies.first?.state.applied.rawValue ?? 0) }
     return Inspection(
       name, isGood: true,
-      text: "\(reports.count) nodes, \(groups.count) groups, \(entries) entries: each copy has "
-        + "applied the same ones, by their digest")
+      text: "\(reports.count) nodes, \(groups.count) groups, \(entries) entries: all replicas of "
+        + "each group have the same applied index and digest")
   }
 
   /// Checks that no replica is missing or left over. `mapped` lists each group's nodes according to
@@ -107,23 +107,23 @@ struct KVReports {
   func placement(_ mapped: [[NodeID]]) -> Inspection {
     let name = "replicas are where the map says"
     guard !mapped.isEmpty else {
-      return Inspection(name, isGood: false, couldCheck: false, text: "no node gave the map")
+      return Inspection(name, isGood: false, couldCheck: false, text: "can't read the cluster map")
     }
     for (number, nodes) in mapped.enumerated() {
       let found = groups.first { $0.group.rawValue == number }?.copies.map(\.node) ?? []
       guard found.sorted() != nodes.sorted() else { continue }
       return Inspection(
         name, isGood: false,
-        text: "group \(number) is on \(found.sorted()), and the map names \(nodes.sorted())")
+        text: "group \(number) is on \(found.sorted()); the cluster map expects \(nodes.sorted())")
     }
     return Inspection(
-      name, isGood: true, text: "\(mapped.joined().count) replicas, and no others")
+      name, isGood: true, text: "all \(mapped.joined().count) replicas found, and no extra ones")
   }
 
   var agreement: Inspection {
     let trouble = leaderTrouble
     return Inspection(
       "all replicas know one leader", isGood: trouble == nil,
-      text: trouble ?? "\(groups.count) groups, each with one leader that its copies name")
+      text: trouble ?? "\(groups.count) groups, each with one leader that all replicas agree on")
   }
 }

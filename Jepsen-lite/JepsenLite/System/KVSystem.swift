@@ -40,7 +40,7 @@ package final class KVSystem: SystemUnderTest {
     members = KVMembers(founders: nodes)
     program = (settings.bin ?? Scratch.ownFolder) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
-      throw SystemProblem("there is no program \(program): give its folder with --bin")
+      throw SystemProblem("executable \(program) not found: specify its directory with --bin")
     }
   }
 
@@ -168,14 +168,14 @@ package final class KVSystem: SystemUnderTest {
 
   package func trouble() async -> String? {
     let before = await reports()
-    if let node = before.silent.first { return "node \(node) does not answer" }
+    if let node = before.silent.first { return "node \(node) does not respond" }
     if let problem = KVReports(before.all).leaderTrouble { return problem }
     if let problem = QuorumReports(before.all).quarantine { return problem }
     // After a short wait, every replica must have applied the entries that were already committed.
     let committed = KVReports(before.all).committed
     try? await Task.sleep(for: HarnessLimits.poll)
     let after = await reports()
-    if let node = after.silent.first { return "node \(node) does not answer any more" }
+    if let node = after.silent.first { return "node \(node) stopped responding" }
     for report in after.all {
       for group in report.groups {
         let target = committed[group.group] ?? .zero
@@ -211,7 +211,7 @@ package final class KVSystem: SystemUnderTest {
         return [all.convergence, all.agreement, placed]
       }
       if isLast {
-        let text = "\(NodeChoice.list(silent)) did not say what they have applied"
+        let text = "\(NodeChoice.list(silent)) did not report their applied indexes"
         return [Inspection("all replicas equal", isGood: false, couldCheck: false, text: text)]
       }
       try? await Task.sleep(for: HarnessLimits.convergencePoll)

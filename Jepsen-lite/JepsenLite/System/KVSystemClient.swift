@@ -161,7 +161,7 @@ final class KVSystemClient: SystemClient {
       }
       try? await Task.sleep(for: Self.workflowPause)
     }
-    return Answer(.unknown("the saga has not ended in time"))
+    return Answer(.unknown("timed out waiting for the saga to finish"))
   }
 
   // MARK: Responses
@@ -170,7 +170,7 @@ final class KVSystemClient: SystemClient {
     switch outcome {
     case .rejected(let failure): Answer(.refused(failure.message))
     case .unknown(let failure): Answer(.unknown(failure.message))
-    default: Answer(.unknown("the answer does not fit the request"))
+    default: Answer(.unknown("the response does not match the request"))
     }
   }
 

@@ -11,7 +11,7 @@ struct QuorumReports {
   /// none.
   var quarantine: String? {
     reports.first { !$0.quorum.quarantine.isEmpty }.map {
-      "node \($0.node.rawValue) coordinates no writes: \($0.quorum.quarantine)"
+      "node \($0.node.rawValue) is not coordinating writes: \($0.quorum.quarantine)"
     }
   }
 
@@ -22,7 +22,7 @@ struct QuorumReports {
     let silent = nodes - reports.count
     if silent > 0 {
       return Inspection(
-        name, isGood: false, couldCheck: false, text: "\(silent) nodes did not say how they are")
+        name, isGood: false, couldCheck: false, text: "\(silent) nodes did not report their status")
     }
     let unrest = reports.compactMap { report in
       Self.unrest(report.quorum).map { "n\(report.node.rawValue) \($0)" }
@@ -30,16 +30,16 @@ struct QuorumReports {
     return Inspection(
       name, isGood: unrest.isEmpty,
       text: unrest.isEmpty
-        ? "no hints are left, all that was written is stable, and there were no alarms"
+        ? "no pending hints, no alarms, and the stable time has passed all writes"
         : unrest.joined(separator: "; "))
   }
 
   private static func unrest(_ report: QuorumReport) -> String? {
     if report.alarms > 0 { return "raised \(report.alarms) alarms" }
     if let hint = report.hints.first {
-      return "owes n\(hint.node.rawValue) \(hint.keys) records"
+      return "has pending hints for n\(hint.node.rawValue) (\(hint.keys) records)"
     }
     guard report.stableLagMilliseconds > 0 else { return nil }
-    return "is stable only up to \(report.stableLagMilliseconds) ms ago"
+    return "has a stable time that lags by \(report.stableLagMilliseconds) ms"
   }
 }

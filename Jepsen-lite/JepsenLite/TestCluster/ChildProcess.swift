@@ -119,7 +119,8 @@ final class Spawner: Sendable {
         }
       }
       if !posted {
-        continuation.resume(returning: .failure(SpawnError(description: "the thread has ended")))
+        continuation.resume(
+          returning: .failure(SpawnError(description: "the spawner thread has stopped")))
       }
     }
     return ChildProcess(pid: try result.get())
@@ -153,7 +154,7 @@ final class Spawner: Sendable {
     let failure = unsafe posix_spawn(&pid, command[0], &actions, &attributes, arguments, environ)
     guard failure == 0 else {
       throw SpawnError(
-        description: unsafe "\(command[0]) can't be started: \(String(cString: strerror(failure)))")
+        description: unsafe "can't start \(command[0]): \(String(cString: strerror(failure)))")
     }
     ChildTable.add(pid)
     return pid

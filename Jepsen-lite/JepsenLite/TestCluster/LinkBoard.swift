@@ -24,7 +24,7 @@ struct Link: Hashable, Sendable {
     switch endpoint {
     case .node(let number): "n\(number)"
     case .clients: "clients"
-    case .clientsBeside(let number): "clients beside n\(number)"
+    case .clientsBeside(let number): "clients at n\(number)"
     }
   }
 }

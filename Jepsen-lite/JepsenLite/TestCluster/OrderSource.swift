@@ -26,10 +26,10 @@ final class OrderSource: Sendable {
     // Create the pipe and open it for writing too. Otherwise reads would reach end-of-file when the
     // first writer closes it.
     guard unsafe mkfifo(path, 0o600) == 0 else {
-      throw StageFailure("the pipe \(path) can't be made")
+      throw StageFailure("can't create the pipe \(path)")
     }
     pipe = unsafe open(path, O_RDWR | O_CLOEXEC)
-    guard pipe >= 0 else { throw StageFailure("the pipe \(path) can't be opened") }
+    guard pipe >= 0 else { throw StageFailure("can't open the pipe \(path)") }
     for descriptor in [STDIN_FILENO, pipe] {
       let lines = lines
       // The thread runs until its input ends or the process exits.

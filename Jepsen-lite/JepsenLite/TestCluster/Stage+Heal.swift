@@ -20,22 +20,23 @@ extension Stage {
       do {
         try await launch(node)
       } catch {
-        problems.append("n\(node.number) can't be started: \(error)")
+        problems.append("can't start n\(node.number): \(error)")
       }
     }
     let (_, trouble) = await waitUntilHealthy(within: Self.healthTimeout)
     let elapsed = Tenths.text((ContinuousClock.now - began) / .seconds(1))
     if let trouble { problems.append(trouble) }
     let paused = nodes.filter { $0.processState == "T" }.map(\.number)
-    if !paused.isEmpty { problems.append("\(NodeChoice.list(paused)) still stopped by a signal") }
-    let method = "asking every node past the proxies"
+    if !paused.isEmpty { problems.append("\(NodeChoice.list(paused)) still paused by a signal") }
+    let method = "querying every node directly, bypassing the proxies"
     guard problems.isEmpty else {
       return Verdict(
         "heals", .invalid, method: method,
-        text: "all faults were ended, and after \(elapsed) s: \(problems.joined(separator: "; "))")
+        text: "the cluster had not recovered \(elapsed) s after all faults ended: "
+          + problems.joined(separator: "; "))
     }
     return Verdict(
       "heals", .passed, method: method,
-      text: "all faults were ended, and all \(present.count) nodes served within \(elapsed) s")
+      text: "all \(present.count) nodes were serving within \(elapsed) s after all faults ended")
   }
 }

@@ -59,8 +59,8 @@ extension Stage {
       let (elapsed, trouble) = await waitUntilHealthy(within: Self.recoveryTimeout)
       for at in done.indices {
         done[at].proof +=
-          trouble.map { "; not well \(Tenths.text(elapsed)) s later: \($0)" }
-          ?? "; all nodes served \(Tenths.text(elapsed)) s later"
+          trouble.map { "; still unhealthy \(Tenths.text(elapsed)) s later: \($0)" }
+          ?? "; all nodes were serving \(Tenths.text(elapsed)) s later"
         log(done[at])
       }
       records += done

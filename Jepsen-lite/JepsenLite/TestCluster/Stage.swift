@@ -66,9 +66,9 @@ final class Stage: Sendable {
     folder: String, system count: Int, hasDirectedPorts: Bool, hasFramedLinks: Bool,
     hasSeparatePeerPorts: Bool, usesFaultLibrary: Bool, hasPlaces: Bool = false
   ) throws -> Stage {
-    precondition(count > 0, "\(count) nodes")
+    precondition(count > 0, "a cluster needs at least one node, got \(count)")
     guard Scratch.makeDirectory(folder) else {
-      throw StageFailure("the folder \(folder) can't be made")
+      throw StageFailure("can't create directory \(folder)")
     }
     ChildTable.install()
     let nodes = try makeNodes(count, folder, usesFaultLibrary: usesFaultLibrary)
@@ -119,7 +119,7 @@ final class Stage: Sendable {
     guard usesFaultLibrary else { return names.map { StageNode(number: $0, log: $1) } }
     guard let library = FaultLibrary.find() else {
       throw StageFailure(
-        "\(FaultLibrary.fileName) is not beside this program: build it with "
+        "\(FaultLibrary.fileName) not found next to this executable: build it with "
           + "swift build --product jepsen-faults")
     }
     return try names.map { number, log in
@@ -164,13 +164,13 @@ final class Stage: Sendable {
       for node in nodes { node.notice() }
       if let ended = unexpectedEnds().first { throw StageFailure(ended.text) }
       guard ContinuousClock.now < deadline else {
-        throw StageFailure("the nodes don't serve after \(Self.healthTimeout): \(trouble)")
+        throw StageFailure("the cluster is not ready after \(Self.healthTimeout): \(trouble)")
       }
       try await Task.sleep(for: HarnessLimits.poll)
     }
     if let without = nodes.first(where: { $0.isPresent && $0.faults?.isLoaded == false }) {
       throw StageFailure(
-        "n\(without.number) has not loaded the fault library: faults of its disk and its clocks "
+        "n\(without.number) has not loaded the fault library: disk and clock faults "
           + "would have no effect")
     }
   }
@@ -252,7 +252,7 @@ final class Stage: Sendable {
       return "n\(down.number) is down"
     }
     if let paused = nodes.first(where: { $0.processState == "T" }) {
-      return "n\(paused.number) is stopped by a signal"
+      return "n\(paused.number) is paused by a signal"
     }
     return await system?.trouble()
   }

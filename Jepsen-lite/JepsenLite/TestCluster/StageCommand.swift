@@ -2,13 +2,13 @@
 package enum StageCommand {
   private static let help = """
     usage: jepsen-lite stage [--nodes N] [--out DIR] [--bin DIR]
-    Starts nodes on this machine, with a proxy on each link, and takes orders: at
-    the prompt, and line by line from the pipe DIR/orders. DIR/n1, DIR/n2, … are
-    kvctl as it is beside each node: what cuts the node off cuts it off, too.
-      --nodes N   (3)
-      --out DIR   for data and logs (stage); an earlier stage in it is replaced
-      --bin DIR   where kvnode and kvctl are (beside jepsen-lite)
-    orders:
+    Starts a local cluster with a proxy on each link. Reads commands from the prompt
+    and from the named pipe DIR/orders. The scripts DIR/n1, DIR/n2, … run kvctl as a
+    client placed at that node: a network partition cuts it off with the node.
+      --nodes N   number of nodes (3)
+      --out DIR   directory for data and logs (stage); overwrites an earlier stage
+      --bin DIR   directory that contains kvnode and kvctl (that of jepsen-lite)
+    commands:
 
     """
 
@@ -33,8 +33,8 @@ package enum StageCommand {
       let earlier = Scratch.read("\(request.out)/\(StoredRun.file)")
       guard !OrderSource.isServed(pipe: "\(request.out)/orders") else {
         throw SystemProblem(
-          "a stage runs in \(request.out): end it first (echo quit >\(request.out)/orders), or"
-            + " choose another --out")
+          "jepsen-lite stage is already running in \(request.out): stop it first"
+            + " (echo quit >\(request.out)/orders), or choose another --out")
       }
       let folder = try RunFolder(
         request.out, command: "jepsen-lite stage --nodes \(request.nodes)",
@@ -51,7 +51,7 @@ package enum StageCommand {
     var remaining = arguments[...]
     while let flag = remaining.popFirst() {
       guard ["--nodes", "--out", "--bin"].contains(flag) else {
-        throw SystemProblem("there is no option \(flag)")
+        throw SystemProblem("unknown option \(flag)")
       }
       guard let value = remaining.popFirst() else { throw SystemProblem("\(flag) needs a value") }
       switch flag {
@@ -102,11 +102,11 @@ package enum StageCommand {
   private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {
     let path = folder.path.contains("/") ? folder.path : "./\(folder.path)"
     return """
-      All \(nodes) nodes serve. In another terminal, kvctl as it is beside n1:
+      All \(nodes) nodes are ready. In another terminal, run kvctl from a node's side:
         \(path)/n1 put color blue
         \(path)/n\(nodes) get color
-      Give orders here, or with: echo 'cut n\(nodes)' > \(path)/orders
-      help lists the orders, quit ends the nodes.
+      Type commands here, or send them with: echo 'cut n\(nodes)' > \(path)/orders
+      'help' lists the commands; 'quit' stops the nodes.
       """
   }
 }

@@ -23,13 +23,13 @@ struct StageHand {
       }
       let text = """
         #!/bin/sh
-        # kvctl beside n\(node)
+        # kvctl as a client placed at n\(node)
         KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec "\(bin)/kvctl" "$@"
 
         """
       let path = folder.file("n\(node)")
       guard Scratch.write(text, to: path), unsafe chmod(path, 0o755) == 0 else {
-        throw StageFailure("\(path) can't be written")
+        throw StageFailure("can't write \(path)")
       }
     }
   }
@@ -75,17 +75,17 @@ struct StageHand {
       let links = NodeLink.all(system.nodes).filter { node == nil || $0.from == node }
       layers.append(
         stage.board.lay(Dictionary(uniqueKeysWithValues: links.map { (Link($0), rule) })))
-      return "what \(node.map { "n\($0) sends" } ?? "nodes send") takes \(milliseconds) ms longer"
+      return "traffic from \(node.map { "n\($0)" } ?? "all nodes") delayed by \(milliseconds) ms"
     case .heal:
       for layer in layers { stage.board.lift(layer) }
       layers = []
       for node in stage.nodes { node.resume() }
       let down = stage.nodes.filter { !$0.isRunning }.map(\.number)
-      return "all links are as before"
-        + (down.isEmpty ? "" : "; \(NodeChoice.list(down)) down: start brings a node back")
+      return "all links restored"
+        + (down.isEmpty ? "" : "; still down: \(NodeChoice.list(down)) (use 'start' to restart)")
     case .kill(let nodes):
       let running = nodes.filter { stage.node($0).isRunning }
-      guard !running.isEmpty else { return "\(NodeChoice.list(nodes)) down already" }
+      guard !running.isEmpty else { return "\(NodeChoice.list(nodes)) already down" }
       _ = await FaultInjection.end(running.map { stage.node($0) })
       return "\(NodeChoice.list(running)) killed"
     case .start(let nodes):
@@ -93,16 +93,16 @@ struct StageHand {
         do {
           try await stage.launch(stage.node(node))
         } catch {
-          return "n\(node) can't be started: \(error)"
+          return "can't start n\(node): \(error)"
         }
       }
       return "\(NodeChoice.list(nodes)) started"
     case .pause(let nodes):
       for node in nodes { stage.node(node).pause() }
-      return "\(NodeChoice.list(nodes)) stopped"
+      return "\(NodeChoice.list(nodes)) paused"
     case .resume(let nodes):
       for node in nodes { stage.node(node).resume() }
-      return "\(NodeChoice.list(nodes)) \(nodes.count == 1 ? "goes" : "go") on"
+      return "\(NodeChoice.list(nodes)) resumed"
     case .status: return await status()
     case .wait(let milliseconds):
       try? await Task.sleep(for: .milliseconds(milliseconds))
@@ -129,20 +129,20 @@ struct StageHand {
       if !node.isRunning {
         parts.append("down")
       } else if node.isPaused {
-        parts.append("stopped")
+        parts.append("paused")
       } else if let report = reports.first(where: { $0.node.rawValue == node.number }) {
         let leads = report.groups.count { $0.role == .leader }
-        parts.append("runs, leads \(leads) of \(report.groups.count) groups")
+        parts.append("running, leads \(leads) of \(report.groups.count) groups")
       } else {
-        parts.append("runs, and does not answer")
+        parts.append("running, but not responding")
       }
       let cut = stage.nodes.map(\.number).filter { other in
         other != node.number
           && stage.board.rule(Link(NodeLink(from: node.number, to: other))).isCut
       }
-      if !cut.isEmpty { parts.append("what it sends \(NodeChoice.list(cut)) gets lost") }
+      if !cut.isEmpty { parts.append("traffic to \(NodeChoice.list(cut)) is dropped") }
       if let delay = delay(from: node.number) {
-        parts.append("what it sends takes \(delay) ms more")
+        parts.append("outgoing traffic is delayed by \(delay) ms")
       }
       lines.append("n\(node.number)  " + parts.joined(separator: "; "))
     }

@@ -170,12 +170,12 @@ final class StageNode: Sendable {
         }
         state.findings.append(
           NodeFinding(
-            text: "n\(number) ended by itself (\(status)), and not as it may where "
-              + "\(excuse.why); it said last: \(words)", isViolation: true))
+            text: "n\(number) exited in an unexpected way (\(status)) after "
+              + "\(excuse.why); last log line: \(words)", isViolation: true))
       } else {
         state.findings.append(
           NodeFinding(
-            text: "n\(number) ended by itself (\(status)); it said last: \(words)",
+            text: "n\(number) exited unexpectedly (\(status)); last log line: \(words)",
             isViolation: state.system?.breaksPromise(ending: status, saying: said)
               ?? status.isTrap))
       }

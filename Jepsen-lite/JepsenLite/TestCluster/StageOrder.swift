@@ -15,23 +15,23 @@ enum StageOrder: Hashable {
 
   /// Help text with one line per command.
   static let overview = """
-    cut n3             n3, and clients beside it, reach no other node
-    cut n1 n2          n1 and n2 do not reach each other
-    cut n1->n2         what n1 sends n2 gets lost
-    slow 100 ms        all that nodes send takes so long; slow n3 100 ms: n3's
-    heal               all links are as before, and stopped nodes go on
-    kill n2, start n2  kill -9 of its process; and again, with what it had
+    cut n3             isolate n3 and its clients from all other nodes
+    cut n1 n2          cut the links between n1 and n2
+    cut n1->n2         drop traffic from n1 to n2
+    slow 100 ms        delay traffic from all nodes; slow n3 100 ms: only from n3
+    heal               restore all links and resume paused nodes
+    kill n2, start n2  kill -9 the node; restart it with its data
     pause n2, resume n2
-    status             who runs, who leads, and what is cut
-    wait 5 s           before the next order
-    quit               ends the nodes; their data stays
+    status             show running nodes, leaders and cut links
+    wait 5 s           wait before the next command
+    quit               stop the nodes and keep their data
     """
 
   /// Parses a command. Returns `nil` for an empty line.
   init?(_ line: String, nodes: Int) throws(FaultSchedule.Problem) {
     var words = ScheduleWords(line.prefix { $0 != "#" })
     if words.isEmpty { return nil }
-    let verb = try words.word("an order")
+    let verb = try words.word("a command")
     switch verb {
     case "cut": self = .cut(try Self.partition(&words))
     case "slow":
@@ -47,11 +47,11 @@ enum StageOrder: Hashable {
     case "wait": self = .wait(milliseconds: try words.time())
     case "help": self = .help
     case "quit", "exit": self = .quit
-    default: throw .init(text: "there is no order '\(verb)': help lists those that there are")
+    default: throw .init(text: "unknown command '\(verb)': type 'help' for a list")
     }
-    guard words.isEmpty else { throw .init(text: "'\(words.remaining)' is too much") }
+    guard words.isEmpty else { throw .init(text: "unexpected text '\(words.remaining)'") }
     let strange = named.first { !(1...nodes).contains($0) }
-    if let strange { throw .init(text: "there is no n\(strange): the nodes are n1 to n\(nodes)") }
+    if let strange { throw .init(text: "unknown node n\(strange): the nodes are n1 to n\(nodes)") }
   }
 
   private static func nodes(_ words: inout ScheduleWords) throws(FaultSchedule.Problem) -> [Int] {

@@ -75,7 +75,7 @@ final class Caller {
         begun.kind == .cas || begun.kind == .acquire
         ? .mismatch : .refused("the condition did not hold")
     case .refused(let why): operation.outcome = .refused(why)
-    case .unsupported: operation.outcome = .refused("the system has no such call")
+    case .unsupported: operation.outcome = .refused("the system does not support this call")
     case .unknown: operation.outcome = .unknown
     }
     if operation.outcome == .unknown {
@@ -129,14 +129,14 @@ final class Caller {
     let deadline = ContinuousClock.now + timeout
     while true {
       let left = deadline - ContinuousClock.now
-      guard left > .zero else { return Answer(.refused("others were faster all the time")) }
+      guard left > .zero else { return Answer(.refused("timed out retrying write conflicts")) }
       let found = await perform(.read(key: key, .linearizable), timeout: left)
       switch found.outcome {
       case .done: break
-      case .unknown(let why), .refused(let why): return Answer(.refused("not read before: \(why)"))
+      case .unknown(let why), .refused(let why): return Answer(.refused("read failed: \(why)"))
       case .mismatch, .unsupported: return found
       }
-      guard let new = change(found.values) else { return Answer(.refused("not possible")) }
+      guard let new = change(found.values) else { return Answer(.refused("update not allowed")) }
       let remaining = max(deadline - ContinuousClock.now, .milliseconds(1))
       let answer = await perform(
         .replace(key: key, found.seen, new: new), timeout: remaining)

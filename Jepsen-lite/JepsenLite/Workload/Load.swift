@@ -41,7 +41,7 @@ struct Load {
     _ workload: any Workload, _ connections: [any SystemClient], _ recorder: Recorder,
     until end: UInt64, _ stop: StopFlag
   ) async {
-    precondition(connections.count == clients, "\(connections.count) of \(clients) clients")
+    precondition(connections.count == clients, "\(connections.count) clients, expected \(clients)")
     await withTaskGroup(of: Void.self) { group in
       for (number, client) in connections.enumerated() {
         group.addTask { await self.runOne(number, client, workload, recorder, end, stop) }

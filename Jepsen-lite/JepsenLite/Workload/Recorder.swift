@@ -30,7 +30,7 @@ package final class Recorder: Sendable {
       return
     }
     descriptor = unsafe open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
-    guard descriptor >= 0 else { throw SystemProblem("the file \(file) can't be written") }
+    guard descriptor >= 0 else { throw SystemProblem("can't write \(file)") }
   }
 
   deinit { if descriptor >= 0 { close(descriptor) } }
@@ -69,7 +69,7 @@ package final class Recorder: Sendable {
   private func flush(_ state: inout State) {
     let isWhole = Scratch.write(state.text, to: descriptor)
     state.text = ""
-    if !isWhole, descriptor >= 0 { state.fileProblem = "the history could not be written whole" }
+    if !isWhole, descriptor >= 0 { state.fileProblem = "can't write the complete history file" }
   }
 }
 

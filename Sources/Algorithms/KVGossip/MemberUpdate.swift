@@ -64,7 +64,7 @@ package struct MemberUpdate: Hashable, Sendable {
     incarnation = try reader.read(UInt64.self)
     announcement = try reader.read(UInt64.self)
     // Leave room so that the incarnation number can always be incremented.
-    guard announcement < 1 << 62 else { throw .invalid("announcement") }
+    guard announcement < 1 << 62 else { throw .invalid("incarnation number") }
     switch kind {
     case 1:
       claim = .up(

@@ -102,7 +102,8 @@ struct PlacementChange {
     var takers: [[Int]] = []
     for number in lacking {
       let candidates = candidates(for: number)
-      precondition(!candidates.isEmpty, "no node of \(table.count) can take \(lists[number])")
+      precondition(
+        !candidates.isEmpty, "none of \(table.count) nodes can join replica set \(lists[number])")
       loads[candidates[0]] += 1
       takers.append(candidates)
     }

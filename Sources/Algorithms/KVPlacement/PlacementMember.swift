@@ -25,7 +25,7 @@ struct MemberTable {
     let sorted = members.sorted { $0.node < $1.node }
     precondition(!sorted.isEmpty, "a placement needs at least 1 member, not 0")
     for (a, b) in zip(sorted, sorted.dropFirst()) {
-      precondition(a.node != b.node, "\(a.node) stands twice among the members")
+      precondition(a.node != b.node, "duplicate member \(a.node)")
     }
     // Sort by UTF-8 bytes, because the order of `String` can depend on the Unicode version.
     var names: [String] = []

@@ -18,8 +18,8 @@ struct PlacementQuotas {
   let ofNode: [Int]
 
   init(_ table: MemberTable, partitions: Int, replication: Int) {
-    precondition(Ring.isValid(partitions: partitions), "\(partitions) partitions")
-    precondition(replication >= 1, "replication \(replication)")
+    precondition(Ring.isValid(partitions: partitions), "invalid partition count \(partitions)")
+    precondition(replication >= 1, "invalid replication factor \(replication)")
     self.partitions = partitions
     let copies = min(replication, table.count)
     self.replication = copies
@@ -54,7 +54,7 @@ struct PlacementQuotas {
         let least = base[best] * partitions + given[best] + 1
         if load * sizes[best] < least * sizes[zone] { best = zone }
       }
-      precondition(best >= 0, "no zone left for \(units) units over \(sizes)")
+      precondition(best >= 0, "cannot spread \(units) extra replicas over zones of sizes \(sizes)")
       given[best] += 1
     }
     return given

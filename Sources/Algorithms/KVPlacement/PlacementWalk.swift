@@ -36,7 +36,8 @@ struct PlacementWalk {
       var point = start(partition)
       var steps = 0
       while free > 0 {
-        precondition(steps < ring.count, "\(free) extra replicas of partition \(partition) left")
+        precondition(
+          steps < ring.count, "cannot place \(free) extra replicas of partition \(partition)")
         let zone = table.zoneOf[ring.owner(of: point)]
         if share[zone] > 0, counts[zone] == quotas.base[zone] {
           assign(zone, &share, &counts)
@@ -72,7 +73,8 @@ struct PlacementWalk {
     var steps = 0
     while chosen.count < quotas.replication {
       precondition(
-        steps < ring.count, "\(chosen.count) of \(quotas.replication) replicas of \(partition)")
+        steps < ring.count,
+        "placed only \(chosen.count) of \(quotas.replication) replicas of partition \(partition)")
       let node = ring.owner(of: point)
       let zone = table.zoneOf[node]
       if !chosen.contains(node), isForced[node] || (free[zone] > 0 && nodeShare[node] > 0) {

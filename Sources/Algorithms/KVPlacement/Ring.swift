@@ -28,7 +28,7 @@ package enum Ring {
   /// Returns the key's partition, taken from the high bits of its token. `partitions` must be a
   /// power of two and at most `Limits.partitions`.
   package static func partition(of key: Bytes, partitions: Int) -> PartitionID {
-    precondition(isValid(partitions: partitions), "\(partitions) partitions")
+    precondition(isValid(partitions: partitions), "invalid partition count \(partitions)")
     // With a single partition, the shift is by 64 bits and yields 0.
     let high = token(of: key).rawValue >> UInt64(64 - partitions.trailingZeroBitCount)
     return PartitionID(UInt16(truncatingIfNeeded: high))
@@ -38,7 +38,7 @@ package enum Ring {
   package static func firstToken(of partition: PartitionID, partitions: Int) -> Token {
     precondition(
       isValid(partitions: partitions) && Int(partition.rawValue) < partitions,
-      "\(partition) of \(partitions) partitions")
+      "invalid partition \(partition) or partition count \(partitions)")
     // With a single partition, the shift is by 64 bits and yields 0.
     return Token(
       rawValue: UInt64(partition.rawValue) << UInt64(64 - partitions.trailingZeroBitCount))

@@ -38,7 +38,7 @@ package struct GivenVersions: Sendable {
     let last = younger[key] ?? older[key] ?? .zero
     younger[key] = time
     let start = max(last, since, stable)
-    precondition(start < time, "\(time) given after \(start)")
+    precondition(start < time, "assigned timestamp \(time) is not after \(start)")
     if younger.count >= Limits.givenVersions / 2 {
       since = olderThrough
       olderThrough = time

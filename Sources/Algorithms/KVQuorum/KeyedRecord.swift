@@ -30,7 +30,7 @@ package struct KeyName: Hashable, Comparable, Sendable {
   package init(from reader: inout ByteReader) throws(WireError) {
     keyspace = KeyspaceID(try reader.read(UInt32.self))
     key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-    guard !key.isEmpty else { throw .invalid("key: it is empty") }
+    guard !key.isEmpty else { throw .invalid("key: must not be empty") }
   }
 }
 

@@ -36,7 +36,7 @@ extension QuorumRecord {
       writer.append(UInt32(live.count))
       for sibling in live {
         guard let value = sibling.value else {
-          preconditionFailure("\(sibling.version): a deletion among siblings")
+          preconditionFailure("\(sibling.version): a siblings record must not contain a tombstone")
         }
         sibling.version.encode(into: &writer)
         writer.append(sibling.expiry.rawValue)
@@ -127,5 +127,5 @@ extension QuorumRecord {
     return live
   }
 
-  private static let noTime: StaticName = "record: a version without a time"
+  private static let noTime: StaticName = "record: version has no timestamp"
 }

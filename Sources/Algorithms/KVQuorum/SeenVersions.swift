@@ -191,7 +191,7 @@ extension SeenVersions {
   private static func intervals(from reader: inout ByteReader) throws(WireError) -> [Interval] {
     let count = try reader.readCount(
       limit: Limits.frameBytes, minimumSize: 16, what: "seen versions of a replica")
-    guard count > 0 else { throw .invalid("seen versions: a replica without any") }
+    guard count > 0 else { throw .invalid("seen versions: replica has no intervals") }
     var intervals: [Interval] = []
     intervals.reserveCapacity(count)
     for _ in 0..<count {

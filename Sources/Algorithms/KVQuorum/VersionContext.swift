@@ -76,7 +76,7 @@ package struct VersionContext: Hashable, Sendable {
     let format = try reader.read(UInt8.self)
     guard format == 2 else { throw .unknownValue(what: "context format", value: UInt64(format)) }
     guard try reader.read(UInt64.self) == name.stableHash else {
-      throw .invalid("context: it is of another key")
+      throw .invalid("context: belongs to a different key")
     }
     floor = HybridTime(try reader.read(UInt64.self))
     let count = try reader.readCount(

@@ -48,7 +48,7 @@ struct PersistentState: Sendable {
   /// Advances to `term`. The term never decreases, and a vote never changes within a term (Raft
   /// paper §5.2).
   mutating func enter(_ term: Term, votingFor vote: ReplicaID? = nil) {
-    precondition(term > hardState.term, "term \(term) entered after \(hardState.term)")
+    precondition(term > hardState.term, "term must increase: from \(hardState.term) to \(term)")
     hardState = HardState(term: term, vote: vote)
     durability.hardStateChanged()
   }
@@ -56,7 +56,7 @@ struct PersistentState: Sendable {
   mutating func vote(for candidate: ReplicaID) {
     guard hardState.vote != candidate else { return }
     precondition(
-      hardState.vote == nil, "a second vote in term \(hardState.term), for \(candidate)")
+      hardState.vote == nil, "voted twice in term \(hardState.term), now for \(candidate)")
     hardState.vote = candidate
     durability.hardStateChanged()
   }
@@ -219,16 +219,16 @@ struct PersistentState: Sendable {
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
-    if log.lastTerm > term { return "an entry of term \(log.lastTerm)" }
+    if log.lastTerm > term { return "last entry's term \(log.lastTerm) exceeds the current term" }
     if let broken = log.brokenInvariant { return broken }
     if let broken = durability.brokenInvariant(lastIndex: log.lastIndex) { return broken }
     if log.tailFirst > stableIndex.next {
-      return "tail from \(log.tailFirst), stable \(stableIndex)"
+      return "unstable entries evicted: tail starts at \(log.tailFirst), stable \(stableIndex)"
     }
     if log.outline.configuration
       != IndexedConfiguration(index: configurationIndex, configuration: configuration)
     {
-      return "the configuration of \(configurationIndex) is not that in force"
+      return "cached configuration (index \(configurationIndex)) differs from the log's latest"
     }
     return nil
   }

@@ -10,9 +10,9 @@ extension RaftCore {
     switch roleState {
     case .follower(leader): break
     case .leader:
-      return protocolViolation("two leaders: \(id) and \(leader)")
+      return protocolViolation("two leaders in one term: \(id) and \(leader)")
     case .follower(let other?):
-      return protocolViolation("two leaders: \(other) and \(leader)")
+      return protocolViolation("two leaders in one term: \(other) and \(leader)")
     case .follower(nil), .preCandidate, .candidate:
       becomeFollower(term: persistent.term, leader: leader, now: now, into: &outputs)
     }
@@ -51,7 +51,7 @@ extension RaftCore {
       if isTaken { volatile.received(request.entries, logEnd: persistent.log.lastIndex) }
     case .conflict(let index, let committedTerm, let receivedTerm):
       _ = protocolViolation(
-        "entry \(index) of term \(committedTerm) is committed, and one of \(receivedTerm) came")
+        "committed entry \(index) of term \(committedTerm) conflicts with term \(receivedTerm)")
       return
     }
     // If backpressure dropped the entries, do not acknowledge them. Acknowledge only the previous
@@ -154,7 +154,7 @@ extension RaftCore {
   /// passes the highest index that a majority has stored.
   mutating func advanceCommit(to index: LogIndex, into outputs: inout RaftOutputs) {
     guard index <= persistent.log.lastIndex else {
-      _ = protocolViolation("commit \(index) of a log up to \(persistent.log.lastIndex)")
+      _ = protocolViolation("commit index \(index) exceeds last index \(persistent.log.lastIndex)")
       return
     }
     if volatile.advanceCommit(to: index) { outputs.commitAdvanced = true }

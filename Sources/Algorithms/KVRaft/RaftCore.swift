@@ -75,7 +75,7 @@ package struct RaftCore: Sendable {
   ) {
     precondition(
       settings.leaseLength + settings.leaseDriftBound < settings.electionTimeout,
-      "lease \(settings.leaseLength), election time-out \(settings.electionTimeout)")
+      "lease \(settings.leaseLength) plus drift >= election timeout \(settings.electionTimeout)")
     self.group = group
     self.id = id
     self.settings = settings
@@ -215,7 +215,7 @@ package struct RaftCore: Sendable {
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64, now: Instant,
     into outputs: inout RaftOutputs
   ) throws(ProposeRefusal) -> LogIndex {
-    precondition(kind != .configuration, "a configuration proposed as an entry")
+    precondition(kind != .configuration, "configurations must go through proposeConfiguration")
     guard roleState.isLeader else { throw .notLeader }
     guard !leadership.isTransferring else { throw .transferring }
     guard replication.majorityTakesEntries else { throw .followersAreFull }
@@ -309,7 +309,7 @@ package struct RaftCore: Sendable {
   /// Reports that the log store has discarded the entries up to and including `index`.
   package mutating func compacted(through index: LogIndex) {
     precondition(
-      index <= volatile.appliedIndex, "compacted to \(index), applied \(volatile.appliedIndex)")
+      index <= volatile.appliedIndex, "compacted \(index) > applied \(volatile.appliedIndex)")
     persistent.compact(through: index)
   }
 
@@ -380,7 +380,7 @@ package struct RaftCore: Sendable {
   ) {
     precondition(
       !roleState.isLeader && index >= volatile.commitIndex,
-      "snapshot \(index) installed on a \(role) over commit \(commitIndex): see beginInstall")
+      "snapshot \(index) installed on a leader or below commit \(commitIndex) (role \(role))")
     let before = role
     persistent.install(index: index, term: term, configuration: configuration)
     volatile.installed(through: index)

@@ -33,18 +33,18 @@ extension RaftCore {
     check(leadership.brokenInvariant)
     check(replication.brokenInvariant(lastIndex: last, round: rounds.current))
     guard roleState.isLeader else {
-      stopUnless(replication.peers.isEmpty, "peers of a \(roleState)")
-      stopUnless(!leadership.isTransferring, "a transfer by a \(roleState)")
+      stopUnless(replication.peers.isEmpty, "non-leader tracks peer progress: \(roleState)")
+      stopUnless(!leadership.isTransferring, "non-leader is transferring leadership: \(roleState)")
       return
     }
-    stopUnless(persistent.hardState.vote == id, "leads without its own vote")
+    stopUnless(persistent.hardState.vote == id, "leader did not vote for itself")
     stopUnless(
       persistent.log.lastTerm == persistent.term,
-      "leads with a last entry of term \(persistent.log.lastTerm)")
+      "leader's last entry is from another term (\(persistent.log.lastTerm))")
     let members = persistent.configuration.members.filter { $0 != id }
     stopUnless(
       replication.peers.map(\.replica) == members,
-      "peers \(replication.peers.map(\.replica)) of \(members)")
+      "tracked peers \(replication.peers.map(\.replica)) differ from members \(members)")
   }
 
   private func check(_ broken: String?) {

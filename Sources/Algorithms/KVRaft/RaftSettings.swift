@@ -55,7 +55,7 @@ package struct RaftRecovery: Sendable {
   ) {
     precondition(
       appliedIndex >= outline.baseIndex && appliedIndex <= outline.lastIndex,
-      "applied \(appliedIndex), log \(outline.baseIndex)...\(outline.lastIndex)")
+      "applied index \(appliedIndex) is outside log \(outline.baseIndex)...\(outline.lastIndex)")
     self.hardState = hardState
     self.outline = outline
     self.appliedIndex = appliedIndex
@@ -75,7 +75,7 @@ package struct RaftRecovery: Sendable {
         configurations: configurations)
     else {
       preconditionFailure(
-        "a log \(baseIndex)...\(lastIndex) with terms \(termRuns) after \(baseTerm) and "
+        "inconsistent log \(baseIndex)...\(lastIndex): terms \(termRuns), base term \(baseTerm), "
           + "configurations \(configurations)")
     }
     self.init(

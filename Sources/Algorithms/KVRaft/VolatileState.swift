@@ -47,14 +47,14 @@ struct VolatileState: Sendable {
   mutating func handOut(through index: LogIndex) {
     precondition(
       index > handedOutIndex && index <= commitIndex,
-      "hand out \(index) after \(handedOutIndex), commit \(commitIndex)")
+      "dispatch index \(index) out of range: dispatched \(handedOutIndex), commit \(commitIndex)")
     handedOutIndex = index
   }
 
   /// Returns true if the applied index advanced.
   mutating func applied(through index: LogIndex) -> Bool {
     guard index > appliedIndex else { return false }
-    precondition(index <= handedOutIndex, "applied \(index), handed out \(handedOutIndex)")
+    precondition(index <= handedOutIndex, "applied \(index) > dispatched \(handedOutIndex)")
     appliedIndex = index
     backlog.applied(through: index)
     return true
@@ -105,14 +105,16 @@ struct VolatileState: Sendable {
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(base: LogIndex, stable: LogIndex, last: LogIndex) -> String? {
-    if commitIndex > last { return "commit \(commitIndex) of \(last)" }
-    if base > appliedIndex { return "base \(base), applied \(appliedIndex)" }
+    if commitIndex > last { return "commit index \(commitIndex) exceeds last index \(last)" }
+    if base > appliedIndex { return "log base \(base) exceeds applied index \(appliedIndex)" }
     if appliedIndex > handedOutIndex {
-      return "applied \(appliedIndex), handed out \(handedOutIndex)"
+      return "applied index \(appliedIndex) exceeds dispatched index \(handedOutIndex)"
     }
-    if handedOutIndex > commitIndex { return "handed out \(handedOutIndex), commit \(commitIndex)" }
+    if handedOutIndex > commitIndex {
+      return "dispatched index \(handedOutIndex) exceeds commit index \(commitIndex)"
+    }
     if handedOutIndex > stable && !isInstalling {
-      return "handed out \(handedOutIndex), stable \(stable)"
+      return "dispatched index \(handedOutIndex) exceeds stable index \(stable)"
     }
     return nil
   }

@@ -112,7 +112,7 @@ extension Command {
   ) throws(WireError) -> (KeyspaceID, Bytes) {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-    guard !key.isEmpty else { throw .invalid("key: it is empty") }
+    guard !key.isEmpty else { throw .invalid("key: must not be empty") }
     return (keyspace, key)
   }
 }

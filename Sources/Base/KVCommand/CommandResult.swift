@@ -69,15 +69,16 @@ package enum MemberRefusal: UInt8, Sendable {
 
   package var text: String {
     switch self {
-    case .unknown: "there is no such node: 'kvctl members' lists them"
-    case .exists: "there is a node of that id already: give the new one another --id"
-    case .tooMany: "there are \(Limits.nodes) nodes, which is the limit"
-    case .last: "no other node would be left"
+    case .unknown: "no such node: list the nodes with 'kvctl members'"
+    case .exists: "a node with this ID already exists: start the new node with a different --id"
+    case .tooMany: "node limit reached: a cluster can have at most \(Limits.nodes) nodes"
+    case .last: "cannot remove the last remaining node"
     case .moving:
-      "replicas are moving, and the first ap keyspace can't be made meanwhile: retry when 'kvctl"
-        + " moves' shows none"
-    case .notAVoter: "the node has no voting replica of that group: 'kvctl ring' shows who has"
-    case .leaving: "the node is leaving the cluster: 'kvctl members undrain' calls that off"
+      "cannot create the first ap keyspace while replicas are moving: retry when 'kvctl moves' "
+        + "shows no moves"
+    case .notAVoter: "the node is not a voter in that group: list the voters with 'kvctl ring'"
+    case .leaving:
+      "the node is leaving the cluster: cancel the removal with 'kvctl members undrain'"
     }
   }
 }
@@ -97,20 +98,24 @@ package enum SagaRefusal: UInt8, Sendable {
 
   package var text: String {
     switch self {
-    case .otherBody: "another saga has that id"
-    case .expired: "the id is older than sagas that are forgotten: whether it has run can't be told"
+    case .otherBody: "a different saga with this ID already exists"
+    case .expired:
+      "saga ID expired: it is older than sagas that have been purged, so it is unknown whether "
+        + "the saga has already run"
     case .tooMany:
-      "\(Limits.liveSagas) sagas of the partition of its id have not ended: wait for some of them, "
-        + "and see to those of 'kvctl saga ls --stuck'"
-    case .unknown: "there is no such saga, or it has ended"
-    case .notStuck: "the saga is not stuck: it goes on by itself"
+      "too many unfinished sagas in this saga's coordinator partition (limit \(Limits.liveSagas)): "
+        + "wait for some to finish, and resolve those listed by 'kvctl saga ls --stuck'"
+    case .unknown: "the saga does not exist or has already ended"
+    case .notStuck: "the saga is not stuck: it will continue without intervention"
     case .stuck: "the saga is stuck: retry or skip the step, or resolve the saga"
     case .unclear:
-      "whether the record was written before somebody has deleted it can't be told: look at it"
+      "the record has been deleted, and it is unknown whether the step wrote it first: check the "
+        + "record"
     case .decided:
-      "it is decided how the saga ends: its pivot is done, or it is being undone already"
+      "the saga's outcome is already decided: its pivot step has completed, or it is already being "
+        + "compensated"
     case .recordTooLarge:
-      "the record has more than \(Limits.sagaValueBytes >> 10) KiB: sagas change smaller ones"
+      "record too large: a saga can only change records of up to \(Limits.sagaValueBytes >> 10) KiB"
     }
   }
 }
@@ -148,20 +153,20 @@ extension CommandResult {
       .effective(version: version)
     case .conditionFailed(let current): .conditionFailed(current: current)
     case .outOfBounds(let current):
-      .outOfRange("the sum would leave its bounds: the value is \(current)")
-    case .notAnInteger: .outOfRange("the record is not a decimal integer of 64 bits")
+      .outOfRange("the sum would be out of bounds (the current value is \(current))")
+    case .notAnInteger: .outOfRange("the record is not a 64-bit decimal integer")
     case .valueTooLong(let current):
       .outOfRange(
-        "the value would become too long: it has \(current) of at most \(Limits.valueBytes) bytes")
+        "the value would become too long (currently \(current) bytes, limit \(Limits.valueBytes))")
     case .sessionExpired, .sequenceTooLow, .tooManyUnacknowledged, .createdAhead: .sessionRefused
     case .sequenceReused: .misuse
     case .keyspaceDropped: .keyspaceDropped
     case .locked(let saga):
-      .refused("the saga '\(saga.text ?? "\(saga)")' has locked the record: wait for its end")
+      .refused("the record is locked by saga '\(saga.text ?? "\(saga)")': wait for the saga to end")
     case .sagaRefused(let refusal): .refused(refusal.text)
     case .memberRefused(let refusal): .refused(refusal.text)
     case .sagaAhead:
-      .refused("the saga's creation time has not come yet by the clocks of the nodes")
+      .refused("the saga's creation time is in the future according to the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
       .incarnationConflict:
       .other
@@ -270,13 +275,13 @@ extension CommandResult {
     case 23:
       let raw = try reader.read(UInt8.self)
       guard let refusal = SagaRefusal(rawValue: raw) else {
-        throw .unknownValue(what: "refusal of a saga", value: UInt64(raw))
+        throw .unknownValue(what: "saga rejection reason", value: UInt64(raw))
       }
       self = .sagaRefused(refusal)
     case 25:
       let raw = try reader.read(UInt8.self)
       guard let refusal = MemberRefusal(rawValue: raw) else {
-        throw .unknownValue(what: "refusal of a member", value: UInt64(raw))
+        throw .unknownValue(what: "membership rejection reason", value: UInt64(raw))
       }
       self = .memberRefused(refusal)
     case 24: self = .sagaAhead(milliseconds: try reader.read(UInt64.self))

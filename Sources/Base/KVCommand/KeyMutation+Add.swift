@@ -45,7 +45,7 @@ extension KeyMutation.Add {
 
   var needsConsensus: Bool { true }
 
-  var adviceWithoutConsensus: String { "put the count of each writer under a key of its own" }
+  var adviceWithoutConsensus: String { "store each writer's count under a separate key" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard let value = current.map({ DecimalText.parse($0.value) }) ?? 0 else {

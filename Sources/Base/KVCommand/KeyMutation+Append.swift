@@ -26,7 +26,7 @@ extension KeyMutation.Append {
 
   var needsConsensus: Bool { true }
 
-  var adviceWithoutConsensus: String { "put each element under a key of its own and scan them" }
+  var adviceWithoutConsensus: String { "store each element under a separate key and scan the keys" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     let present = current?.value ?? Bytes()

@@ -28,7 +28,7 @@ extension KeyMutation.Delete {
 
   var needsConsensus: Bool { !condition.isAlways }
 
-  var adviceWithoutConsensus: String { "delete with the context of a read" }
+  var adviceWithoutConsensus: String { "delete with the context returned by a read" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard condition.holds(for: current) else {

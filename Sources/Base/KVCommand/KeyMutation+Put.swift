@@ -34,7 +34,7 @@ extension KeyMutation.Put {
 
   var needsConsensus: Bool { !condition.isAlways }
 
-  var adviceWithoutConsensus: String { "put with the context of a read to replace what was read" }
+  var adviceWithoutConsensus: String { "pass the context from a read to replace the values read" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard condition.holds(for: current) else {

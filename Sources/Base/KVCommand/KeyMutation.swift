@@ -117,7 +117,7 @@ package enum KeyMutation: Hashable, Sendable {
       case .add: "counters"
       case .append: name
       }
-    return "an ap keyspace has no \(what): \(advice), or use a cp keyspace"
+    return "ap keyspaces do not support \(what): \(advice), or use a cp keyspace"
   }
 
   /// Computes the effect of applying the mutation as the log entry at `index`. `current` is the

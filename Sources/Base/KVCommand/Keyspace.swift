@@ -63,7 +63,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
         || $0 == 95 || $0 == 46
     }
     guard !name.isEmpty, name.utf8.count <= Limits.keyspaceNameBytes, allowed else {
-      return "a keyspace name has 1 to \(Limits.keyspaceNameBytes) letters, digits, '-', '_' or '.'"
+      return "a keyspace name must consist of 1 to \(Limits.keyspaceNameBytes) letters, digits, "
+        + "'-', '_' or '.'"
     }
     return nil
   }

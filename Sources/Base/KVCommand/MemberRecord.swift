@@ -73,7 +73,7 @@ package struct MemberRecord: Hashable, Sendable {
     for _ in 0..<(try reader.read(UInt8.self)) { replaced.append(try reader.read(UInt64.self)) }
     let raw = try reader.read(UInt8.self)
     guard let state = State(rawValue: raw) else {
-      throw .unknownValue(what: "state of a member", value: UInt64(raw))
+      throw .unknownValue(what: "member state", value: UInt64(raw))
     }
     self.state = state
   }

@@ -81,7 +81,7 @@ package struct Record: Hashable, Sendable {
   /// Returns an error message if `value` exceeds the size limit, and `nil` otherwise.
   static func problem(withValue value: Bytes) -> String? {
     guard value.count > Limits.valueBytes else { return nil }
-    return "a value of \(value.count) bytes: the limit is \(Limits.valueBytes)"
+    return "value too large: \(value.count) bytes, the limit is \(Limits.valueBytes)"
   }
 }
 

@@ -57,12 +57,12 @@ package struct ReplicaSet: Hashable, Sendable {
     epoch = Epoch(try reader.read(UInt64.self))
     voters = try Self.replicas(from: &reader)
     learners = try Self.replicas(from: &reader)
-    guard !voters.isEmpty else { throw .invalid("map: a group without voters") }
+    guard !voters.isEmpty else { throw .invalid("cluster map: a group has no voters") }
     guard try reader.readBool() else { return }
     var move = ReplicaMove(
       number: try reader.read(UInt32.self), voters: try Self.replicas(from: &reader),
       learners: try Self.replicas(from: &reader), leaving: try Self.replicas(from: &reader))
-    guard !move.voters.isEmpty else { throw .invalid("map: a group without voters") }
+    guard !move.voters.isEmpty else { throw .invalid("cluster map: a group has no voters") }
     move.stage = try MoveStage(from: &reader)
     move.epoch = Epoch(try reader.read(UInt64.self))
     self.move = move
@@ -99,7 +99,7 @@ package enum MoveStage: UInt8, Sendable {
   package init(from reader: inout ByteReader) throws(WireError) {
     let raw = try reader.read(UInt8.self)
     guard let stage = MoveStage(rawValue: raw) else {
-      throw .unknownValue(what: "stage of a move", value: UInt64(raw))
+      throw .unknownValue(what: "move stage", value: UInt64(raw))
     }
     self = stage
   }

@@ -42,7 +42,7 @@ extension Client {
     switch outcome {
     case .applied(.done, _), .applied(.keyspace, _): return
     case .applied(.noSuchKeyspace, _):
-      throw KVError(.rejected, .notFound, "there is no keyspace '\(name)'")
+      throw KVError(.rejected, .notFound, "keyspace '\(name)' does not exist")
     default: throw KVError(outcome)
     }
   }

@@ -303,7 +303,7 @@ extension KVError {
     case .applied(let result, _): self.init(result)
     case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
       .status, .health, .repair:
-      self.init(.unknown, .internal, "the answer does not fit the request")
+      self.init(.unknown, .internal, "the response type does not match the request")
     }
   }
 
@@ -311,9 +311,9 @@ extension KVError {
     switch result.conclusion {
     case .conditionFailed(let current):
       let found =
-        current.rawValue == 0 ? "there is no record" : "the record's version is \(current)"
+        current.rawValue == 0 ? "the record does not exist" : "the record's version is \(current)"
       self.init(
-        .rejected, .conditionFailed, "the condition does not hold: \(found)",
+        .rejected, .conditionFailed, "condition failed: \(found)",
         currentVersion: current.rawValue)
     case .outOfRange(let reason): self.init(.rejected, .outOfRange, reason)
     case .keyspaceDropped: self.init(.rejected, .notFound, "the keyspace was dropped")
@@ -325,16 +325,16 @@ extension KVError {
   private init(ofMap result: CommandResult) {
     switch result {
     case .keyspaceExists(let descriptor):
-      self.init(.rejected, .alreadyExists, "the keyspace '\(descriptor.name)' exists already")
-    case .noSuchKeyspace: self.init(.rejected, .notFound, "there is no such keyspace")
+      self.init(.rejected, .alreadyExists, "keyspace '\(descriptor.name)' already exists")
+    case .noSuchKeyspace: self.init(.rejected, .notFound, "the keyspace does not exist")
     case .tooManyKeyspaces:
       self.init(
         .rejected, .resourceExhausted,
-        "there are \(Limits.keyspaces) keyspaces already, or too many were ever dropped")
+        "keyspace limit reached: \(Limits.keyspaces) keyspaces exist, or too many were dropped")
     case .invalidName:
-      self.init(.rejected, .invalidArgument, "that is no name for a keyspace")
+      self.init(.rejected, .invalidArgument, "invalid keyspace name")
     default:
-      self.init(.unknown, .internal, "the answer '\(result)' does not fit the request")
+      self.init(.unknown, .internal, "the response '\(result)' does not match the request")
     }
   }
 }

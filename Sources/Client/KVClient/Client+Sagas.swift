@@ -97,10 +97,11 @@ extension Client {
     do throws(KVError) {
       for try await saga in progress(ofSaga: id, options: options) { last = saga }
     } catch {
-      throw KVError(.unknown, error.kind, "the saga '\(id)' has begun, and then: \(error.message)")
+      throw KVError(
+        .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
     }
     guard let last else {
-      throw KVError(.unknown, .internal, "the saga '\(id)' has begun, and was never read")
+      throw KVError(.unknown, .internal, "saga '\(id)' started, but its state was never read")
     }
     return last
   }
@@ -176,7 +177,7 @@ extension Client {
     do throws(WireError) {
       return Saga(try SagaRecord(decoding: record.value))
     } catch {
-      throw KVError(.unknown, .internal, "the record of a saga can't be read: \(error)")
+      throw KVError(.unknown, .internal, "cannot decode the saga record: \(error)")
     }
   }
 

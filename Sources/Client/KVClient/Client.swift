@@ -65,14 +65,14 @@ public final class Client: Sendable {
       guard let endpoint = Endpoint(text) else {
         throw KVError(
           .rejected, .invalidArgument,
-          "the endpoint '\(text)' is neither host:port nor id=host:port")
+          "invalid endpoint '\(text)': expected host:port or id=host:port")
       }
       parsed.append(endpoint)
     }
     guard !parsed.isEmpty, parsed.count <= Limits.clientEndpoints else {
       throw KVError(
         .rejected, .invalidArgument,
-        "\(parsed.count) endpoints: give 1 to \(Limits.clientEndpoints) of them")
+        "invalid number of endpoints (\(parsed.count)): expected 1 to \(Limits.clientEndpoints)")
     }
     var settings = ClientSettings(endpoints: parsed)
     settings.software = "kvclient"
@@ -137,7 +137,7 @@ enum SharedLoop {
     case .failure(let error):
       throw KVError(
         .rejected, .resourceExhausted,
-        "the client's event loop can't be started: \(error.description)")
+        "cannot start the client's event loop: \(error.description)")
     }
   }
 }

@@ -130,8 +130,8 @@ package final class ClientDriver: @unchecked Sendable {
     let address = core.address(of: peer)
     guard let target = HostPort(parsing: address) else {
       core.closed(
-        peer, refused: false, because: "'\(address)' is not host:port", now: SystemClock.now(),
-        into: &outputs)
+        peer, refused: false, because: "invalid address '\(address)': expected host:port",
+        now: SystemClock.now(), into: &outputs)
       return
     }
     connections[index] = PeerConnection(driver: self, peer: peer, target: target)

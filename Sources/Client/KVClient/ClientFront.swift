@@ -62,7 +62,7 @@ final class ClientFront: @unchecked Sendable {
   static let overloaded = Outcome.rejected(
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "too many calls wait for the client's thread: wait for some of them"))
+      "client overloaded: too many calls are queued for its event loop; retry later"))
 
   private static func refusal(_ message: String) -> Outcome {
     .rejected(Failure(.cancelled, .none, notStarted: true, message))

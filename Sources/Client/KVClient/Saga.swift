@@ -146,7 +146,7 @@ private struct SagaReason {
     case .compensating(let undoing):
       for (number, step) in undoing.steps.enumerated() {
         if case .stuck(let refusal) = step {
-          return "'\(name(number))' can't be undone: \(words(refusal, of: number))"
+          return "step '\(name(number))' cannot be compensated: \(words(refusal, of: number))"
         }
       }
     case .ended(.completed): return nil
@@ -154,15 +154,15 @@ private struct SagaReason {
     }
     switch record.cause {
     case .refused(let step, let refusal): return refused(step, refusal)
-    case .timedOut(let step): return "'\(name(step))' was not answered in time"
-    case .died(let step, _): return "another saga had the record of '\(name(step))'"
-    case .aborted(let step): return "it was given up at '\(name(step))'"
+    case .timedOut(let step): return "step '\(name(step))' timed out"
+    case .died(let step, _): return "step '\(name(step))' conflicted with another saga"
+    case .aborted(let step): return "the saga was aborted at step '\(name(step))'"
     case nil: return nil
     }
   }
 
   private func refused(_ step: Int, _ refusal: CommandResult) -> String {
-    "'\(name(step))' was refused: \(words(refusal, of: step))"
+    "step '\(name(step))' was refused: \(words(refusal, of: step))"
   }
 
   private func name(_ step: Int) -> String {
@@ -174,10 +174,10 @@ private struct SagaReason {
     case .conditionFailed:
       guard step < record.operations.count, case .put(let put) = record.operations[step].mutation,
         put.condition == .ifAbsent
-      else { return "the record has not the value that it expects" }
-      return "there is such a record already"
+      else { return "the record does not have the expected value" }
+      return "the record already exists"
     case .outOfRange(let reason), .refused(let reason): return reason
-    case .keyspaceDropped: return "the keyspace was dropped, and does not come back"
+    case .keyspaceDropped: return "the keyspace was permanently dropped"
     case .effective, .sessionRefused, .misuse, .other: return "\(result)"
     }
   }

@@ -38,7 +38,7 @@ public struct SagaProgress: AsyncSequence, Sendable {
         guard let saga = try await progress.client.saga(progress.id, options: progress.options)
         else {
           throw KVError(
-            .rejected, .notFound, "there is no saga '\(progress.id)', or it is forgotten")
+            .rejected, .notFound, "saga '\(progress.id)' does not exist or is no longer retained")
         }
         if saga != last {
           last = saga
@@ -48,7 +48,7 @@ public struct SagaProgress: AsyncSequence, Sendable {
         do {
           try await Task.sleep(for: pause)
         } catch {
-          throw KVError(.rejected, .cancelled, "the task that watches the saga was cancelled")
+          throw KVError(.rejected, .cancelled, "the task watching the saga was cancelled")
         }
         pause = Swift.min(pause * 2, SagaProgress.longestPause)
       }

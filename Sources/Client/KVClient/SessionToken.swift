@@ -44,7 +44,7 @@ public struct SessionToken: Hashable, Sendable, Codable {
     do throws(WireError) {
       memory = try SessionMemory(decoding: Bytes(bytes))
     } catch {
-      throw KVError(.rejected, .invalidArgument, "that is no session token: \(error)")
+      throw KVError(.rejected, .invalidArgument, "invalid session token: \(error)")
     }
   }
 

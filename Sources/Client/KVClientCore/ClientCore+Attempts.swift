@@ -71,7 +71,8 @@ extension ClientCore {
         slot,
         .rejected(
           Failure(
-            .invalidArgument, .none, notStarted: true, "'\(endpoint)' is none of the endpoints")),
+            .invalidArgument, .none, notStarted: true,
+            "'\(endpoint)' is not one of the client's endpoints")),
         now, &outputs)
       return false
     case .meta:
@@ -122,7 +123,7 @@ extension ClientCore {
     finish(
       slot,
       .rejected(
-        Failure(.notFound, .none, notStarted: true, "the cluster map has no node \(node)")),
+        Failure(.notFound, .none, notStarted: true, "node \(node) is not in the cluster map")),
       now, &outputs)
     return false
   }
@@ -138,8 +139,8 @@ extension ClientCore {
       // The caller may simply have forgotten to name a keyspace, so add a hint.
       if keyspace.name == "default" {
         problem +=
-          "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (kvctl: -k NAME"
-        problem += " for another)"
+          "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
+        problem += " another with -k NAME)"
       }
       finishUndone(
         slot, Failure(.invalidArgument, .wrongMode, notStarted: true, problem), now, &outputs)
@@ -152,8 +153,8 @@ extension ClientCore {
     let name = calls[slot].options.keyspace
     let failure = Failure(
       .notFound, .unknownKeyspace, notStarted: true,
-      "there is no keyspace '\(name)': 'kvctl keyspace ls' lists those that there are, and 'kvctl"
-        + " keyspace create' makes one")
+      "keyspace '\(name)' does not exist; list keyspaces with 'kvctl keyspace ls' or create it with"
+        + " 'kvctl keyspace create'")
     finishUndone(slot, failure, now, &outputs)
     return false
   }
@@ -164,7 +165,7 @@ extension ClientCore {
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
     guard case .group(let group) = calls[slot].route else {
-      preconditionFailure("a mutation with the route \(calls[slot].route)")
+      preconditionFailure("mutation is not routed to a group: \(calls[slot].route)")
     }
     switch sessions.admit(calls.ref(slot), to: group) {
     case .admitted(let ticket):
@@ -176,8 +177,8 @@ extension ClientCore {
     case .refused:
       let failure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
-        "\(Limits.clientWaitingMutations) mutations of this client wait for "
-          + "\(name(ofGroup: group)): wait for some of them, then retry")
+        "client overloaded: \(Limits.clientWaitingMutations) writes are queued for "
+          + "\(name(ofGroup: group)); wait for some to finish, then retry")
       finishUndone(slot, failure, now, &outputs)
       return false
     }
@@ -295,7 +296,8 @@ extension ClientCore {
         slot,
         Failure(
           .unavailable, .none, notStarted: false,
-          "the connection to \(peers.name(of: peer)) was lost before it answered"), now, &outputs)
+          "the connection to \(peers.name(of: peer)) was lost before a response arrived"),
+        now, &outputs)
     } else {
       calls.makeReady(slot)
     }

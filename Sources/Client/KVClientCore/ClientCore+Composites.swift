@@ -101,7 +101,7 @@ extension ClientCore {
       if let problem {
         let failure = Failure(
           .invalidArgument, .malformed, notStarted: true,
-          "the page token does not belong to this scan: \(problem)")
+          "the page token is not valid for this scan: \(problem)")
         finish(slot, .rejected(failure), now, &outputs)
         return
       }
@@ -140,7 +140,7 @@ extension ClientCore {
     guard composites.receive(page, more: more, of: partition, for: composite) else {
       let failure = Failure(
         .internal, .none, notStarted: true,
-        "\(peers.name(of: peer)) answered a scan of partition \(partition) out of order")
+        "\(peers.name(of: peer)) returned out-of-order keys in a scan of partition \(partition)")
       finish(slot, .rejected(failure), now, &outputs)
       return
     }

@@ -42,7 +42,7 @@ extension ClientCore {
       }
       let failure = Failure(
         .unavailable, .none, notStarted: true,
-        "no node can be reached (\(peers.describeUsable(now.instant))): "
+        "no node is reachable (\(peers.describeUsable(now.instant))); "
           + advice(on: peers.usable))
       finishUndone(call.slot, failure, now, &outputs)
     }
@@ -64,7 +64,7 @@ extension ClientCore {
   ) -> String? {
     if let problem = routes.problem(with: new) { return problem }
     if peers.count + new.map.members.count > Limits.clientPeers {
-      return "its map has \(new.map.members.count) nodes, too many for this client"
+      return "the cluster map has too many nodes for this client (\(new.map.members.count))"
     }
     install(new)
     mapFetch.arrived(by: calls.ref(slot), now.instant)

@@ -71,7 +71,8 @@ extension ClientCore {
       failure.notStarted = false
       if calls[slot].work.isMutation {
         failure.message +=
-          "; an earlier try may have taken effect, or may yet: \(Self.readFirst(calls[slot].work))"
+          "; an earlier attempt may have taken effect or may still do so;"
+          + " \(Self.readFirst(calls[slot].work))"
       }
       finish(slot, .unknown(failure), now, &outputs)
     }
@@ -85,13 +86,14 @@ extension ClientCore {
     if call.attempts.uncertain > 0 {
       let advice =
         call.work.isMutation
-        ? ": it may have been done, or may yet be: \(Self.readFirst(call.work))" : ": retry"
+        ? "; the write may have taken effect or may still do so; \(Self.readFirst(call.work))"
+        : "; retry"
       finish(
         slot,
         .unknown(
           Failure(
             .deadlineExceeded, .none, notStarted: false,
-            "no answer to \(call.work.name)\(target) within \(time)\(advice)")),
+            "\(call.work.name)\(target) timed out after \(time) with no response\(advice)")),
         now, &outputs)
       return
     }
@@ -104,7 +106,7 @@ extension ClientCore {
       .rejected(
         Failure(
           code, call.lastFailure?.reason ?? .none, notStarted: true,
-          "\(call.work.name)\(target) could not be done within \(time)\(cause): nothing was done;"
+          "\(call.work.name)\(target) timed out after \(time)\(cause); nothing was changed;"
             + " \(advice)")),
       now, &outputs)
   }
@@ -140,17 +142,17 @@ extension ClientCore {
       let others = list.isEmpty ? "" : "; \(list)"
       let advice =
         !call.work.isMutation
-        ? ": retry, or read with --consistency stale"
+        ? "; retry, or read with --consistency stale"
         // If the outcome is unknown, `fail` appends the advice instead.
-        : call.attempts.uncertain == 0 ? ": retry when more nodes are up" : ""
+        : call.attempts.uncertain == 0 ? "; retry when more nodes are up" : ""
       message =
         "no quorum for \(name(ofGroup: group)) (\(answered) of \(candidates.count) replicas"
-        + " answered\(others))\(advice)"
+        + " responded\(others))\(advice)"
     case .group(let group):
       message =
-        "no replica of \(name(ofGroup: group)) can be reached (\(list)): \(advice(for: call))"
+        "no replica of \(name(ofGroup: group)) is reachable (\(list)); \(advice(for: call))"
     default:
-      message = "\(list): \(advice(for: call))"
+      message = "\(list); \(advice(for: call))"
     }
     finishUndone(
       slot, Failure(.unavailable, .noQuorum, notStarted: true, message), now, &outputs)
@@ -161,8 +163,8 @@ extension ClientCore {
   /// Returns the advice for a mutation whose outcome is unknown. Retries are deduplicated only
   /// within one call, so repeating the call could apply the mutation twice.
   private static func readFirst(_ work: Work) -> String {
-    guard case .mutate = work else { return "look at the keyspaces before sending it again" }
-    return "read the key before sending it again, since that is a new request and may do it twice"
+    guard case .mutate = work else { return "check the keyspaces or members before repeating it" }
+    return "read the key before repeating the write, or it may be applied twice"
   }
 
   func name(ofGroup group: Int) -> String {
@@ -172,7 +174,7 @@ extension ClientCore {
   private func name(of call: Call) -> String {
     switch call.route {
     case .group(let group): " on \(name(ofGroup: group))"
-    case .peer(let peer): " of \(peers.name(of: peer))"
+    case .peer(let peer): " to \(peers.name(of: peer))"
     case .anyone, .unresolved: ""
     }
   }
@@ -198,7 +200,7 @@ extension ClientCore {
     switch call.state {
     case .waitingForMap:
       return " (\(mapRefusal?.message ?? peers.describeUsable(now.instant)))"
-    case .waitingForSession: return " (too many mutations of this client are in flight)"
+    case .waitingForSession: return " (this client has too many writes in flight)"
     default:
       let candidates = routes.candidates(of: call.route)
       guard !candidates.isEmpty else { return "" }

@@ -28,7 +28,7 @@ extension ClientCore {
       pageArrived(slot, partition, .keys(keys), more: more, by: peer, now, &outputs)
     case (.repair, .repair(let step)): finish(slot, .repair(step), now, &outputs)
     default:
-      protocolViolation(slot, "its answer does not fit the request", by: peer, now, &outputs)
+      protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)
     }
   }
 }

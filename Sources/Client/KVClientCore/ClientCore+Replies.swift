@@ -16,7 +16,7 @@ extension ClientCore {
     } catch {
       attemptLost(call, stream, peer, now, &outputs)
       peers.violatedProtocol(
-        peer, error, "its answer can't be read: \(error)", now.instant, &outputs)
+        peer, error, "cannot decode the response: \(error)", now.instant, &outputs)
       return
     }
     if calls.isLive(call) {
@@ -71,7 +71,7 @@ extension ClientCore {
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)
     default:
-      protocolViolation(slot, "its answer does not fit the request", by: peer, now, &outputs)
+      protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)
     }
   }
 
@@ -84,12 +84,13 @@ extension ClientCore {
     markBlocked(slot, peer)
     if !calls[slot].mayResend {
       let failure = Failure(
-        .internal, .none, notStarted: false, "\(peers.name(of: peer)) broke the protocol: \(what)")
+        .internal, .none, notStarted: false,
+        "protocol violation by \(peers.name(of: peer)): \(what)")
       finishUndone(slot, failure, now, &outputs)
     } else if case .sent = calls[slot].state {
       calls.makeReady(slot)
     }
-    peers.violatedProtocol(peer, .invalid("answer"), what, now.instant, &outputs)
+    peers.violatedProtocol(peer, .invalid("response"), what, now.instant, &outputs)
   }
 
   private mutating func learn(_ slot: Int32, from receipt: Receipt, _ peer: Int) {
@@ -106,31 +107,32 @@ extension ClientCore {
     switch result {
     case .sessionExpired(let time):
       let failure = Failure(
-        .aborted, .none, notStarted: true, "the group has forgotten this client's session",
+        .aborted, .none, notStarted: true, "the client session has expired in the Raft group",
         renewAt: time)
       sessionRefused(slot, failure, isCurrent: isCurrent, now, &outputs)
     case .createdAhead(let time):
       let failure = Failure(
         .aborted, .none, notStarted: true,
-        "the group has as many sessions of the future as it keeps", renewAt: time)
+        "too many client sessions have a creation time in the future", renewAt: time)
       sessionRefused(slot, failure, isCurrent: isCurrent, now, &outputs)
     case .sequenceTooLow:
       let failure = Failure(
-        .aborted, .none, notStarted: true, "the group had answered this before")
+        .aborted, .none, notStarted: true,
+        "stale sequence number: the request was already answered and its result discarded")
       sessionRefused(slot, failure, isCurrent: isCurrent, now, &outputs)
     case .sequenceReused:
       // The group has stored a different command's result under this sequence number. No attempt of
       // this call can have taken effect, and none will.
       let failure = Failure(
         .invalidArgument, .none, notStarted: true,
-        "another command was sent under this one's client id and number before: nothing was done;"
-          + " make a client of its own for each process")
+        "client ID and sequence number were already used for a different command; nothing was"
+          + " changed; create a separate client in each process")
       finish(slot, .rejected(failure), now, &outputs)
     case .tooManyUnacknowledged:
       guard isCurrent else { return }
       calls[slot].lastFailure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
-        "the group keeps too many results for this client")
+        "the Raft group holds too many unacknowledged results for this client")
       backOff(slot, atLeast: settings.shortestBackoff, now)
     case .keyspaceDropped:
       keyspaceDropped(slot, now, &outputs)
@@ -191,7 +193,7 @@ extension ClientCore {
     routes.forget(name, calls[slot].keyspace)
     fetchMap(now)
     let failure = Failure(
-      .notFound, .unknownKeyspace, notStarted: true, "the keyspace '\(name)' was dropped")
+      .notFound, .unknownKeyspace, notStarted: true, "keyspace '\(name)' was dropped")
     finish(slot, .rejected(failure), now, &outputs)
   }
 

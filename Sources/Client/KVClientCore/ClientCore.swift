@@ -61,7 +61,7 @@ package struct ClientCore: Sendable {
   package init(settings: ClientSettings, random: SeededRandom, now: Now) {
     precondition(
       !settings.endpoints.isEmpty && settings.endpoints.count <= Limits.clientEndpoints,
-      "\(settings.endpoints.count) endpoints, 1 to \(Limits.clientEndpoints) are allowed")
+      "invalid endpoint count \(settings.endpoints.count): expected 1 to \(Limits.clientEndpoints)")
     self.settings = settings
     self.random = random
     sessions = Sessions(random: self.random.fork(), now: now)
@@ -99,7 +99,7 @@ package struct ClientCore: Sendable {
     guard calls.count < Limits.clientCalls else {
       let failure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
-        "\(calls.count) calls are in progress in this client: wait for some of them")
+        "client overloaded: \(calls.count) calls are in progress; wait for some to finish")
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
@@ -117,7 +117,7 @@ package struct ClientCore: Sendable {
   package mutating func cancel(_ id: CallID, now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id == id {
       finishUndone(
-        slot, Failure(.cancelled, .none, notStarted: true, "the caller cancelled it"), now,
+        slot, Failure(.cancelled, .none, notStarted: true, "the call was cancelled"), now,
         &outputs)
     }
     run(now, &outputs)
@@ -203,18 +203,18 @@ package struct ClientCore: Sendable {
       peers.accept(peer, hello, now.instant, &outputs)
       return
     }
-    let goaway = Goaway(reason, "the client will not use this connection: \(problem)")
+    let goaway = Goaway(reason, "the client rejected this connection: \(problem)")
     peers.refuse(peer, goaway, problem, now.instant, &outputs)
   }
 
   private func problem(with hello: Hello, from peer: Int) -> (Goaway.Reason, String)? {
-    if hello.role != .node { return (.wrongNode, "that is not a node") }
+    if hello.role != .node { return (.wrongNode, "the peer is not a kvstore node") }
     if let expected = peers.node(of: peer), expected != hello.node {
       let address = peers.address(of: peer)
-      return (.wrongNode, "the node at \(address) says that it is \(hello.node)")
+      return (.wrongNode, "wrong node: \(address) identifies itself as \(hello.node)")
     }
     if routes.clusterID != 0, hello.clusterID != 0, hello.clusterID != routes.clusterID {
-      return (.wrongCluster, "it belongs to another cluster: check the endpoints")
+      return (.wrongCluster, "the node belongs to a different cluster; check the endpoints")
     }
     return nil
   }

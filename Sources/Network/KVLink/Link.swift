@@ -65,7 +65,7 @@ package struct Link: Sendable {
 
   /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
-    precondition(side != .accepted, "a link that dials as \(side)")
+    precondition(side != .accepted, "a dialing link can't have the side \(side)")
     self.init(side, settings, .idle, random)
   }
 
@@ -129,7 +129,7 @@ package struct Link: Sendable {
 
   /// Requests a connection. Opens none if a transport exists or the link is still backing off.
   package mutating func dial(now: Instant) -> LinkAction {
-    precondition(side != .accepted, "an accepted link was dialed in the state \(state)")
+    precondition(side != .accepted, "dial called on an accepted link in state \(state)")
     isWanted = true
     switch state {
     case .idle: return open(now)
@@ -227,7 +227,7 @@ package struct Link: Sendable {
     case .ping: return .sendPong
     case .hello(let hello):
       guard case .greeting(var greeting) = state else {
-        preconditionFailure("HELLO was let through in the state \(state)")
+        preconditionFailure("HELLO was not rejected in state \(state)")
       }
       greeting.judged = hello.role
       state = .greeting(greeting)

@@ -16,56 +16,56 @@ extension Link {
     switch state {
     case .idle: return nil
     case .connecting(let giveUpAt):
-      return giveUpAt <= now ? "it still connects \(now - giveUpAt) after it had to give up" : nil
+      return giveUpAt <= now ? "still connecting \(now - giveUpAt) after the connect timeout" : nil
     case .greeting(let greeting):
       guard greeting.giveUpAt <= now else { return nil }
-      return "it still waits for HELLO \(now - greeting.giveUpAt) after it had to give up"
+      return "still waiting for HELLO \(now - greeting.giveUpAt) after the timeout"
     case .ready(let ready):
       let limit = ready.silentSince + settings.silenceLimit
       guard ready.isWatched, limit <= now else { return nil }
-      return "it is kept \(now - limit) after its silence had to be noticed"
+      return "still open \(now - limit) after the silence limit expired"
     case .draining(let draining):
       guard draining.giveUpAt <= now else { return nil }
-      return "it still drains \(now - draining.giveUpAt) after it had to end"
+      return "still draining \(now - draining.giveUpAt) after the drain deadline"
     case .backingOff(let until):
       guard settings.staysConnected, until <= now else { return nil }
-      return "it still backs off \(now - until) after it had to be dialed again"
+      return "still backing off \(now - until) after the reconnect was due"
     }
   }
 
   private func brokenState(now: Instant) -> String? {
     switch state {
     case .connecting, .backingOff:
-      if side == .accepted { return "an accepted link is \(state)" }
+      if side == .accepted { return "an accepted link is in the dial-only state \(state)" }
     case .ready(let ready):
       if let problem = problem(with: ready, now) { return problem }
     case .greeting(let greeting):
       if greeting.giveUpAt > now + settings.helloTimeout {
-        return "it waits for HELLO longer than \(settings.helloTimeout)"
+        return "the HELLO deadline is more than \(settings.helloTimeout) away"
       }
     case .draining(let draining):
       if draining.giveUpAt > now + settings.drainLimit {
-        return "it drains longer than \(settings.drainLimit)"
+        return "the drain deadline is more than \(settings.drainLimit) away"
       }
     case .idle: break
     }
     if case .connecting(let giveUpAt) = state, giveUpAt > now + settings.connectTimeout {
-      return "it connects for longer than \(settings.connectTimeout)"
+      return "the connect deadline is more than \(settings.connectTimeout) away"
     }
     if case .backingOff(let until) = state, until > now + settings.longestBackoff {
-      return "it backs off for longer than \(settings.longestBackoff)"
+      return "the back-off delay exceeds the maximum of \(settings.longestBackoff)"
     }
     return nil
   }
 
   private func problem(with ready: Ready, _ now: Instant) -> String? {
-    if ready.since > now || ready.silentSince > now { return "it is ready from the future on" }
-    if ready.silentSince < ready.since { return "it is silent since before it was ready" }
+    if ready.since > now || ready.silentSince > now { return "a timestamp lies in the future" }
+    if ready.silentSince < ready.since { return "the silence predates the link becoming ready" }
     switch (side, ready.traffic) {
     case (.dialsAsClient, .client), (.dialsAsNode, .peerSender), (.accepted, .server),
       (.accepted, .peerReceiver):
       return nil
-    default: return "a link of the side \(side) carries what a \(ready.traffic) does"
+    default: return "the link's side \(side) does not match its traffic type \(ready.traffic)"
     }
   }
 }

@@ -66,16 +66,16 @@ extension Goaway {
     case .version(let lowest, let highest):
       self.init(
         .version,
-        "this side speaks version \(Hello.protocolVersion) of the protocol, and the other side "
-          + "\(lowest) to \(highest)")
+        "protocol version mismatch: version \(Hello.protocolVersion) is required, but the HELLO "
+          + "offered \(lowest) to \(highest)")
     case .unexpected where isFirst:
       self.init(.protocolViolation, "the first frame must be HELLO")
     case .unexpected(let type):
-      self.init(.protocolViolation, "protocol violation: an unexpected \(type) frame")
+      self.init(.protocolViolation, "protocol violation: unexpected \(type) frame")
     case .unreadable(let error):
       self.init(.protocolViolation, "protocol violation: \(error)")
     case .refused, .lost, .connectTimeout, .helloTimeout, .silence, .goaway, .rejected, .requested:
-      preconditionFailure("\(violation) is no protocol violation")
+      preconditionFailure("\(violation) is not a protocol violation")
     }
   }
 }

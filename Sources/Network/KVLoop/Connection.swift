@@ -244,7 +244,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   }
 
   func fail(_ status: Int32, _ attempt: String) {
-    let peer = remoteAddress ?? "a peer that is gone"
+    let peer = remoteAddress ?? "disconnected peer"
     close(reason: .failed(LoopError(code: status, attempt: "\(attempt) (\(peer))")))
   }
 

@@ -15,10 +15,10 @@ package enum CloseReason: Hashable, Sendable, CustomStringConvertible {
 
   package var description: String {
     switch self {
-    case .requested: "closed by this side"
+    case .requested: "closed locally"
     case .endOfStream: "closed by the peer"
     case .failed(let error): error.description
-    case .outputLimit(let bytes): "the peer left \(bytes) bytes unread"
+    case .outputLimit(let bytes): "send buffer limit exceeded: the peer left \(bytes) bytes unread"
     case .loopStopped: "the event loop is stopping"
     }
   }

@@ -50,14 +50,14 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     let status = unsafe uv_loop_init(raw)
     guard status == 0 else {
       unsafe raw.deallocate()
-      throw LoopError(code: status, attempt: "make an event loop")
+      throw LoopError(code: status, attempt: "create an event loop")
     }
     unsafe wake = .allocate(capacity: 1)
     unsafe prepare = .allocate(capacity: 1)
     unsafe check = .allocate(capacity: 1)
     unsafe readBuffer = .allocate(byteCount: Limits.readBytes, alignment: 64)
     let asyncStatus = unsafe uv_async_init(raw, wake, { unsafe EventLoop.woken($0) })
-    precondition(asyncStatus == 0, "uv_async_init answered \(asyncStatus)")
+    precondition(asyncStatus == 0, "uv_async_init returned \(asyncStatus)")
     unsafe uv_prepare_init(raw, prepare)
     unsafe uv_prepare_start(prepare, { unsafe EventLoop.beforePoll($0) })
     unsafe uv_check_init(raw, check)
@@ -75,9 +75,9 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   /// Runs the loop on the current thread until `stop` is called. A loop can run only once.
   package func run() {
     let previous = owner.exchange(Self.currentThread, ordering: .sequentiallyConsistent)
-    precondition(previous == 0 && phase == .running, "the loop has run before")
+    precondition(previous == 0 && phase == .running, "the event loop has already run")
     unsafe uv_run(raw, UV_RUN_DEFAULT)
-    precondition(phase == .stopped, "libuv left the loop in phase \(phase)")
+    precondition(phase == .stopped, "uv_run returned while the event loop was in phase \(phase)")
     release()
     owner.store(0, ordering: .sequentiallyConsistent)
   }
@@ -118,7 +118,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     guard status == 0 else {
       // A name lookup that cannot be cancelled still references the loop, so leak the loop's
       // memory.
-      precondition(pendingLookups > 0, "the loop has \(liveHandles) handles left")
+      precondition(pendingLookups > 0, "the event loop still has \(liveHandles) open handles")
       return
     }
     unsafe raw.deallocate()
@@ -132,7 +132,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   package var isCurrent: Bool { owner.load(ordering: .relaxed) == Self.currentThread }
 
   func checkCurrent() {
-    precondition(isCurrent, "called from another thread than the loop's")
+    precondition(isCurrent, "called from a thread other than the event loop's thread")
   }
 
   /// Wakes the loop so that it checks the inbox. The caller must hold the inbox lock.

@@ -67,8 +67,8 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
   private var reason: String {
     guard code == 0 else { return unsafe String(cString: uv_strerror(code)) }
     return switch kind {
-    case .timedOut: "no answer in time"
-    case .nameNotFound: "the name has no address"
+    case .timedOut: "timed out"
+    case .nameNotFound: "the host name does not resolve to an address"
     case .invalidAddress: "not a numeric address of the form host:port"
     case .loopStopped: "the event loop is stopping"
     default: "\(kind)"

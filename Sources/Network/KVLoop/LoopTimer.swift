@@ -13,7 +13,7 @@ package final class LoopTimer: LoopHandle, @unchecked Sendable {
     super.init(loop: loop)
     guard !loop.isStopping else { return }
     let status = unsafe adopt(uv_timer_t.self) { unsafe uv_timer_init(loop.raw, $0) }
-    precondition(status == 0, "uv_timer_init answered \(status)")
+    precondition(status == 0, "uv_timer_init returned \(status)")
   }
 
   /// Fires after `delay` and then, if `interval` is nonzero, repeatedly at that interval. The
@@ -25,7 +25,7 @@ package final class LoopTimer: LoopHandle, @unchecked Sendable {
     unsafe uv_update_time(loop.raw)
     let status = unsafe uv_timer_start(
       timer, { unsafe LoopTimer.fired($0) }, delay.milliseconds, interval.milliseconds)
-    precondition(status == 0, "uv_timer_start answered \(status)")
+    precondition(status == 0, "uv_timer_start returned \(status)")
   }
 
   package func stop() {

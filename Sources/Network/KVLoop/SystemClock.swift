@@ -20,7 +20,7 @@ package enum SystemClock {
   private static func read(_ clock: clockid_t) -> UInt64 {
     var time = timespec()
     let status = unsafe clock_gettime(clock, &time)
-    precondition(status == 0, "clock \(clock) answered \(status)")
+    precondition(status == 0, "clock_gettime returned \(status) for clock \(clock)")
     return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
   }
 }

@@ -34,7 +34,7 @@ package struct ClusterView: Hashable, Sendable {
       limit: Limits.partitions + 1, minimumSize: 4, what: "leaders")
     for _ in 0..<groups { leaders.append(NodeID(try reader.read(UInt32.self))) }
     guard leaders.count == map.replicaSets.count else {
-      throw .invalid("view: groups and leaders do not fit")
+      throw .invalid("cluster view: the number of leaders does not match the number of groups")
     }
   }
 }

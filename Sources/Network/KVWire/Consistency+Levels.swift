@@ -23,7 +23,7 @@ extension Consistency {
     let names = Self.levels(of: mode, isWrite: isWrite).map(\.name)
     let list = names.dropLast().joined(separator: ", ") + " or \(names[names.count - 1])"
     return
-      "\(mode == .cp ? "a cp" : "an ap") keyspace has no \(isWrite ? "writes" : "reads") at level"
-      + " \(name): use \(list)"
+      "\(mode == .cp ? "cp" : "ap") keyspaces do not support \(isWrite ? "writes" : "reads") at"
+      + " level \(name): use \(list)"
   }
 }

@@ -23,7 +23,7 @@ package struct FrameDecoder: Sendable {
   private var failure: WireError?
 
   package init(limit: Int = Limits.frameBytes, requiresChecksums: Bool = false) {
-    precondition(limit >= Frame.headerSize + Frame.checksumSize, "frame limit \(limit)")
+    precondition(limit >= Frame.headerSize + Frame.checksumSize, "frame limit \(limit) too small")
     self.limit = limit
     self.requiresChecksums = requiresChecksums
   }
@@ -38,7 +38,7 @@ package struct FrameDecoder: Sendable {
   /// consumed.
   package mutating func feed(_ bytes: Bytes) {
     guard failure == nil else { return }
-    precondition(offset == chunk.count, "\(chunk.count - offset) bytes of the last chunk not taken")
+    precondition(offset == chunk.count, "previous chunk has \(chunk.count - offset) unread bytes")
     chunk = bytes
     offset = 0
   }
@@ -114,7 +114,7 @@ package struct FrameDecoder: Sendable {
       let needed = Frame.headerSize + Frame.checksumSize
       guard size >= needed else { throw .truncated(needed: needed, available: size) }
     } else if requiresChecksums || type == .peer {
-      throw .invalid("frame: it has no checksum")
+      throw .invalid("frame: the required checksum is missing")
     }
     return size
   }

@@ -20,7 +20,8 @@ package enum FrameEncoder {
     _ type: FrameType, stream: UInt32, flags: FrameFlags = .checksum, into writer: inout ByteWriter
   ) -> FramePosition {
     precondition(
-      type != .peer || flags.contains(.checksum), "a peer frame with flags \(flags.rawValue)")
+      type != .peer || flags.contains(.checksum),
+      "a peer frame requires a checksum, but its flags are \(flags.rawValue)")
     let position = FramePosition(start: writer.count, checksummed: flags.contains(.checksum))
     writer.append(UInt32(0))
     writer.append(Frame.version)
@@ -36,7 +37,7 @@ package enum FrameEncoder {
     let payload = payloadCount(position, in: writer)
     precondition(
       payload >= 0 && payload <= Frame.payloadLimit,
-      "a payload of \(payload) bytes, the limit is \(Frame.payloadLimit)")
+      "invalid payload size: \(payload) bytes, the limit is \(Frame.payloadLimit)")
     let checksum = position.checksummed ? Frame.checksumSize : 0
     let length = Frame.headerSize - Frame.lengthSize + payload + checksum
     writer.overwrite(UInt32(length), at: position.start)
@@ -46,7 +47,8 @@ package enum FrameEncoder {
   /// Removes the unfinished frame from the writer. Used if the payload turns out to be too large.
   package static func abandon(_ position: FramePosition, in writer: inout ByteWriter) {
     precondition(
-      position.start <= writer.count, "frame at \(position.start) of \(writer.count) bytes")
+      position.start <= writer.count,
+      "frame offset \(position.start) is past the end of the buffer (\(writer.count) bytes)")
     writer.bytes.removeLast(writer.count - position.start)
   }
 

@@ -98,7 +98,7 @@ package struct Hello: Hashable, Sendable {
     incarnation = try reader.read(UInt64.self)
     let rawStanding = try reader.read(UInt8.self)
     guard let standing = Standing(rawValue: rawStanding) else {
-      throw .unknownValue(what: "standing", value: UInt64(rawStanding))
+      throw .unknownValue(what: "bootstrap state", value: UInt64(rawStanding))
     }
     self.standing = standing
     frameBytes = try reader.read(UInt32.self)

@@ -12,7 +12,7 @@ package struct RepairCommand: Hashable, Sendable {
 
   /// The error message for a repair request on a cp keyspace.
   package static let refusalWithConsensus =
-    "the replicas of a cp keyspace are equal by their log: a repair is for ap keyspaces"
+    "repair applies only to ap keyspaces: the Raft log keeps a cp keyspace's replicas identical"
 
   package init(keyspace: KeyspaceID, after: Bytes?, isDryRun: Bool) {
     self.keyspace = keyspace

@@ -125,7 +125,7 @@ extension Reply {
       Reply.failed(
         Failure(
           .resourceExhausted, .none, notStarted: true,
-          "the values of these keys are more than \(Limits.multiGetBytes >> 20) MiB: ask for fewer"
+          "the values of these keys exceed \(Limits.multiGetBytes >> 20) MiB: request fewer keys"
         )
       ).encode(into: &writer)
     case .keyspaceDropped:

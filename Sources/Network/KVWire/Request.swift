@@ -240,7 +240,7 @@ extension ReadCommand {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     func key(_ reader: inout ByteReader) throws(WireError) -> Bytes {
       let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-      guard !key.isEmpty else { throw .invalid("key: it is empty") }
+      guard !key.isEmpty else { throw .invalid("key: must not be empty") }
       return key
     }
     switch method {
@@ -258,7 +258,7 @@ extension ReadCommand {
       let descending = try reader.readBool()
       let keysOnly = try reader.readBool()
       let limit = Int(try reader.read(UInt32.self))
-      guard limit > 0 else { throw .invalid("scan limit: it is 0") }
+      guard limit > 0 else { throw .invalid("scan limit: must be greater than 0") }
       self = .scan(
         ScanCommand(
           keyspace: keyspace, from: from, to: hasEnd ? to : nil, descending: descending,

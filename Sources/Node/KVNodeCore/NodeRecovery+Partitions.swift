@@ -61,12 +61,12 @@ extension NodeRecovery {
   ) throws(StorageError) -> QuorumEntries {
     do throws(WireError) {
       guard case .data(_, _, let payload) = record.record else {
-        throw .invalid("record: another plane's")
+        throw .invalid("log record: it does not belong to an ap replica")
       }
       return try QuorumEntries(decoding: payload)
     } catch {
       throw .damaged(
-        "the log's record of \(partition) at \(record.position) does not decode: \(error)")
+        "can't decode the log record of \(partition) at position \(record.position): \(error)")
     }
   }
 }

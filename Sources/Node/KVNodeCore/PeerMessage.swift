@@ -212,12 +212,12 @@ extension PeerMessage {
     var entries: [LogEntry] = []
     entries.reserveCapacity(count)
     guard previousIndex.rawValue < UInt64.max - UInt64(count) - 1 else {
-      throw .invalid("append: an index beyond the last")
+      throw .invalid("append: log index overflow")
     }
     var expected = previousIndex.next
     for _ in 0..<count {
       let entry = try LogEntry(from: &reader)
-      guard entry.index == expected else { throw .invalid("append: indexes with a gap") }
+      guard entry.index == expected else { throw .invalid("append: gap in the entry indexes") }
       expected = expected.next
       entries.append(entry)
     }
@@ -249,7 +249,7 @@ extension PeerMessage {
   ) throws(WireError) -> FollowerCondition {
     let condition = FollowerCondition(rawValue: try reader.read(UInt8.self))
     guard FollowerCondition.all.isSuperset(of: condition) else {
-      throw .unknownValue(what: "condition of a follower", value: UInt64(condition.rawValue))
+      throw .unknownValue(what: "follower condition", value: UInt64(condition.rawValue))
     }
     return condition
   }

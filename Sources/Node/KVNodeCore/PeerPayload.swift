@@ -38,7 +38,7 @@ package struct PeerEnvelope: Hashable, Sendable {
   fileprivate init(from reader: inout ByteReader) throws(WireError) {
     let raw = try reader.read(UInt8.self)
     guard let service = PeerService(rawValue: raw) else {
-      throw .unknownValue(what: "service of a peer message", value: UInt64(raw))
+      throw .unknownValue(what: "peer message service", value: UInt64(raw))
     }
     self.service = service
     from = ReplicaID(rawValue: try reader.read(UInt64.self))
@@ -102,7 +102,7 @@ package enum PeerPayload: Hashable, Sendable {
       // The byte was the message's kind and not an envelope marker, so put it back.
       reader.offset -= 1
     }
-    guard let envelope else { throw .invalid("peer message: no envelope before it") }
+    guard let envelope else { throw .invalid("peer message: missing envelope") }
     switch envelope.service {
     case .raft: self = .group(try PeerMessage(from: &reader, between: envelope))
     case .quorum: self = .partition(try QuorumMessage(from: &reader, between: envelope))

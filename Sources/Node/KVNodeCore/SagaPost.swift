@@ -32,7 +32,7 @@ package struct SagaPost: Hashable, Sendable {
     from = envelope.from
     to = envelope.to
     let kind = try reader.read(UInt8.self)
-    guard kind == 1 else { throw .unknownValue(what: "saga post", value: UInt64(kind)) }
+    guard kind == 1 else { throw .unknownValue(what: "saga envelope kind", value: UInt64(kind)) }
     group = GroupID(try reader.read(UInt32.self))
     hops = try reader.read(UInt8.self)
     entry = try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry").detached()

@@ -17,16 +17,15 @@ enum ListenAddress {
   private static func sentence(_ kind: LoopError.Kind, _ address: HostPort) -> String? {
     switch kind {
     case .addressInUse:
-      "\(address) is in use by another program, perhaps a node that still runs: stop that one, or "
-        + "choose another address with --listen"
+      "\(address) is in use by another program, perhaps a node that is still running: stop that "
+        + "program, or choose another address with --listen"
     case .addressNotAvailable:
-      "\(address) is not an address of this machine: choose one that is with --listen, or "
-        + "0.0.0.0:\(address.port) for all of them"
+      "\(address) is not an address of this machine: choose a local address with --listen, or "
+        + "0.0.0.0:\(address.port) for all local addresses"
     case .permissionDenied:
-      "the system does not permit this user to listen on \(address): choose a port of 1024 or "
-        + "above with --listen"
+      "permission denied to listen on \(address): choose a port of 1024 or above with --listen"
     case .nameNotFound:
-      "the host '\(address.host)' to listen on has no address: correct the name, or choose an "
+      "can't resolve the listen host '\(address.host)': correct the name, or choose an "
         + "address with --listen, such as 0.0.0.0:\(address.port)"
     default: nil
     }

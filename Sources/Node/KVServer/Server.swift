@@ -43,8 +43,8 @@ package final class Server: Sendable {
       map.members.map(\.node) == [configuration.node.node], map.lastMove == 0
     {
       throw StartError(
-        "\(configuration.dataDirectory) holds a cluster of its own, which this node formed in a "
-          + "start without --join. To join another one, \(DirectoryAdvice.joins)")
+        "\(configuration.dataDirectory) holds a single-node cluster that this node created when it "
+          + "was started without --join. To join another cluster, \(DirectoryAdvice.joins)")
     }
     try opened.recordStart(&configuration)
     let notices = StartNotices(configuration, opened)
@@ -131,7 +131,7 @@ struct OpenedStores: Sendable {
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     }
     if log.tornTailBytes > 0 {
-      report("the log ended in \(log.tornTailBytes) bytes that were never acknowledged: dropped")
+      report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
     // Sharing across threads is safe. The log allows one thread to read while another writes. The
     // state machines are used by the event loop, and by other threads only through methods
@@ -163,7 +163,7 @@ struct OpenedStores: Sendable {
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
     var history = try directory.history()
     if let reason = history.fencedBecause {
-      throw .foreign("\(directory.path) was fenced at an earlier start: \(reason)")
+      throw .foreign("\(directory.path) was fenced during an earlier run: \(reason)")
     }
     #if PlantedFaults
       if configuration.plantedFault?.comparesStarts == false { return }

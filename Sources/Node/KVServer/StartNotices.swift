@@ -19,8 +19,8 @@ struct StartNotices: Sendable {
     var all: [String] = []
     if clusterID == 0, map?.isFormed != true, given.count == 1 {
       all.append(
-        "forming a cluster of one node in \(directory), since --peers names no other. Records will "
-          + "have one copy until other nodes join. \(DirectoryAdvice.clusterOfOne)")
+        "creating a single-node cluster in \(directory) because --peers lists no other node. Data "
+          + "is not replicated until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
     // Warn only if no replica has ever moved. After a membership change, `--peers` is expected to
     // differ from the cluster map.
@@ -28,9 +28,9 @@ struct StartNotices: Sendable {
       given.map(\.node) != map.members.map(\.node)
     {
       all.append(
-        "warning: of --peers only this node's own entry counts, where it listens and is reached: "
-          + "\(directory) belongs to a cluster that was formed of "
-          + "\(Self.list(map.members.map(\.node))), and --peers names "
+        "warning: --peers is ignored except for this node's own address: "
+          + "\(directory) belongs to a cluster that was created with "
+          + "\(Self.list(map.members.map(\.node))), but --peers lists "
           + "\(Self.list(given.map(\.node))). \(DirectoryAdvice.formed)")
     }
     if let map, map.isFormed { all += Self.ignored(configuration, map) }
@@ -40,8 +40,8 @@ struct StartNotices: Sendable {
       member.address != configuration.listen
     {
       all.append(
-        "warning: the other nodes look for this one at \(member.address), and it listens on "
-          + "\(configuration.listen): give it --listen or --peers")
+        "warning: other nodes expect this node at \(member.address), but it listens on "
+          + "\(configuration.listen): set --listen or --peers")
     }
     self.all = all
   }
@@ -53,11 +53,11 @@ struct StartNotices: Sendable {
     let replication = map.replicaSets.last?.voters.count ?? 0
     var ignored: [String] = []
     if let given = configuration.givenPartitions, given != map.partitions {
-      ignored.append("--partitions \(given) (it has \(map.partitions))")
+      ignored.append("--partitions \(given) (the cluster has \(map.partitions))")
     }
     // A cluster with fewer nodes than `--replication` has one replica per node.
     if let given = configuration.givenReplication, min(given, map.members.count) != replication {
-      ignored.append("--replication \(given) (it has \(replication))")
+      ignored.append("--replication \(given) (the cluster has \(replication))")
     }
     if let given = configuration.givenMode, let keyspace = map.keyspace(.default),
       given != keyspace.mode
@@ -66,7 +66,8 @@ struct StartNotices: Sendable {
     }
     guard !ignored.isEmpty else { return [] }
     return [
-      "warning: of no effect, since the cluster is formed: \(ignored.joined(separator: ", "))"
+      "warning: flags ignored because the cluster already exists: "
+        + ignored.joined(separator: ", ")
     ]
   }
 

@@ -150,7 +150,7 @@ final class Acceptor: ListenerHandler {
   func listener(_ listener: Listener, didRefuse error: LoopError) {
     worker.assumeIsolated {
       $0.reportRefusal(
-        "refusing connections: there are as many as there may be (\(listener.connectionLimit))")
+        "connection limit reached (\(listener.connectionLimit)); refusing new connections")
     }
   }
 }
@@ -161,7 +161,7 @@ extension Worker {
     let transport = Transport(accepted: connection, worker: self)
     connection.handler = transport
     transports[transport.id] = transport
-    give(.accepted(transport.id, from: connection.remoteAddress ?? "a peer that is gone"))
+    give(.accepted(transport.id, from: connection.remoteAddress ?? "a disconnected peer"))
   }
 
   func transportClosed(_ id: ConnectionID, isRefused: Bool, because: String?) {
@@ -175,7 +175,7 @@ extension Worker {
     let before = outputs.connections.count
     guard core.makeRoom(now: SystemClock.now(), into: &outputs) else { return false }
     reportRefusal(
-      "there are as many connections as there may be (\(limit)): closing those that say no HELLO")
+      "connection limit reached (\(limit)); closing connections that have not sent HELLO")
     // Close the connection now instead of at the end of the event loop iteration, so that the new
     // connection can take its slot. Earlier connection actions stay queued, because they must run
     // after this iteration's frames.
@@ -204,7 +204,7 @@ extension Worker {
         if let target = HostPort(parsing: address) {
           transports[id] = Transport(dialing: id, target, worker: self)
         } else {
-          report("warning: '\(address)' is not host:port")
+          report("warning: invalid peer address '\(address)': expected host:port")
           give(.closed(id, isRefused: false))
         }
       case .close(let id):
@@ -221,7 +221,7 @@ extension Worker {
     guard let leftOut = refusedReports.take(text, SystemClock.instant()) else { return }
     report(
       (remote.map { "closing the connection from \($0): " } ?? "") + text
-        + (leftOut > 0 ? " (\(leftOut) more like it were not logged)" : ""))
+        + (leftOut > 0 ? " (\(leftOut) similar messages suppressed)" : ""))
   }
 }
 

@@ -18,7 +18,7 @@ package struct UnstableRecords {
   /// Opens the directory and locks it until the process exits. `keyspace` is a keyspace name or ID.
   package init(directory: String, node: NodeID, keyspace name: String) throws(StorageError) {
     guard DataDirectory.hasJoined(directory) else {
-      throw .foreign("\(directory) is not the data directory of a cluster's member")
+      throw .foreign("\(directory) is not the data directory of a cluster member")
     }
     var configuration = ServerConfiguration(
       node: NodeConfiguration(node: node, members: [], incarnation: 0), dataDirectory: directory,
@@ -30,12 +30,14 @@ package struct UnstableRecords {
     let named = stores.recovery.groups.first { $0.group == .meta }?.status.meta?.keyspace(
       named: name)
     guard named?.mode != .cp else {
-      throw .foreign("'\(name)' is a cp keyspace: a majority has every acknowledged write")
+      throw .foreign(
+        "'\(name)' is a cp keyspace and needs no export: a majority of its replicas has every "
+          + "acknowledged write")
     }
     guard let id = named?.id ?? UInt32(name).map({ KeyspaceID($0) }) else {
       throw .foreign(
-        "the map in \(directory) has no keyspace '\(name)': give the id that 'kvctl keyspace ls' "
-          + "shows for it")
+        "the cluster map in \(directory) has no keyspace '\(name)': specify the keyspace by the id "
+          + "that 'kvctl keyspace ls' shows")
     }
     keyspace = id
   }

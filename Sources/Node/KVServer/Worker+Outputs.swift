@@ -40,7 +40,7 @@ extension Worker {
     if let history = asked.history { save(history) }
     for event in asked.events { note(event, now: now) }
     guard let problem = asked.fatal else { return }
-    if core.hasLeft { report("has left the cluster: what it held is on the other nodes") }
+    if core.hasLeft { report("this node has left the cluster; its data is on the other nodes") }
     stop(core.hasLeft ? nil : problem)
   }
 
@@ -192,7 +192,9 @@ extension Worker {
           }
         }
       }
-      if !isPosted { self.report("error: what another thread read or wrote was lost") }
+      if !isPosted {
+        self.report("error: lost a background I/O result: the event loop is blocked or has stopped")
+      }
     }
   }
 
@@ -237,7 +239,7 @@ extension Worker {
     case .note(let severity, let text):
       report(severity == .info ? text : "\(severity): \(text)")
     case .peer(let node, let connected):
-      report("node \(node.rawValue) is \(connected ? "connected" : "not connected any more")")
+      report("node \(node.rawValue) is \(connected ? "connected" : "disconnected")")
     case .snapshotInstalled(let group, let index, _):
       report("installed a snapshot of group \(group.rawValue) up to entry \(index)")
     case .connectionRefused(let remote, let why):

@@ -41,7 +41,7 @@ extension Worker {
         guard let prepared = prepared.removeValue(forKey: group),
           prepared.generation == generation
         else {
-          throw .misuse("activation of \(group), generation \(generation), which is not installed")
+          throw .misuse("can't activate generation \(generation) of \(group): it is not installed")
         }
         try machines.value.activate(prepared)
       }

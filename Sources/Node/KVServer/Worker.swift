@@ -131,7 +131,7 @@ actor Worker {
         self?.assumeIsolated { $0.give(.datagram(payload)) }
       }
     } catch {
-      report("warning: \(error): other nodes are probed over connections only")
+      report("warning: \(error): UDP is unavailable, so gossip probes use TCP only")
     }
   }
 
@@ -243,7 +243,7 @@ actor Worker {
 
   func beginShutdown() {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
-    report("shutting down: handing over leaderships")
+    report("shutting down: transferring leaderships")
     shutdownDeadline = SystemClock.instant() + .seconds(10)
     give(.shutdown)
   }

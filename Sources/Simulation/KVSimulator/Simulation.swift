@@ -121,7 +121,7 @@ package final class Simulation {
     if !areMembersSettled {
       world.violate(
         .liveness,
-        "replicas still move, or nodes still join, after all faults were healed: "
+        "replica moves or joins are still incomplete after all faults were healed: "
           + members.unsettled)
     }
     return world.time
@@ -178,7 +178,7 @@ package final class Simulation {
   private func checkFormation() {
     for node in nodes where !node.knowsCluster {
       world.violate(
-        .liveness, "\(node.id) knows of no cluster, long after all nodes were left alone")
+        .liveness, "\(node.id) did not bootstrap within the time limit after the faults ended")
     }
   }
 

@@ -88,7 +88,7 @@ struct World {
     switch order {
     case .open(let connection, let address):
       guard let peer = transports.node(at: address) else {
-        return violate(.peerProtocol, "n\(node + 1) dials \(address), where nobody is")
+        return violate(.peerProtocol, "n\(node + 1) dialed unknown address \(address)")
       }
       guard transports.listens(peer, at: address) else { return }
       let id = dial(from: node, to: peer)
@@ -101,10 +101,11 @@ struct World {
 
   mutating func send(_ datagram: NodeOutputs.Datagram, of node: Int) {
     guard let peer = transports.node(at: datagram.address) else {
-      return violate(.peerProtocol, "n\(node + 1) sends to \(datagram.address), where nobody is")
+      return violate(.peerProtocol, "n\(node + 1) sent to unknown address \(datagram.address)")
     }
     if datagram.payload.count > Limits.datagramBytes {
-      violate(.peerProtocol, "n\(node + 1) sends a datagram of \(datagram.payload.count) bytes")
+      violate(
+        .peerProtocol, "n\(node + 1) sent an oversized datagram: \(datagram.payload.count) bytes")
     }
     guard transports.listens(peer, at: datagram.address) else { return }
     let link = transports.network.link(from: node, to: peer)

@@ -22,7 +22,7 @@ package struct DataDirectory {
     let holdsData = Files.exists(path + "/log") || Files.exists(path + "/state")
     if found == nil, holdsData {
       throw .damaged(
-        "\(path) holds a log or a state but no identity: \(DirectoryAdvice.lostIdentity)")
+        "\(path) contains a log or state but no identity file: \(DirectoryAdvice.lostIdentity)")
     }
     // A file named `identity` could belong to another program, so also require node data or the
     // magic number.
@@ -30,16 +30,16 @@ package struct DataDirectory {
       let identity = try IdentityFormat.decode(found, file: file)
       guard identity.node == node else {
         throw .foreign(
-          "\(path) belongs to node \(identity.node.rawValue), and this is node \(node.rawValue): "
+          "\(path) belongs to node \(identity.node.rawValue), but this is node \(node.rawValue): "
             + "\(DirectoryAdvice.otherNode)")
       }
       // After bootstrap, the cluster map defines these settings and the flags are ignored.
       guard identity.clusterID != 0 || identity.creationDigest == creationDigest else {
         throw .foreign(
-          "\(path) was made by a start with "
+          "\(path) was created with "
             + (difference(identity.creationDigest)
-              ?? "other --peers ids, --partitions, --replication, --zones or --mode")
-            + ", and no cluster has been formed there yet: \(DirectoryAdvice.otherSettings)")
+              ?? "different --peers IDs, --partitions, --replication, --zones or --mode")
+            + ", and its cluster has not been bootstrapped yet: \(DirectoryAdvice.otherSettings)")
       }
       return DataDirectory(
         path: path, identity: identity, isNew: false, lock: try acquireLock(path))
@@ -49,7 +49,7 @@ package struct DataDirectory {
     let stranger = try Files.names(in: path).first { !["LOCK", "lost+found"].contains($0) }
     if let stranger {
       throw .foreign(
-        "\(path) is not empty and no data directory of kvnode (it holds \(stranger)): "
+        "\(path) is not empty and is not a kvnode data directory (it contains \(stranger)): "
           + "\(DirectoryAdvice.notEmpty)")
     }
     try Files.makeDirectory(path)

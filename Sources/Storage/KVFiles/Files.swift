@@ -44,7 +44,9 @@ package enum Files {
   ) throws(StorageError) {
     for partial in prefixes(of: path) where partial == path || !exists(partial) {
       let isMade = unsafe mkdir(partial, 0o755) == 0
-      guard isMade || errno == EEXIST else { throw systemError("cannot make directory \(partial)") }
+      guard isMade || errno == EEXIST else {
+        throw systemError("cannot create directory \(partial)")
+      }
       let above = parent(of: partial)
       let isReadable = unsafe access(above, R_OK) == 0
       // If the directory already existed, this process may lack permission to read its parent.

@@ -30,7 +30,7 @@ package final class PosixFile: SegmentFile {
     }
     let action = "cannot read \(path) at \(offset + transfer.done)"
     if let failure = transfer.failure { throw systemError(action, failure) }
-    guard bytes.count == count else { throw .io("\(action): the file ends there") }
+    guard bytes.count == count else { throw .io("\(action): unexpected end of file") }
     return Bytes(bytes)
   }
 

@@ -36,8 +36,8 @@ package struct LogGroups: Sendable, Hashable {
     case .data(let plane, let partition, let payload):
       guard plane == .ap, payload.count <= Limits.logDataBytes else {
         throw .misuse(
-          "data of \(plane) \(partition) with \(payload.count) bytes: it must be of ap, and have "
-            + "at most \(Limits.logDataBytes)")
+          "invalid data record for \(plane) \(partition) (\(payload.count) bytes): it must belong "
+            + "to an ap replica and be at most \(Limits.logDataBytes) bytes")
       }
     }
   }
@@ -49,7 +49,7 @@ package struct LogGroups: Sendable, Hashable {
   #endif
 
   private static func unknown(_ group: GroupID) -> StorageError {
-    .misuse("the log holds nothing of \(group): a reset must come first")
+    .misuse("\(group) is unknown to the log: a group's first record must be a reset")
   }
 
   package mutating func compact(_ group: GroupID, through index: LogIndex) {
@@ -64,7 +64,7 @@ extension RecoveredLog {
   fileprivate mutating func replace(_ state: HardState, of group: GroupID) throws(StorageError) {
     let keepsVote = hardState.vote == nil || hardState.vote == state.vote
     guard state.term > hardState.term || state.term == hardState.term && keepsVote else {
-      throw .misuse("\(group): the hard state \(state) can't follow \(hardState)")
+      throw .misuse("\(group): invalid hard state change from \(hardState) to \(state)")
     }
     hardState = state
   }
@@ -75,8 +75,8 @@ extension RecoveredLog {
     guard let first = entries.first else { return }
     guard first.index > baseIndex, first.index <= lastIndex.next else {
       throw .misuse(
-        "\(group): entries from \(first.index) on don't fit a log of \(baseIndex.next) to "
-          + "\(lastIndex)")
+        "\(group): cannot append entries starting at index \(first.index) to a log that holds "
+          + "\(baseIndex.next) to \(lastIndex)")
     }
     if first.index <= lastIndex { outline.truncate(after: first.index.previous) }
     for entry in entries {
@@ -100,7 +100,7 @@ extension RecoveredLog {
       try reader.finish()
       return configuration
     } catch {
-      throw .misuse("\(group): the configuration in entry \(entry.index) does not decode: \(error)")
+      throw .misuse("\(group): cannot decode the configuration in entry \(entry.index): \(error)")
     }
   }
 

@@ -158,7 +158,7 @@ package enum LogRecordCodec {
     case Kind.partition:
       let (plane, partition) = try decodeReplica(from: &reader)
       guard plane == .ap else {
-        throw .unknownValue(what: "plane of a partition", value: UInt64(plane.rawValue))
+        throw .unknownValue(what: "partition plane", value: UInt64(plane.rawValue))
       }
       return .partition(
         RecoveredPartition(
@@ -230,13 +230,13 @@ package enum LogRecordCodec {
   ) throws(WireError) -> LogRecord {
     var reader = ByteReader(record)
     let kind = try reader.read(UInt8.self)
-    guard kind == Kind.entries || kind == Kind.data else { throw .invalid("kind of record") }
+    guard kind == Kind.entries || kind == Kind.data else { throw .invalid("record kind") }
     let expected = try reader.read(UInt64.self)
     let found = XXH3.hash(record[checkedFrom..<record.count]) ^ salt
     guard found == expected else { throw .checksum(expected: expected, found: found) }
     reader = ByteReader(record)
     guard case .record(let decoded) = try decode(from: &reader) else {
-      throw .invalid("kind of record")
+      throw .invalid("record kind")
     }
     try reader.finish()
     return decoded
@@ -263,7 +263,7 @@ package enum LogRecordCodec {
       let outline = LogOutline(
         baseIndex: baseIndex, baseTerm: baseTerm, lastIndex: lastIndex, termRuns: termRuns,
         configurations: configurations)
-    else { throw .invalid("terms and configurations of a log") }
+    else { throw .invalid("terms or configurations in a log checkpoint") }
     return RecoveredLog(hardState: hardState, generation: generation, outline: outline)
   }
 }

@@ -42,7 +42,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     let present = names.compactMap { LogFormat.sequence(ofSegment: $0) }.sorted()
     guard let last = present.last else {
       throw .damaged(
-        "\(directory.path) holds no log segment: " + "\(DirectoryAdvice.lostData)")
+        "\(directory.path) contains no log segments: " + "\(DirectoryAdvice.lostData)")
     }
     let lastFile = try open(last)
     guard lastFile.header.firstNeeded <= last else { throw damagedHeader(last) }
@@ -61,7 +61,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
     for (group, log) in groups.sorted where state.groups[group]?.isComplete != true {
       throw .damaged(
-        "\(directory.path): entries of \(group) after \(log.baseIndex) are missing: "
+        "\(directory.path): the log entries of \(group) after index \(log.baseIndex) are missing: "
           + "\(DirectoryAdvice.lostData)")
     }
   }
@@ -89,12 +89,12 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
     guard header.identity.node == identity.node else {
       throw .foreign(
-        "\(directory.path) is the log of node \(header.identity.node), and the identity beside it "
-          + "that of node \(identity.node): \(DirectoryAdvice.mixed)")
+        "\(directory.path) is the log of node \(header.identity.node), but the identity file "
+          + "belongs to node \(identity.node): \(DirectoryAdvice.mixed)")
     }
     guard header.identity.creationDigest == identity.creationDigest else {
       throw .foreign(
-        "\(directory.path) and the identity beside it were made with different --peers ids, "
+        "\(directory.path) and the identity file were created with different --peers IDs, "
           + "--partitions, --replication or --mode: \(DirectoryAdvice.mixed)")
     }
     guard header.sequence == sequence else { throw damagedHeader(sequence) }
@@ -124,7 +124,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     while segment.end < limit, let batch = BatchHeader(at: segment.end, of: bytes, in: header) {
       if batch.kind == .end {
         if next == nil { throw missing(header.sequence + 1) }
-        throw damaged(header, segment.end, "the segment ends before \(limit)")
+        throw damaged(header, segment.end, "the segment ends early, before offset \(limit)")
       }
       switch batch.kind {
       case .records:
@@ -132,7 +132,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
         halves = 0
       case .cover: halves += 1
       case .checkpoint, .end:
-        throw damaged(header, segment.end, "a checkpoint is not at the segment's begin")
+        throw damaged(header, segment.end, "found a checkpoint in the middle of the segment")
       }
       isCovered = halves >= 2
       synced = max(synced, batch.synced)
@@ -141,7 +141,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     state.segments.append(segment)
     if next != nil {
       guard segment.end == limit else {
-        throw damaged(header, segment.end, "a batch is not valid, and valid ones follow it")
+        throw damaged(header, segment.end, "an invalid batch is followed by valid batches")
       }
     } else {
       try inspectTail(of: bytes, header, from: segment.end)
@@ -161,7 +161,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
         if let batch = BatchHeader(at: offset, of: bytes, in: header) {
           if batch.synced > end {
             throw damaged(
-              header, end, "a batch is not valid, and a valid one follows it at offset \(offset)")
+              header, end, "an invalid batch is followed by a valid batch at offset \(offset)")
           }
           tornTailBytes = offset + batch.length - end
         } else if offset == end {
@@ -186,14 +186,14 @@ struct LogRecovery<Directory: SegmentDirectory> {
       do {
         decoded = try LogRecordCodec.decode(from: &reader)
       } catch {
-        throw damaged(header, body + start, "a record has no meaning (\(error))")
+        throw damaged(header, body + start, "cannot decode a record (\(error))")
       }
       switch decoded {
       case .record(let record):
         do {
           try groups.apply(record)
         } catch {
-          throw damaged(header, body + start, "a record does not fit (\(error))")
+          throw damaged(header, body + start, "a record is inconsistent with the log (\(error))")
         }
         state.add(record, at: header.begin + body + start, length: reader.offset - start)
       case .group(let group, let log, let neededFrom):
@@ -225,9 +225,9 @@ struct LogRecovery<Directory: SegmentDirectory> {
     var description: String {
       switch self {
       case .withSegmentsBefore:
-        "the checkpoint does not follow from the segments before it"
+        "the checkpoint does not match the preceding segments"
       case .missing(let replica, let position):
-        "the records of \(replica) are needed from position \(position) on, and are not there"
+        "the records that \(replica) needs from position \(position) onward are missing"
       }
     }
   }

@@ -47,8 +47,8 @@ package struct RecoveredLog: Sendable, Hashable {
         configurations: configurations)
     else {
       preconditionFailure(
-        "a log \(baseIndex)...\(lastIndex) with terms \(termRuns) after \(baseTerm) and "
-          + "configurations \(configurations)")
+        "inconsistent log outline: indexes \(baseIndex)...\(lastIndex), terms \(termRuns), base "
+          + "term \(baseTerm), configurations \(configurations)")
     }
     self.init(hardState: hardState, generation: generation, outline: outline)
   }

@@ -49,7 +49,7 @@ extension SegmentLog where Directory == MemoryDirectory {
     return try Self.create(in: MemoryDirectory(), identity: identity, options: options)
   }
 
-  private func die() { index.fail(.io("this log's node has stopped")) }
+  private func die() { index.fail(.io("the log is closed because its node has stopped")) }
 
   package func inject(_ fault: MemoryLogFault) { directory.inject(fault) }
 
@@ -58,7 +58,7 @@ extension SegmentLog where Directory == MemoryDirectory {
   /// read or at the next start. `offset` is relative to the segment's first batch and is taken
   /// modulo the total size of the batches, so that it always falls inside the log.
   package func damage(at offset: Int, mask: UInt8 = 0xFF) throws(StorageError) {
-    precondition(offset >= 0 && mask != 0, "damage at \(offset) with \(mask)")
+    precondition(offset >= 0 && mask != 0, "invalid damage: offset \(offset), mask \(mask)")
     let active = extent
     let begin = LogFormat.segmentHeaderSize
     try directory.open(LogFormat.segmentName(active.sequence))

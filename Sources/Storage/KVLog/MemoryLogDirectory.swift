@@ -33,7 +33,7 @@ final class MemoryLogFaults: Sendable {
       }
       return true
     }
-    if !hasPower { throw .io("the power has failed") }
+    if !hasPower { throw .io("simulated power failure") }
   }
 
   func consumeFailedWrite() -> Int? {
@@ -100,7 +100,7 @@ package final class MemoryFile: SegmentFile {
   package func read(at offset: Int, count: Int) throws(StorageError) -> Bytes {
     try state.withLock { (state) throws(StorageError) -> Bytes in
       guard offset >= 0, count >= 0, offset + count <= state.size else {
-        throw .io("read of \(count) bytes at \(offset) of \(state.size)")
+        throw .io("read out of bounds: \(count) bytes at offset \(offset), file size \(state.size)")
       }
       var bytes = Array(state.bytes[min(offset, state.bytes.count)...].prefix(count))
       bytes.append(contentsOf: repeatElement(0, count: count - bytes.count))
@@ -256,7 +256,9 @@ package final class MemoryDirectory: SegmentDirectory {
   }
 
   package func open(_ name: String) throws(StorageError) -> MemoryFile {
-    guard let file = state.withLock({ $0.now[name] }) else { throw .io("open \(name): no file") }
+    guard let file = state.withLock({ $0.now[name] }) else {
+      throw .io("cannot open \(name): no such file")
+    }
     return file
   }
 

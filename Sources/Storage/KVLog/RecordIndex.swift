@@ -168,7 +168,8 @@ extension RecordIndex.State {
     guard let slot = groups.index(forKey: group) else { return }
     guard index <= groups.values[slot].lastIndex else {
       throw .misuse(
-        "compact \(group) through \(index): its log ends at \(groups.values[slot].lastIndex)")
+        "cannot compact \(group) through index \(index): its log ends at index "
+          + "\(groups.values[slot].lastIndex)")
     }
     guard index > groups.values[slot].baseIndex else { return }
     groups.values[slot].compact(through: index, end: end)
@@ -180,10 +181,11 @@ extension RecordIndex.State {
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError) {
     guard plane == .ap else {
-      throw .misuse("release \(plane) \(partition): the entries of a group go by compact")
+      throw .misuse("cannot release \(plane) \(partition): use compact for a group's entries")
     }
     guard position <= end else {
-      throw .misuse("release \(plane) \(partition) before \(position): the log ends at \(end)")
+      throw .misuse(
+        "cannot release \(plane) \(partition) before position \(position): the log ends at \(end)")
     }
     guard let slot = partitions.index(forKey: partition) else { return }
     partitions.values[slot].release(before: position)

@@ -13,7 +13,7 @@ extension SegmentLog {
   ) throws(StorageError) -> SegmentLog {
     let names = try directory.list()
     guard !names.contains(where: { LogFormat.sequence(ofSegment: $0) != nil }) else {
-      throw .misuse("\(directory.path) holds a log already")
+      throw .misuse("\(directory.path) already contains a log")
     }
     // Remove spare files left by an interrupted `create`.
     for name in names where LogFormat.number(ofSpare: name) != nil { try directory.remove(name) }
@@ -52,7 +52,7 @@ extension SegmentLog {
       recovery.plant(options.plantedFault)
     #endif
     guard let active = recovery.state.segments.last else {
-      preconditionFailure("a recovered log without segments")
+      preconditionFailure("the recovered log has no segments")
     }
     try makeDurable(active, tail: recovery.tail, clearsAfterEnd: recovery.mustClear)
     var spares: [SegmentWriter<Directory>.Spare] = []

@@ -167,8 +167,8 @@ extension SegmentLog {
   ) throws(StorageError) -> Segment<File> {
     if let segment = state.segment(at: position) { return segment }
     let damage = StorageError.damaged(
-      "\(directory.path): the record of \(replica) at position \(position) is needed, and its "
-        + "segment was recycled")
+      "\(directory.path): the record of \(replica) at position \(position) is still needed, but "
+        + "its segment was recycled")
     state.failure = damage
     throw damage
   }
@@ -189,7 +189,7 @@ extension SegmentLog {
   ) -> StorageError {
     let reason =
       switch found {
-      case .success: "another record is there"
+      case .success: "found a different record"
       case .failure(let error): "\(error)"
       }
     let damage = StorageError.damaged(

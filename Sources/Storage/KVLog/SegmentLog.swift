@@ -16,8 +16,8 @@ package struct LogOptions: Sendable {
   package init(segmentBytes: Int = 16 << 20, keptSpares: Int = 2, saltSeed: UInt64) {
     precondition(
       segmentBytes >= 512 && segmentBytes <= Limits.logBatchBytes && segmentBytes % 8 == 0,
-      "segments of \(segmentBytes) bytes")
-    precondition(keptSpares >= 1, "\(keptSpares) spare segments")
+      "invalid segment size: \(segmentBytes) bytes")
+    precondition(keptSpares >= 1, "at least 1 spare segment is required, got \(keptSpares)")
     self.segmentBytes = segmentBytes
     self.keptSpares = keptSpares
     self.saltSeed = saltSeed

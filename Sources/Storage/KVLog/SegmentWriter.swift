@@ -52,7 +52,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     for record in records { size += LogRecordCodec.encodedSize(record) }
     size = LogFormat.aligned(size)
     guard size <= Limits.logBatchBytes else {
-      throw .misuse("a batch of \(size) bytes; the limit is \(Limits.logBatchBytes)")
+      throw .misuse("log batch too large: \(size) bytes, the limit is \(Limits.logBatchBytes)")
     }
     // Always leave room for the segment's end marker.
     if active.end + size + LogFormat.batchHeaderSize > active.capacity {
@@ -62,7 +62,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     // rollback.
     for record in records { try groups.apply(record) }
     encode(records)
-    precondition(buffer.count == size, "a batch of \(size) bytes was encoded to \(buffer.count)")
+    precondition(buffer.count == size, "encoded batch has \(buffer.count) bytes, expected \(size)")
     try active.file.write(buffer.bytes, at: active.end)
     try publish(records)
     let start = active.endPosition + LogFormat.batchHeaderSize

@@ -36,7 +36,7 @@ package final class RocksLoader: StateLoader {
 
   package func append(key: Bytes, value: Bytes) throws(StorageError) {
     if writer == nil { try open() }
-    try unsafe RocksError.check("write of a table file") { message in
+    try unsafe RocksError.check("SST file write") { message in
       unsafe key.withCharacters { keyStart, keyCount in
         unsafe value.withCharacters {
           unsafe rocksdb_sstfilewriter_put(writer?.raw, keyStart, keyCount, $0, $1, message)
@@ -50,7 +50,7 @@ package final class RocksLoader: StateLoader {
     // An existing file with this name may be a hard link to one of the store's SST files, so unlink
     // it instead of overwriting it.
     unsafe unlink(path)
-    try unsafe RocksError.check("open of a table file") {
+    try unsafe RocksError.check("SST file open") {
       unsafe rocksdb_sstfilewriter_open(writer?.raw, path, $0)
     }
   }
@@ -58,7 +58,7 @@ package final class RocksLoader: StateLoader {
   package func ingest() throws(StorageError) {
     guard writer != nil else { return }
     defer { discard() }
-    try unsafe RocksError.check("end of a table file") {
+    try unsafe RocksError.check("SST file finish") {
       unsafe rocksdb_sstfilewriter_finish(writer?.raw, $0)
     }
     // Flush first. Otherwise RocksDB itself flushes the memtables that overlap the file, and blocks

@@ -30,7 +30,9 @@ extension DatabaseHandle {
       let opened = try unsafe RocksError.check("open of \"state\"") { message in
         unsafe rocksdb_open(complete.raw, path, message)
       }
-      guard let opened = unsafe opened else { throw .io("RocksDB open: no database and no error") }
+      guard let opened = unsafe opened else {
+        throw .io("RocksDB open: returned neither a database nor an error")
+      }
       return unsafe DatabaseHandle(opened, complete)
     } catch {
       guard error.description.contains("Corruption:") else { throw error }

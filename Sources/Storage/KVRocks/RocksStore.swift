@@ -152,7 +152,7 @@ final class Database: @unchecked Sendable {
   /// require a file read that the options forbid.
   func hasFirst(_ options: OpaquePointer) throws(StorageError) -> Bool {
     guard let created = unsafe rocksdb_create_iterator(handle.raw, options) else {
-      throw .io("RocksDB iterator: none was made")
+      throw .io("RocksDB iterator: creation failed")
     }
     let iterator = unsafe IteratorHandle(created)
     unsafe rocksdb_iter_seek_to_first(iterator.raw)
@@ -160,7 +160,7 @@ final class Database: @unchecked Sendable {
     var message: UnsafeMutablePointer<CChar>?
     unsafe rocksdb_iter_get_error(iterator.raw, &message)
     guard let text = unsafe RocksError.take(message) else { return false }
-    guard RocksError.isIncomplete(text) else { throw .io("RocksDB look: \(text)") }
+    guard RocksError.isIncomplete(text) else { throw .io("RocksDB seek: \(text)") }
     return true
   }
 

@@ -25,7 +25,7 @@ package final class RocksView: StateView, @unchecked Sendable {
     switch try database.get(key, options) {
     case .value(let value): value
     case .absent: nil
-    case .incomplete: throw .io("RocksDB read: \"incomplete\" where a file may be read")
+    case .incomplete: throw .io("RocksDB read: got \"incomplete\" although file reads were allowed")
     }
   }
 
@@ -52,7 +52,7 @@ package final class RocksView: StateView, @unchecked Sendable {
     _ options: OpaquePointer, descending: Bool, visit: (Bytes, Bytes) -> Bool
   ) throws(StorageError) {
     guard let created = unsafe rocksdb_create_iterator(database.handle.raw, options) else {
-      throw .io("RocksDB iterator: none was made")
+      throw .io("RocksDB iterator: creation failed")
     }
     let iterator = unsafe IteratorHandle(created)
     if descending {

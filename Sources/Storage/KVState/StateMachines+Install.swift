@@ -46,7 +46,7 @@ extension StateMachines {
   /// Deletes anything that an earlier, unfinished installation left behind.
   package func beginInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard groups[group]?.generation != generation else {
-      throw .misuse("installation of \(group) into generation \(generation), which it answers from")
+      throw .misuse("cannot install a snapshot of \(group) into its live generation \(generation)")
     }
     // For an open group, the only extra rows are those of its tracked installation. A precautionary
     // range delete would keep the loader's file out of the store's last level, so the file would
@@ -83,7 +83,7 @@ extension StateMachines {
     _ group: GroupID, generation: Generation, chunk bytes: Bytes
   ) throws(StorageError) -> PendingRows<Store.Loader>? {
     guard var install = installs[group], install.generation == generation else {
-      throw .misuse("a chunk for \(group), generation \(generation), which is not being installed")
+      throw .misuse("cannot accept a chunk: \(group) is not installing generation \(generation)")
     }
     var batch = Store.Batch()
     do throws(WireError) {
@@ -128,10 +128,10 @@ extension StateMachines {
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
     guard let install = installs[group], install.generation == generation else {
-      throw .misuse("end of an installation of \(group), generation \(generation), not begun")
+      throw .misuse("cannot finish snapshot: \(group) is not installing generation \(generation)")
     }
     guard install.isWhole, let head = install.head else {
-      throw .damaged("snapshot of \(group): it is not whole")
+      throw .damaged("snapshot of \(group) is incomplete")
     }
     var state = GroupState(
       group: group, generation: generation, configuration: head.configuration, meta: head.meta,
@@ -171,7 +171,7 @@ extension StateMachines {
   /// For tests and the simulator: calls `prepareActivation` and activates the result immediately.
   package func activate(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard let prepared = try prepareActivation(group, generation: generation) else {
-      throw .misuse("activation of \(group), generation \(generation), which holds no state")
+      throw .misuse("cannot activate generation \(generation) of \(group): it has no stored state")
     }
     try activate(prepared)
   }
@@ -206,25 +206,25 @@ extension Installation {
   fileprivate mutating func accept(
     _ chunk: SnapshotChunk, group: GroupID
   ) throws(WireError) -> Bool {
-    guard chunk.group == group else { throw .invalid("snapshot: it is of another group") }
+    guard chunk.group == group else { throw .invalid("snapshot: it belongs to a different group") }
     if chunk.sequence > 0 || nextSequence > 0 {
       guard nextSequence == 0 || (chunk.index == index && chunk.term == term) else {
-        throw .invalid("snapshot: a chunk of another image")
+        throw .invalid("snapshot: the chunk belongs to a different snapshot")
       }
       if chunk.sequence < nextSequence { return false }
     }
     guard chunk.sequence == nextSequence, chunk.digestBefore == digest, !isWhole else {
-      throw .invalid("snapshot: the chunk does not follow the last one")
+      throw .invalid("snapshot: the chunk does not follow the previous chunk")
     }
     if let head = chunk.head {
       guard chunk.sequence == 0, head.progress.index == chunk.index,
         head.progress.term == chunk.term
-      else { throw .invalid("snapshot: a head that does not fit") }
+      else { throw .invalid("snapshot: the header does not match its chunk") }
       self.head = head
       index = chunk.index
       term = chunk.term
     } else if chunk.sequence == 0 {
-      throw .invalid("snapshot: no head")
+      throw .invalid("snapshot: the first chunk has no header")
     }
     for record in chunk.records { try accept(record.suffix, record.value) }
     // Copy the key, because a slice would keep the whole chunk alive.
@@ -242,7 +242,7 @@ extension Installation {
   }
 
   private mutating func accept(_ suffix: Bytes, _ value: Bytes) throws(WireError) {
-    guard lastSuffix < suffix else { throw .invalid("snapshot: its keys do not rise") }
+    guard lastSuffix < suffix else { throw .invalid("snapshot: keys are not in ascending order") }
     lastSuffix = suffix
     if suffix[0] == StateKey.Kind.session.rawValue {
       _ = try SessionFormat.decode(value, client: try StateKey.client(inSuffix: suffix))

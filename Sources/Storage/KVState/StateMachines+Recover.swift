@@ -36,7 +36,7 @@ extension StateMachines {
     do throws(WireError) {
       return try StateKey(cpRow: row)
     } catch {
-      throw .damaged("a row of the state: \(error)")
+      throw .damaged("malformed key in the state store: \(error)")
     }
   }
 
@@ -58,8 +58,8 @@ extension StateMachines {
     guard let status = try open(group, generation: generation) else {
       guard log.base == .zero, let configuration else {
         throw .damaged(
-          "the state of group \(group) is missing, and its log begins only after entry "
-            + "\(log.base): " + "\(DirectoryAdvice.lostData)")
+          "the state of group \(group) is missing and cannot be rebuilt, because its log starts "
+            + "after entry \(log.base): " + "\(DirectoryAdvice.lostData)")
       }
       return try create(
         group, generation: generation, configuration: configuration,
@@ -67,8 +67,8 @@ extension StateMachines {
     }
     guard status.appliedIndex >= log.base, status.appliedIndex <= log.last else {
       throw .damaged(
-        "the state of group \(group) is at entry \(status.appliedIndex), and its log holds "
-          + "\(log.base.next) to \(log.last): they are not of one directory: "
+        "the state of group \(group) is at entry \(status.appliedIndex), but its log holds entries "
+          + "\(log.base.next) to \(log.last), so they come from different data directories: "
           + "\(DirectoryAdvice.mixed)")
     }
     return status

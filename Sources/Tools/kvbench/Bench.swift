@@ -10,62 +10,64 @@ enum Bench {
   static let environmentPrefix = "KVBENCH_"
 
   static let spec = CommandSpec(
-    "kvbench", "put a load on a cluster and print what it did",
+    "kvbench", "generate load on a cluster and report throughput and latency",
     examples: [
-      ("kvbench --op put --seconds 10", "puts, 64 clients over 8 connections"),
-      ("kvbench --op get --clients 256 --conns 16", "loads all keys, then reads them"),
-      ("kvbench --op mixed --distribution zipfian", "half puts, half gets, some keys hot"),
-      ("kvbench --mode ap --level one", "puts to an ap keyspace, at level one"),
-      ("kvbench --op saga --steps 2 --clients 1", "sagas that add to two counters each"),
+      ("kvbench --op put --seconds 10", "run puts: 64 clients, 8 connections"),
+      ("kvbench --op get --clients 256 --conns 16", "load all keys, then read them"),
+      ("kvbench --op mixed --distribution zipfian", "run half puts and half gets, with hot keys"),
+      ("kvbench --mode ap --level one", "run puts at level one in ap mode"),
+      ("kvbench --op saga --steps 2 --clients 1", "run sagas that each increment two counters"),
     ],
     flags: [
       Flag(
         "op", value: "OP", default: "put",
-        "put, get, mixed (half and half), scan, saga, or steps: what the saga does as plain"
-          + " additions, one after the other"),
-      Flag("steps", value: "N", default: "2", "of a saga: so many counters are added to"),
-      Flag("lock", "each step of a saga takes a lock, but for the last"),
-      Flag("clients", value: "N", default: "64", "calls in progress at any time"),
+        "operation: put, get, mixed (half puts, half gets), scan, saga, or steps (a saga's"
+          + " increments as plain sequential writes)"),
+      Flag("steps", value: "N", default: "2", "counters to increment with --op saga or steps"),
+      Flag("lock", "with --op saga, take a lock in every step except the last"),
+      Flag("clients", value: "N", default: "64", "number of concurrent calls"),
       Flag(
         "rate", value: "N",
-        "so many calls a second; the latency of one that waits for a client includes the wait"),
+        "fixed rate in calls per second; latency then includes any wait for a free client"),
       Flag("conns", value: "N", default: "8", "connections to each node, shared by the clients"),
-      Flag("threads", value: "N", default: "1", "threads of the generator"),
+      Flag("threads", value: "N", default: "1", "number of load generator threads"),
       Flag(
         "seconds", value: "TIME", default: "10",
-        "how long to measure: 500ms, 2s, 1m, or 2 for 2 seconds"),
-      Flag("warmup", value: "TIME", default: "2", "how long to run before that; 0: not at all"),
-      Flag("keys", value: "N", default: "100000", "different keys"),
-      Flag("value-size", value: "BYTES", default: "256", "bytes of a value"),
+        "measurement time, such as 500ms, 2s or 1m; a bare number is seconds"),
+      Flag("warmup", value: "TIME", default: "2", "warm-up time before measuring; 0 disables it"),
+      Flag("keys", value: "N", default: "100000", "number of distinct keys"),
+      Flag("value-size", value: "BYTES", default: "256", "size of each value"),
       Flag(
         "consistency", value: "LEVEL",
-        "of reads in a cp keyspace: linearizable, quorum, session or stale; the first two of puts"
-          + " as well"),
+        "read level in a cp keyspace: linearizable, quorum, session or stale; the first two also"
+          + " apply to puts"),
       Flag(
         "mode", value: "MODE", default: "cp",
-        "ap: the load goes to an ap keyspace, which is created where it is not there"),
-      Flag("level", value: "LEVEL", "with --mode ap: one, quorum (the default) or all"),
-      Flag("durability", value: "WHEN", "with --mode ap: synced (the default) or periodic"),
+        "keyspace mode, cp or ap; an ap keyspace is created if it does not exist"),
+      Flag("level", value: "LEVEL", "level with --mode ap: one, quorum (the default) or all"),
+      Flag(
+        "durability", value: "WHEN", "durability with --mode ap: synced (the default) or periodic"),
       Flag(
         "keyspace", short: "k", value: "NAME",
-        "the keyspace; where left out, default, or with --mode ap bench-ap"),
+        "keyspace to use; if omitted, 'default', or 'bench-ap' with --mode ap"),
       Flag(
-        "distribution", value: "NAME", default: "uniform", "of the keys: uniform or zipfian"),
-      Flag("timeout", value: "TIME", default: "10s", "of a call: 500ms, 2s, or 2 for 2 seconds"),
+        "distribution", value: "NAME", default: "uniform", "key distribution: uniform or zipfian"),
+      Flag(
+        "timeout", value: "TIME", default: "10s",
+        "timeout of each call, such as 500ms or 2s; a bare number is seconds"),
       Flag(
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
-        repeats: true, "where to find nodes"),
-      Flag("seed", value: "N", default: "1", "of the random choices"),
-      Flag("no-load", "do not put all keys before a load that reads"),
-      Flag("config", value: "FILE", "a file of 'flag = value' lines"),
+        repeats: true, "comma-separated node addresses"),
+      Flag("seed", value: "N", default: "1", "random seed"),
+      Flag("no-load", "skip writing all keys before a workload that reads"),
+      Flag("config", value: "FILE", "config file with 'flag = value' lines"),
     ],
     notes: [
-      "The last line, on standard output, is one JSON object: system, op, mode, level, durability,"
-        + " clients, conns,"
-        + " value_size, keys, ops, failed, ops_per_s, p50_us, p90_us, p99_us, p999_us, max_us. A"
-        + " key that is not there counts as failed.",
-      "It leaves its records, key-000000000000 and so on, in the keyspace. With a keyspace of its"
-        + " own they are gone at once: 'kvctl keyspace create bench', 'kvbench -k bench', 'kvctl"
+      "The result is one JSON object on standard output, with the fields system, op, mode, level,"
+        + " durability, clients, conns, value_size, keys, ops, failed, ops_per_s, p50_us, p90_us,"
+        + " p99_us, p999_us and max_us. A read of a missing key counts as failed.",
+      "kvbench leaves its records (key-000000000000 and so on) in the keyspace. For easy cleanup,"
+        + " use a separate keyspace: 'kvctl keyspace create bench', 'kvbench -k bench', 'kvctl"
         + " keyspace drop bench'.",
     ])
 
@@ -81,7 +83,7 @@ enum Bench {
         return .ok
       }
       if let extra = parsed.positionals.first {
-        throw UsageError("'\(extra)' is one argument too many: \(spec.usageLine)")
+        throw UsageError("unexpected argument '\(extra)'; \(spec.usageLine)")
       }
       let settings = try Settings(
         spec, parsed, environmentPrefix: environmentPrefix, environment: Console.environment,

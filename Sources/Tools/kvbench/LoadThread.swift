@@ -203,8 +203,8 @@ final class LoadThread: @unchecked Sendable {
   private func problem(_ outcome: Outcome) -> String? {
     switch outcome {
     case .applied(.written, _), .applied(.keyspace, _), .stored, .page, .keyPage: nil
-    case .record(let record, _): record == nil ? "a key is not there" : nil
-    case .values(let found, _): found.values.isEmpty ? "a key is not there" : nil
+    case .record(let record, _): record == nil ? "key not found" : nil
+    case .values(let found, _): found.values.isEmpty ? "key not found" : nil
     case .applied(.keyspaceExists(let keyspace), _): plan.problem(withExisting: keyspace)
     case .map(let view): plan.problem(in: view.map)
     // Ignore a failure to fetch the cluster map for a cp workload. The workload's own calls will
@@ -213,7 +213,7 @@ final class LoadThread: @unchecked Sendable {
     case .unknown where phase == .prepare && plan.quorum == nil: nil
     case .rejected(let failure): failure.message
     case .unknown(let failure): "outcome unknown: \(failure.message)"
-    default: "an answer that does not fit the request"
+    default: "the response does not match the request"
     }
   }
 }

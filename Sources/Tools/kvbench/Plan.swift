@@ -47,7 +47,7 @@ struct Plan: Sendable {
     op = try settings.choice("op", operations) ?? .put
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
-    if rate != nil, op.hasSteps { throw UsageError("--rate does not go with --op \(op.name)") }
+    if rate != nil, op.hasSteps { throw UsageError("--rate cannot be used with --op \(op.name)") }
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
     seconds = try Self.seconds(settings, "seconds") ?? 10
@@ -66,11 +66,11 @@ struct Plan: Sendable {
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
     let isQuorum = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isQuorum, op.hasSteps { throw UsageError("--op \(op.name) goes with --mode cp") }
-    if locks, op != .saga { throw UsageError("--lock goes with --op saga") }
+    if isQuorum, op.hasSteps { throw UsageError("--op \(op.name) requires --mode cp") }
+    if locks, op != .saga { throw UsageError("--lock requires --op saga") }
     quorum = isQuorum ? try QuorumFlags.settings(settings) : nil
     if !isQuorum, let extra = ["level", "durability"].first(where: settings.has) {
-      throw UsageError("--\(extra) goes with --mode ap")
+      throw UsageError("--\(extra) requires --mode ap")
     }
     options = CallOptions(
       keyspace: settings.text("keyspace") ?? (isQuorum ? "bench-ap" : "default"))
@@ -81,13 +81,13 @@ struct Plan: Sendable {
       guard op != .put else {
         throw UsageError(
           level.refusal(in: .cp, isWrite: true)
-            + "; for an ap keyspace give --mode ap --level LEVEL")
+            + "; for an ap keyspace, use --mode ap --level LEVEL")
       }
       writeOptions.consistency = nil
     }
     if let quorum {
       guard options.consistency == nil else {
-        throw UsageError("--consistency goes with --mode cp: with ap, --level is that of all calls")
+        throw UsageError("--consistency requires --mode cp; with --mode ap, use --level")
       }
       options.consistency = Consistency(name: quorum.level.name)
       writeOptions.consistency = options.consistency
@@ -99,13 +99,13 @@ struct Plan: Sendable {
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
   func problem(withExisting keyspace: KeyspaceDescriptor) -> String? {
     guard keyspace.mode == .ap, keyspace.quorum.isPeriodic == quorum?.isPeriodic else {
-      return "the keyspace '\(keyspace.name)' exists, of another mode or durability: name another"
-        + " with -k"
+      return "keyspace '\(keyspace.name)' exists with a different mode or durability; choose"
+        + " another with -k"
     }
     // The workload's puts carry no context, so every key would soon reach the sibling limit.
     guard keyspace.quorum.conflict == .lastWriteWins else {
-      return "the keyspace '\(keyspace.name)' keeps siblings, which the puts of a load would only"
-        + " add to: name another with -k"
+      return "keyspace '\(keyspace.name)' keeps siblings, so every put would add a sibling; choose"
+        + " another with -k"
     }
     return nil
   }
@@ -117,7 +117,7 @@ struct Plan: Sendable {
     guard quorum == nil, map.keyspaces.contains(where: { $0.name == name && $0.mode == .ap }) else {
       return nil
     }
-    return "'\(name)' is an ap keyspace: give --mode ap --level LEVEL"
+    return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
   }
 
   private static func seconds(_ settings: Settings, _ name: String) throws -> Double? {

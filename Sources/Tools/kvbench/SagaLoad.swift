@@ -72,7 +72,7 @@ final class SagaLoad: Sendable {
     }
     do throws(KVError) {
       let ended = try await client.runSaga(saga, options: options)
-      return ended.state == .completed ? nil : ended.reason ?? "a saga was undone"
+      return ended.state == .completed ? nil : ended.reason ?? "a saga was compensated"
     } catch {
       return error.message
     }

@@ -46,18 +46,18 @@ struct Context: Sendable {
       options.consistency = isOfSession ? .session : options.maximumAge.map { _ in .stale }
     }
     if options.after != nil, options.consistency != .session {
-      throw UsageError("--after goes with --consistency session")
+      throw UsageError("--after requires --consistency session")
     }
     // Without a session token or an index, a session read would guarantee no more than a stale
     // read.
     if options.consistency == .session, options.session == nil, options.after == nil {
       let file = has("session") ? "--session FILE, or " : ""
       throw UsageError(
-        "a read at level session needs what the session has seen: give \(file)--after INDEX in a cp"
+        "a read at level session needs a session position; pass \(file)--after INDEX in a cp"
           + " keyspace")
     }
     if options.maximumAge != nil, options.consistency != .stale {
-      throw UsageError("--max-age goes with --consistency stale")
+      throw UsageError("--max-age requires --consistency stale")
     }
     return options
   }
@@ -109,7 +109,7 @@ struct Context: Sendable {
   func bytes(_ text: String, _ what: String) throws(UsageError) -> Bytes {
     guard isHexadecimal else { return Bytes(text) }
     guard let bytes = Encodings.bytes(hexadecimal: text) else {
-      throw UsageError("\(what) '\(text)' is not hexadecimal: give pairs of digits 0-9, a-f")
+      throw UsageError("\(what) '\(text)' is not hexadecimal: expected pairs of digits 0-9, a-f")
     }
     return Bytes(bytes)
   }

@@ -6,9 +6,9 @@ internal import KVWire
 /// The `kvctl explain consistency` command.
 enum ExplainCommand {
   static let explain = Kvctl.command(
-    "explain consistency", "say what a level of consistency promises and costs",
+    "explain consistency", "describe the guarantees and costs of a consistency level",
     examples: [
-      ("kvctl explain consistency quorum", "in cp and in ap keyspaces")
+      ("kvctl explain consistency quorum", "describe quorum in cp and ap keyspaces")
     ],
     positionals: [
       Positional("LEVEL", "linearizable, quorum, session, stale, one or all")
@@ -18,7 +18,7 @@ enum ExplainCommand {
     guard let level = Consistency(name: typed) else {
       let names = Consistency.allCases.map(\.name)
       throw UsageError(
-        "there is no level '\(typed)': there are \(names.joined(separator: ", "))"
+        "unknown consistency level '\(typed)'; the levels are \(names.joined(separator: ", "))"
           + Suggestion.sentence(for: typed, among: names))
     }
     for mode in KeyspaceMode.allCases {

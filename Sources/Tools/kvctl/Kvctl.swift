@@ -27,51 +27,55 @@ enum Kvctl {
     Flag(
       "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
       repeats: true,
-      "where to find nodes: host:port, or id=host:port to use that address for the node"),
+      "comma-separated node addresses: host:port, or id=host:port to override a node's address"),
     Flag(
       "timeout", value: "TIME", default: "5s",
-      "how long a call may take: 500ms, 2s, 1m, or 2 for 2 seconds"),
+      "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
     Flag(
       "output", short: "o", value: "FORM", default: "simple",
-      "simple, json or table; a table where records, nodes or keyspaces are printed, elsewhere the"
-        + " same as simple"),
-    Flag("config", value: "FILE", "a file of 'flag = value' lines"),
+      "output format: simple, json or table; table applies to records, nodes and keyspaces, and"
+        + " otherwise means simple"),
+    Flag("config", value: "FILE", "config file with 'flag = value' lines"),
   ]
 
   static let keyspaceFlag = Flag(
-    "keyspace", short: "k", value: "NAME", default: "default", "the keyspace")
-  static let hexFlag = Flag("hex", "keys and values are written in hexadecimal, in and out")
-  static let metaFlag = Flag("meta", "also say who answered, how, and at which version")
+    "keyspace", short: "k", value: "NAME", default: "default", "keyspace to use")
+  static let hexFlag = Flag("hex", "read and print keys and values in hexadecimal")
+  static let metaFlag = Flag(
+    "meta", "also print the version, the responding node and how the call was served")
   /// The `--consistency` flags for commands that support both keyspace modes, only cp, and only ap.
-  static let writeLevelFlag = levelFlag("in cp keyspaces \(cpWrites); in ap keyspaces \(apLevels)")
+  static let writeLevelFlag = levelFlag(
+    "in a cp keyspace, \(cpWrites); in an ap keyspace, \(apLevels)")
   static let cpWriteLevelFlag = levelFlag(cpWrites)
   static let apLevelFlag = levelFlag(apLevels)
   private static let cpWrites =
-    "linearizable (the default) or quorum, which is the same: a majority has it on disk"
-  private static let apLevels = "one, quorum or all replicas"
+    "linearizable (the default) or quorum, which both wait until a majority has the write on disk"
+  private static let apLevels = "the number of replicas to wait for: one, quorum or all"
   private static func levelFlag(_ text: String) -> Flag {
     Flag("consistency", value: "LEVEL", text)
   }
   static let readFlags: [Flag] = [
     Flag(
       "consistency", value: "LEVEL",
-      "in cp keyspaces linearizable (the default), quorum (the same, by asking a majority in any"
-        + " case), session or stale; in ap keyspaces one, quorum, all or session: 'kvctl explain"
-        + " consistency LEVEL'"),
+      "in a cp keyspace, linearizable (the default), quorum (linearizable, and always contacts a"
+        + " majority), session or stale; in an ap keyspace, one, quorum, all or session; see 'kvctl"
+        + " explain consistency LEVEL'"),
     Flag(
       "after", value: "INDEX",
-      "with session, in cp keyspaces: not older than this index, as a write's --meta shows it"),
+      "for session reads in a cp keyspace, the log index that the replica must have applied, as"
+        + " printed by a write with --meta"),
     Flag(
       "max-age", value: "TIME",
-      "with stale: not further behind than this: 500ms, 2s, 1m"),
+      "for stale reads, the maximum replica lag, such as 500ms, 2s or 1m"),
   ]
   static let pendingFlag = Flag(
     "pending", isSetting: false,
-    "in cp keyspaces: also what sagas have written under their locks, which may yet be undone")
+    "in a cp keyspace, include values that running sagas have written under a lock and may still"
+      + " roll back")
   static let sessionFlag = Flag(
     "session", value: "FILE",
-    "keep in FILE what was written and read; a read with it is at level session and not older,"
-      + " unless --consistency says otherwise. It is no --context: a put still adds a sibling")
+    "record writes and reads in FILE for session consistency; reads then default to level session."
+      + " This does not replace --context: a put still adds a sibling")
 
   /// Creates a subcommand, adding the `kvctl` prefix to its name and the common flags to its own.
   static func command(
@@ -88,8 +92,8 @@ enum Kvctl {
 
   /// The help note for commands that are not idempotent.
   static let unknownNote =
-    "Where it exits with 6 it is not known whether it was done, and it may yet be: read the key"
-    + " first. To run kvctl again is a new request, which may do it a second time."
+    "Exit code 6 means that the outcome is unknown: the write may have taken effect or may still do"
+    + " so. Read the key before you run the command again, or the write may be applied twice."
 
   static func run(_ arguments: [String]) async -> ExitCode {
     do {
@@ -216,7 +220,7 @@ enum Kvctl {
         aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
         ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
       let hint = nearest.map { ": did you mean 'kvctl \($0)'?" } ?? ";"
-      return UsageError("there is no command '\(first) \(second)'\(hint) there are \(list)")
+      return UsageError("unknown command '\(first) \(second)'\(hint) the subcommands are \(list)")
     }
     let known = commands.map(\.name) + ["help"]
     let typed = words.prefix(2).joined(separator: " ")
@@ -226,7 +230,7 @@ enum Kvctl {
       aliases[first] ?? Suggestion.nearest(to: first, among: known)
       ?? Suggestion.nearest(to: typed, among: known)
     let hint = nearest.map { ": did you mean '\($0)'?" } ?? ";"
-    return UsageError("there is no command '\(first)'\(hint) 'kvctl help' lists the commands")
+    return UsageError("unknown command '\(first)'\(hint) 'kvctl help' lists the commands")
   }
 
   /// Returns the arguments that are neither flags nor values of common flags, along with the
@@ -264,16 +268,16 @@ enum Kvctl {
   }
 
   private static let exitCodes =
-    "It exits with 0 ok, 1 other, 2 wrong usage, 3 not found, 4 precondition failed, 5 unavailable"
-    + " (nothing was done), 6 deadline or outcome unknown; of a saga 8 undone, 9 a person has to"
-    + " decide."
+    "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed,"
+    + " 5 unavailable (nothing was changed), 6 timeout or outcome unknown, 8 saga compensated,"
+    + " 9 saga needs an operator."
 
   static var overview: String {
     var lines = [
-      "kvctl: talk to a cluster of kvnode", "",
+      "kvctl: command-line client for a kvstore cluster", "",
       "  kvctl put greeting hello               set a key",
-      "  kvctl get greeting                     read it",
-      "  kvctl status                           see how the nodes are",
+      "  kvctl get greeting                     read a key",
+      "  kvctl status                           show the status of the nodes",
       "", "commands:",
     ]
     let indent = (commands.map(\.name.count).max() ?? 0) + 4
@@ -285,9 +289,9 @@ enum Kvctl {
         $0.offset == 0 ? head + $0.element.dropFirst(indent) : $0.element
       }
     }
-    lines += ["", "'kvctl COMMAND --help' shows its arguments, with examples."]
-    lines += ["Nodes are looked for at 127.0.0.1:7401, 7402 and 7403 unless --endpoints or"]
-    lines += ["KVCTL_ENDPOINTS say otherwise.", ""]
+    lines += ["", "Run 'kvctl COMMAND --help' for a command's arguments and examples."]
+    lines += ["kvctl connects to 127.0.0.1:7401, 7402 and 7403 unless --endpoints or"]
+    lines += ["KVCTL_ENDPOINTS is set.", ""]
     lines += TextLayout.wrapped(exitCodes, width: 80)
     return lines.joined(separator: "\n") + "\n"
   }

@@ -7,23 +7,23 @@ import KVServer
 /// directory.
 enum ExportCommand {
   static let spec = CommandSpec(
-    "kvnode export", "print the ap writes that only a stopped node may hold",
+    "kvnode export", "print the ap writes that may exist only on a stopped node",
     examples: [
-      ("kvnode export --id 3 --keyspace carts > left.jsonl", "lines for 'kvctl import'")
+      ("kvnode export --id 3 --keyspace carts > left.jsonl", "save them for 'kvctl import'")
     ],
     flags: NodeFlags.flags.filter { ["id", "data-dir"].contains($0.name) } + [
       Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
     ],
     notes: [
-      "It prints the values above the directory's stable time: all replicas had the others."
-        + " Keys that were deleted above it are named on standard error.",
-      "Review the lines first. An import is a new write: it replaces what the cluster has written"
-        + " to that key since, a deletion too. \"written_at_ms\" says when it was first written.",
+      "Prints the values that are newer than the directory's stable time; all replicas had the"
+        + " older ones. Keys deleted after the stable time are listed on standard error.",
+      "Review the lines before you import them. An import is a new write: it overwrites any later"
+        + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
     ])
 
   static func run(_ settings: Settings) throws(UsageError) {
     guard let id = try settings.integer("id", in: UInt32(1)...65_535) else {
-      throw UsageError("--id is missing: give the number of the node whose directory it is")
+      throw UsageError("--id is missing: specify the id of the node that owns the data directory")
     }
     do {
       var records = try UnstableRecords(

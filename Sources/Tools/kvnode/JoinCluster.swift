@@ -35,7 +35,7 @@ struct JoinCluster: Sendable {
     }
     done.wait()
     guard let map = try answer.withLock({ $0 })?.get() else {
-      throw Problem(description: "the cluster was not asked")
+      throw Problem(description: "the join request produced no result")
     }
     configuration.node.members = map.members.map {
       .init(node: $0.node, address: $0.address, zone: $0.zone)
@@ -95,6 +95,9 @@ struct JoinCluster: Sendable {
       try? await Task.sleep(for: .milliseconds(100))
     }
     return .failure(
-      Problem(description: "the cluster has made no room for node \(member.node.rawValue) in 30 s"))
+      Problem(
+        description:
+          "timed out after 30 s waiting for the cluster to add node \(member.node.rawValue) to the"
+          + " meta group"))
   }
 }

@@ -14,14 +14,14 @@ enum NodeAddress {
         + "address of this machine"
     }
     if host.contains(":"), !(host.hasPrefix("[") && host.hasSuffix("]")) {
-      return "has more than one colon: write HOST:PORT, an IPv6 address in brackets, such as "
+      return "has more than one colon: write HOST:PORT, with an IPv6 address in brackets, such as "
         + "[::1]:7401"
     }
     if port.isEmpty { return "has no port: write HOST:PORT, such as \(host):7401" }
     guard port.allSatisfy(\.isASCII), let number = UInt16(port), !port.hasPrefix("+") else {
-      return "has '\(port)' for a port: a port is a number from 1 to 65535"
+      return "has the invalid port '\(port)': a port is a number from 1 to 65535"
     }
-    if number == 0 { return "has port 0: nobody would find the node; choose one of 1 to 65535" }
+    if number == 0 { return "has port 0, which peers can't connect to: choose 1 to 65535" }
     return nil
   }
 }

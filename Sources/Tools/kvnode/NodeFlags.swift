@@ -8,53 +8,55 @@ enum NodeFlags {
     Flag("id", value: "N", "this node's id, 1 to 65535"),
     Flag(
       "peers", value: "ID=HOST:PORT,…",
-      "all nodes of the cluster to be formed, this one included; the same on each. Without it the"
-        + " node forms a cluster of one, unless --join names one. Once a cluster is formed,"
-        + " only this node's own entry counts: it listens there"),
+      "all nodes of the new cluster, including this one; must be the same on every node. Without"
+        + " it or --join, the node creates a single-node cluster. Once the cluster exists, only"
+        + " this node's own entry is used, as its address"),
     Flag(
       "join", value: "HOST:PORT", isSetting: false,
-      "any node of a cluster that there is, which this new node joins: --peers is not needed then."
-        + " Of no effect once it has joined"),
+      "join an existing cluster through any of its nodes; --peers is not needed. Ignored once this"
+        + " node has joined"),
     Flag(
       "peer-address", value: "ID=HOST:PORT,…",
-      "where other nodes are reached from here, such as by a proxy, whatever --peers and the"
-        + " cluster map say; this node still listens where --listen or --peers says"),
-    Flag("data-dir", value: "DIR", "where log and state are kept (default: ./kvnode-ID)"),
+      "addresses at which this node reaches other nodes, such as through a proxy; overrides --peers"
+        + " and the cluster map. Does not change where this node listens"),
+    Flag("data-dir", value: "DIR", "directory for the log and state (default: ./kvnode-ID)"),
     Flag(
       "listen", value: "HOST:PORT",
-      "where to serve, where that is not the address by which others reach this node (default:"
-        + " its own entry of --peers; without one, 127.0.0.1:7400+ID)"),
+      "address to listen on, if it differs from the address that other nodes use (default: this"
+        + " node's entry in --peers, otherwise 127.0.0.1:7400+ID)"),
     Flag(
       "mode", value: "MODE", default: "cp",
-      "of the keyspace 'default': cp, or ap, with last write wins at quorum; fixed when the cluster"
-        + " is made. 'kvctl keyspace create' makes others of either mode"),
+      "mode of the keyspace 'default': cp, or ap (last write wins, level quorum); fixed when the"
+        + " cluster is created. 'kvctl keyspace create' adds keyspaces of either mode"),
     Flag(
       "partitions", value: "Q", default: "32",
-      "partitions of the ring, a power of two; fixed when the cluster is made"),
-    Flag("replication", value: "R", default: "3", "copies of each partition; fixed as well"),
-    Flag("zone", value: "NAME", "this node's zone; copies are spread over zones"),
+      "number of partitions, a power of two; fixed when the cluster is created"),
+    Flag(
+      "replication", value: "R", default: "3",
+      "replicas of each partition; fixed when the cluster is created"),
+    Flag("zone", value: "NAME", "this node's zone; replicas are spread across zones"),
     Flag(
       "zones", value: "ID=ZONE,…",
-      "the zones of all nodes, the same on each; needed where zones are used"),
+      "the zones of all nodes; required if zones are used, and must be the same on every node"),
     Flag(
       "linearizable-reads", value: "KIND", default: "read-index",
-      "read-index, or lease: faster, and right as long as clocks drift less than 10 %"),
+      "read-index, or lease (faster, and correct as long as clocks drift less than 10 %)"),
     Flag("events", value: "FILE", "append role changes, commits and faults as JSON lines"),
-    Flag("log-keep", value: "BYTES", default: "64MiB", "log kept for followers that lag"),
+    Flag("log-keep", value: "BYTES", default: "64MiB", "log retained for lagging followers"),
     Flag(
       "hint-keep", value: "BYTES", default: "1GiB",
-      "what is kept of ap keyspaces for a node that is away, to be sent to it when it is back; 0:"
-        + " nothing, and it is brought up to date by comparison alone"),
+      "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
+        + " leaves repair to anti-entropy"),
     Flag(
       "cache", value: "BYTES", default: "32MiB",
-      "memory for records that were read from files, at least 1MiB"),
+      "size of the block cache for records read from disk, at least 1MiB"),
     Flag("config", value: "FILE", isSetting: false, "read flags from lines 'flag = value'"),
   ]
 
   static let run = CommandSpec(
     "kvnode", "one node of the key-value store",
     examples: [
-      ("kvnode --id 1", "a cluster of one node, on 127.0.0.1:7401"),
+      ("kvnode --id 1", "a single-node cluster on 127.0.0.1:7401"),
       (
         "kvnode --id 1 --peers 1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403",
         "the first of three nodes; start the others with --id 2 and --id 3"
@@ -63,18 +65,18 @@ enum NodeFlags {
         "kvnode --id 4 --join 127.0.0.1:7401",
         "a fourth node for that cluster, on 127.0.0.1:7404"
       ),
-      ("kvnode config --id 1", "every setting, and where it comes from"),
-      ("kvnode export --id 3", "the ap writes that only this stopped node may hold"),
+      ("kvnode config --id 1", "show every setting and its source"),
+      ("kvnode export --id 3", "the ap writes that may exist only on this stopped node"),
       ("kvnode version", "the version of this program"),
     ], flags: flags,
     notes: [
-      "SIGTERM hands leaderships over, finishes what runs and exits 0; a second one, more than"
-        + " 1 s after the first, ends at once.",
-      "Exit codes: 0 stopped as asked, 1 stopped by a fault, 2 wrong usage.",
+      "On SIGTERM the node transfers its leaderships, finishes work in progress and exits 0. A"
+        + " second SIGTERM, more than 1 s after the first, stops it immediately.",
+      "Exit codes: 0 stopped on request, 1 stopped by an error, 2 usage error.",
     ])
 
   static let config = CommandSpec(
-    "kvnode config", "every setting of kvnode, and where it comes from",
+    "kvnode config", "show every setting of kvnode and its source",
     examples: [("kvnode config --id 1", "the settings that 'kvnode --id 1' would run with")],
     flags: flags)
 }

@@ -95,7 +95,7 @@ enum NodeMain {
     _ = requests.add(at: ContinuousClock().now)
     server.beginShutdown()
     repeat { stopped.wait() } while requests.add(at: ContinuousClock().now) != .stopAtOnce
-    server.report(last: "told to stop a second time: stopping at once")
+    server.report(last: "received a second stop signal: stopping immediately")
     ExitCode.ok.exitAtOnce()
   }
 }

@@ -21,15 +21,15 @@ enum NodePlant {
     #if PlantedFaults
       guard let fault = PlantedFault(rawValue: name) else {
         let known = PlantedFault.allCases.map(\.rawValue).joined(separator: ", ")
-        throw UsageError("\(variable): there is no fault '\(name)' to plant; there are \(known)")
+        throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(known)")
       }
       guard fault.isPlanted(in: configuration.node.node) else { return nil }
       configuration.plantedFault = fault
-      return "A FAULT IS PLANTED IN THIS NODE: \(name). IT WILL BREAK ITS PROMISES, AND MUST NOT "
-        + "HOLD DATA THAT ANYBODY NEEDS."
+      return "A FAULT IS PLANTED IN THIS NODE: \(name). IT WILL VIOLATE ITS GUARANTEES AND MUST "
+        + "NOT HOLD REAL DATA."
     #else
       throw UsageError(
-        "\(variable) asks for the planted fault '\(name)', and this build has none: unset it, or "
+        "\(variable) requests the planted fault '\(name)', but this build has none: unset it, or "
           + "build with --traits PlantedFaults")
     #endif
   }

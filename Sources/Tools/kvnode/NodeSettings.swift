@@ -61,14 +61,14 @@ enum NodeSettings {
     // Check this first, so that the cluster does not add a node that then cannot start.
     if DataDirectory.isForeign(configuration.dataDirectory) {
       throw UsageError(
-        "--data-dir \(configuration.dataDirectory) has other files in it: a node that joins needs"
-          + " an empty one")
+        "--data-dir \(configuration.dataDirectory) contains other files: a joining node needs an"
+          + " empty directory")
     }
     let wildcards = ["0.0.0.0:", "[::]:", ":::", "*:"]
     if own == nil, wildcards.contains(where: { configuration.listen.hasPrefix($0) }) {
       throw UsageError(
-        "--listen \(configuration.listen) does not say where others reach the node: say so by"
-          + " --peers \(id.rawValue)=HOST:PORT")
+        "--listen \(configuration.listen) is a wildcard address that other nodes can't connect to:"
+          + " specify this node's address with --peers \(id.rawValue)=HOST:PORT")
     }
     return JoinCluster(
       contact: contact,
@@ -90,7 +90,7 @@ enum NodeSettings {
     if let own = try peers(settings).first(where: { $0.id == id }) { return own.text }
     guard id <= 65_535 - portBase else {
       throw UsageError(
-        "node \(id) has no port of its own, since \(portBase) + \(id) is above 65535: give --listen"
+        "node \(id) has no default port because \(portBase) + \(id) exceeds 65535: set --listen"
       )
     }
     return "127.0.0.1:\(portBase + id)"
@@ -109,7 +109,7 @@ enum NodeSettings {
     case "listen":
       let isOfPeers = !settings.texts("peers").isEmpty
       return (
-        try listen(settings, id: id), isOfPeers ? "its entry of --peers" : "default, from the id"
+        try listen(settings, id: id), isOfPeers ? "its entry in --peers" : "default, from the id"
       )
     case "peers": return ("\(id)=\(try listen(settings, id: id))", "default, from the id")
     default: return nil
@@ -131,12 +131,12 @@ enum NodeSettings {
     let given = try pairs(settings, "peers", form: "ID=HOST:PORT, such as 1=127.0.0.1:7401")
     if given.isEmpty, settings.setting("peers").origin != .unset {
       throw UsageError(
-        "--peers is empty: name all nodes of the cluster, or leave it out for a cluster of one")
+        "--peers is empty: list all nodes of the cluster, or omit it for a single-node cluster")
     }
     for (at, (node, address)) in given.enumerated() {
       try check(address, of: node, "peers")
       if let other = given[..<at].first(where: { $0.text == address }) {
-        throw UsageError("--peers gives nodes \(other.id) and \(node) one address, \(address)")
+        throw UsageError("--peers gives nodes \(other.id) and \(node) the same address, \(address)")
       }
     }
     return given
@@ -147,7 +147,7 @@ enum NodeSettings {
   ) throws(UsageError) -> [NodeConfiguration.Member] {
     let zones = try pairs(settings, "zones", form: "ID=ZONE, such as 1=east")
     for (node, zone) in zones { try check(zone: zone, "--zones: the zone of node \(node)") }
-    try check(zone: settings.text("zone") ?? "", "--zone: it")
+    try check(zone: settings.text("zone") ?? "", "--zone: the name")
     var members: [NodeConfiguration.Member] = []
     let peers = try peers(settings)
     if !peers.isEmpty { try checkZones(zones.map(\.id), peers.map(\.id)) }
@@ -159,26 +159,27 @@ enum NodeSettings {
       members = [.init(node: NodeID(id), address: listen, zone: settings.text("zone") ?? "")]
     }
     guard let own = members.firstIndex(where: { $0.node.rawValue == id }) else {
-      throw UsageError("--peers does not name node \(id) itself: add \(id)=HOST:PORT")
+      throw UsageError("--peers does not list this node (\(id)): add \(id)=HOST:PORT")
     }
     guard members.count <= Limits.nodes else {
-      throw UsageError("--peers names \(members.count) nodes, and \(Limits.nodes) are the limit")
+      throw UsageError("--peers lists \(members.count) nodes; the limit is \(Limits.nodes)")
     }
     if let zone = settings.text("zone"), !zone.isEmpty, members.count > 1,
       members[own].zone != zone
     {
       throw UsageError(
-        "--zone \(zone) is not what --zones says of node \(id): give all nodes the same --zones")
+        "--zone \(zone) does not match the entry for node \(id) in --zones: give all nodes the "
+          + "same --zones")
     }
     return members
   }
 
   private static func checkZones(_ zones: [UInt32], _ peers: [UInt32]) throws(UsageError) {
     if let stranger = zones.first(where: { !peers.contains($0) }) {
-      throw UsageError("--zones names node \(stranger), which --peers does not")
+      throw UsageError("--zones lists node \(stranger), which is not in --peers")
     }
     if !zones.isEmpty, let missing = peers.first(where: { !zones.contains($0) }) {
-      throw UsageError("--zones leaves out node \(missing): name the zone of every node")
+      throw UsageError("--zones omits node \(missing): specify the zone of every node")
     }
   }
 
@@ -191,7 +192,7 @@ enum NodeSettings {
     guard let asked = try settings.integer("replication", in: 1...7) else { return 3 }
     guard asked <= nodes || !settings.has("peers") || !settings.isGiven("replication") else {
       throw UsageError(
-        "--replication \(asked) needs at least \(asked) nodes, and --peers names \(nodes)")
+        "--replication \(asked) needs at least \(asked) nodes, but --peers lists \(nodes)")
     }
     return asked
   }
@@ -205,8 +206,8 @@ enum NodeSettings {
       try check(address, of: node, "peer-address")
       guard node != id else {
         throw UsageError(
-          "--peer-address names node \(id) itself: it says where other nodes are reached, and "
-            + "--listen where this one serves")
+          "--peer-address lists this node (\(id)), but it applies only to other nodes: use "
+            + "--listen for this node's address")
       }
       // The node does not have to be in `--peers`, because it may join later.
       addresses.append((NodeID(node), address))
@@ -224,7 +225,7 @@ enum NodeSettings {
   private static func check(zone: String, _ what: String) throws(UsageError) {
     guard zone.utf8.count > Limits.addressBytes else { return }
     throw UsageError(
-      "\(what) is \(zone.utf8.count) bytes long, and \(Limits.addressBytes) are the limit")
+      "\(what) is \(zone.utf8.count) bytes long; the limit is \(Limits.addressBytes)")
   }
 
   /// Parses a list such as `1=a,2=b`. Each ID may appear only once.
@@ -238,7 +239,7 @@ enum NodeSettings {
         throw UsageError("--\(name): '\(item)' is not \(form)")
       }
       guard !found.contains(where: { $0.id == id }) else {
-        throw UsageError("--\(name) names node \(id) twice")
+        throw UsageError("--\(name) lists node \(id) twice")
       }
       found.append((id, String(parts[1])))
     }

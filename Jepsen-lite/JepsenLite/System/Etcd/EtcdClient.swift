@@ -89,8 +89,8 @@ final class EtcdClient: SystemClient {
     let deadline = ContinuousClock.now + timeout
     for _ in 0..<Self.addTries {
       let found = await read(key, .linearizable, deadline - .now)
-      guard found.outcome == .done else { return Answer(.refused("the read before it failed")) }
-      guard let before = Int64(found.value ?? "0") else { return Answer(.refused("no number")) }
+      guard found.outcome == .done else { return Answer(.refused("the initial read failed")) }
+      guard let before = Int64(found.value ?? "0") else { return Answer(.refused("not a number")) }
       var answer = await perform(
         .replace(key: key, found.seen, new: "\(before &+ delta)"),
         timeout: deadline - .now)
@@ -98,7 +98,7 @@ final class EtcdClient: SystemClient {
       answer.sum = answer.outcome == .done ? before &+ delta : nil
       return answer
     }
-    return Answer(.refused("others were faster \(Self.addTries) times"))
+    return Answer(.refused("increment conflicted with other writes \(Self.addTries) times"))
   }
 
   // MARK: Requests
@@ -106,7 +106,7 @@ final class EtcdClient: SystemClient {
   private func ask(
     _ path: String, _ body: String, _ timeout: Duration, _ fill: (inout Answer, JSON) -> Void
   ) async -> Answer {
-    guard timeout > .zero else { return Answer(.refused("no time was left")) }
+    guard timeout > .zero else { return Answer(.refused("timed out before the request was sent")) }
     let now = current.withLock { $0 }
     switch await doors[now].ask(path, body, timeout) {
     case .answer(let json):

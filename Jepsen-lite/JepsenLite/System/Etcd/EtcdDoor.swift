@@ -26,7 +26,7 @@ struct EtcdDoor: Sendable {
     case .noAnswer(let why): return .unknown(why)
     case .answer(let status, let bytes):
       guard let answer = try? JSON(parsing: bytes) else {
-        return .unknown("status \(status), and no JSON")
+        return .unknown("HTTP status \(status) with a body that is not JSON")
       }
       if status == 200 { return .answer(answer) }
       let message = answer["message"]?.text ?? answer["error"]?.text ?? "status \(status)"

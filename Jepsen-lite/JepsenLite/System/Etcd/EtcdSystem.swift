@@ -24,12 +24,12 @@ package final class EtcdSystem: SystemUnderTest {
     self.nodes = nodes
     program = bin + "/etcd"
     guard unsafe access(program, X_OK) == 0 else {
-      throw SystemProblem("there is no program \(program): give the folder of etcd with --bin")
+      throw SystemProblem("executable \(program) not found: specify etcd's directory with --bin")
     }
     do {
       loop = try EventLoop()
     } catch {
-      throw SystemProblem("the loop of the clients can't be started: \(error)")
+      throw SystemProblem("can't start the event loop for the etcd clients: \(error)")
     }
     _ = loop.start(name: "etcd clients")
   }
@@ -135,7 +135,7 @@ package final class EtcdSystem: SystemUnderTest {
     let before = await statuses()
     guard !before.isEmpty else { return "no node was started" }
     for (position, status) in before.enumerated() {
-      guard let status else { return "node \(position + 1) does not answer" }
+      guard let status else { return "node \(position + 1) does not respond" }
       guard status.leader != "0", status.leader == before[0]?.leader else {
         return "node \(position + 1) does not know the leader"
       }
@@ -143,7 +143,7 @@ package final class EtcdSystem: SystemUnderTest {
     let target = before.compactMap { $0?.applied }.max() ?? 0
     try? await Task.sleep(for: HarnessLimits.poll)
     for (position, status) in await statuses().enumerated() where (status?.applied ?? 0) < target {
-      return "node \(position + 1) has not applied all that others have"
+      return "node \(position + 1) lags behind the other nodes' applied index"
     }
     return nil
   }
@@ -160,7 +160,7 @@ package final class EtcdSystem: SystemUnderTest {
         guard case .answer(let answer) = await door.ask("/v3/maintenance/hash", body, .seconds(2)),
           let hash = answer["hash"]?.integer
         else {
-          text = "the node on port \(door.port) gave no hash"
+          text = "the node on port \(door.port) did not return a hash"
           continue
         }
         hashes.append("\(hash) up to \(answer["compact_revision"]?.integer ?? 0)")
@@ -177,7 +177,7 @@ package final class EtcdSystem: SystemUnderTest {
                 + hashes.joined(separator: ", "))
         ]
       }
-      if revisions.count > 1 { text = "the nodes stayed at revisions \(revisions.sorted())" }
+      if revisions.count > 1 { text = "the revisions did not converge: \(revisions.sorted())" }
       try? await Task.sleep(for: .milliseconds(200))
     }
     return [Inspection(name, isGood: false, couldCheck: false, text: text)]

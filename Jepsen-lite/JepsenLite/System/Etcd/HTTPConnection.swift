@@ -40,7 +40,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     let bytes = Bytes(Array((head + body).utf8))
     return await withCheckedContinuation { continuation in
       let posted = loop.post { self.begin(bytes, TimeAmount(timeout), continuation) }
-      if !posted { continuation.resume(returning: .notSent("the loop takes no more")) }
+      if !posted { continuation.resume(returning: .notSent("the event loop rejected the request")) }
     }
   }
 
@@ -57,7 +57,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
       continuation.resume(returning: .notSent("another request is in progress"))
       return
     }
-    let timer = LoopTimer(loop: loop) { [unowned self] in end(.noAnswer("no answer in time")) }
+    let timer = LoopTimer(loop: loop) { [unowned self] in end(.noAnswer("request timed out")) }
     timer.start(after: timeout)
     response = HTTPResponse()
     let open =
@@ -98,7 +98,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     guard connection === self.connection else { return }
     switch response.feed(bytes) {
     case .more: break
-    case .broken: end(.noAnswer("the answer is not HTTP"))
+    case .broken: end(.noAnswer("the response is not valid HTTP"))
     case .complete(let status, let body): complete(.answer(status: status, body: body))
     }
   }

@@ -101,10 +101,10 @@ struct Leadership: Sendable {
     var previous = LogIndex.zero
     for position in 0..<unapplied.count {
       let one = unapplied[position]
-      if one.upTo <= previous { return "proposals up to \(one.upTo) after \(previous)" }
+      if one.upTo <= previous { return "proposals out of order: \(one.upTo) after \(previous)" }
       previous = one.upTo
       bytes += one.bytes
     }
-    return bytes == unappliedBytes ? nil : "\(bytes) of \(unappliedBytes) bytes proposed"
+    return bytes == unappliedBytes ? nil : "proposals total \(bytes) bytes, not \(unappliedBytes)"
   }
 }

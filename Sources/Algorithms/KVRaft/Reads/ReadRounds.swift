@@ -104,18 +104,24 @@ struct ReadRounds: Sendable {
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
-    if confirmed > current { return "round \(confirmed) of \(current) is confirmed" }
+    if confirmed > current {
+      return "confirmed heartbeat round \(confirmed) exceeds the current round \(current)"
+    }
     if assigned > lastTicket || answered > assigned {
-      return "reads answered \(answered), assigned \(assigned), asked \(lastTicket)"
+      return "tickets out of order: resolved \(answered), assigned \(assigned), last \(lastTicket)"
     }
     var number: UInt64 = 0
     var ticket = answered
     for position in 0..<open.count {
       let round = open[position]
-      if round.number <= number || round.number > current { return "round \(round.number)" }
+      if round.number <= number || round.number > current {
+        return "heartbeat round \(round.number) is out of order"
+      }
       number = round.number
       guard let its = round.ticket else { continue }
-      if its <= ticket || its > assigned { return "round \(number) serves reads to \(its)" }
+      if its <= ticket || its > assigned {
+        return "heartbeat round \(number) has out-of-order read ticket \(its)"
+      }
       ticket = its
     }
     return nil

@@ -88,7 +88,7 @@ struct Durability: Sendable {
   /// Marks all persist requests up to and including `token` as durable. Returns true if the stable
   /// index advanced.
   mutating func complete(_ token: PersistToken) -> Bool {
-    precondition(token <= lastEmitted, "persisted \(token), but emitted only \(lastEmitted)")
+    precondition(token <= lastEmitted, "persisted token \(token) > last emitted \(lastEmitted)")
     guard token > completed else { return false }
     completed = token
     let before = stableIndex
@@ -101,15 +101,17 @@ struct Durability: Sendable {
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
-    if stableIndex > lastIndex { return "stable \(stableIndex) of \(lastIndex)" }
+    if stableIndex > lastIndex { return "stable index \(stableIndex) > last index \(lastIndex)" }
     var previous = completed
     for position in 0..<writes.count {
       let write = writes[position]
-      if write.token <= previous { return "token \(write.token.rawValue) out of order" }
-      if write.upTo > lastIndex { return "a write up to \(write.upTo) of \(lastIndex)" }
+      if write.token <= previous { return "persist token \(write.token.rawValue) is out of order" }
+      if write.upTo > lastIndex { return "write ends at \(write.upTo) > last index \(lastIndex)" }
       previous = write.token
     }
-    if let dirtyFrom, dirtyFrom > lastIndex { return "dirty from \(dirtyFrom) of \(lastIndex)" }
+    if let dirtyFrom, dirtyFrom > lastIndex {
+      return "first dirty index \(dirtyFrom) > last index \(lastIndex)"
+    }
     return nil
   }
 }

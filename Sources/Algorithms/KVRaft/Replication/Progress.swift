@@ -111,7 +111,7 @@ struct Progress: Sendable {
       inflightBytes += bytes
       next = last.next
     case .snapshot:
-      preconditionFailure("append up to \(last) sent to \(replica), which awaits a snapshot")
+      preconditionFailure("append through \(last) sent to \(replica), which awaits a snapshot")
     }
   }
 
@@ -217,19 +217,23 @@ struct Progress: Sendable {
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
-    if match >= next { return "\(replica): match \(match), next \(next)" }
-    if match > lastIndex { return "\(replica): match \(match) of \(lastIndex)" }
-    if next > lastIndex.next { return "\(replica): next \(next) of \(lastIndex)" }
+    if match >= next { return "\(replica): match index \(match) >= next index \(next)" }
+    if match > lastIndex { return "\(replica): match index \(match) > last index \(lastIndex)" }
+    if next > lastIndex.next { return "\(replica): next index \(next) > last \(lastIndex) + 1" }
     var bytes = 0
     var last = match
     for position in 0..<inflight.count {
       let message = inflight[position]
-      if message.lastIndex <= last { return "\(replica): \(message.lastIndex) in flight" }
+      if message.lastIndex <= last {
+        return "\(replica): in-flight append through \(message.lastIndex) is out of order"
+      }
       last = message.lastIndex
       bytes += message.bytes
     }
-    if bytes != inflightBytes { return "\(replica): \(bytes) of \(inflightBytes) bytes in flight" }
-    if last >= next { return "\(replica): in flight up to \(last), next \(next)" }
+    if bytes != inflightBytes {
+      return "\(replica): in-flight appends total \(bytes) bytes, not \(inflightBytes)"
+    }
+    if last >= next { return "\(replica): in-flight index \(last) >= next index \(next)" }
     return nil
   }
 }

@@ -72,7 +72,7 @@ struct RaftLog: Sendable {
   func entries(from: LogIndex, through: LogIndex, maxBytes: Int) -> [LogEntry] {
     precondition(
       from >= tailFirst && through <= lastIndex && from <= through,
-      "entries \(from)...\(through) of a tail \(tailFirst)...\(lastIndex)")
+      "entries \(from)...\(through) are not in the in-memory tail \(tailFirst)...\(lastIndex)")
     let start = head + (from - tailFirst)
     let limit = head + (through - tailFirst)
     // Fast path for the common case: the whole tail is requested and fits within `maxBytes`.
@@ -160,13 +160,15 @@ struct RaftLog: Sendable {
     var bytes = 0
     for position in head..<slots.count {
       let index = tailFirst + (position - head)
-      if slots[position].index != index { return "entry \(slots[position].index) at \(index)" }
+      if slots[position].index != index {
+        return "log tail has entry \(slots[position].index) in the slot for index \(index)"
+      }
       if term(at: index) != slots[position].term {
-        return "entry \(index) of term \(slots[position].term)"
+        return "term \(slots[position].term) of entry \(index) disagrees with the log outline"
       }
       bytes += slots[position].encodedSize
     }
-    return bytes == tailBytes ? nil : "a tail of \(bytes) bytes, counted \(tailBytes)"
+    return bytes == tailBytes ? nil : "log tail totals \(bytes) bytes, not \(tailBytes)"
   }
 }
 

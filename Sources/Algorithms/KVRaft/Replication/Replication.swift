@@ -207,7 +207,8 @@ struct Replication: Sendable {
   ) {
     let previous = peers[position].next.previous
     guard let previousTerm = log.term(at: previous) else {
-      preconditionFailure("append after \(previous) of a log \(log.baseIndex)...\(log.lastIndex)")
+      preconditionFailure(
+        "append's previous index \(previous) is outside log \(log.baseIndex)...\(log.lastIndex)")
     }
     outputs.send(
       .append(
@@ -338,7 +339,8 @@ struct Replication: Sendable {
     for position in peers.indices {
       if let broken = peers[position].brokenInvariant(lastIndex: lastIndex) { return broken }
       if peers[position].confirmedRound > round {
-        return "\(peers[position].replica): round \(peers[position].confirmedRound) of \(round)"
+        return "\(peers[position].replica): confirmed heartbeat round "
+          + "\(peers[position].confirmedRound) exceeds the current round \(round)"
       }
     }
     return nil

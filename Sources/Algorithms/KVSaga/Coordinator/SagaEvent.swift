@@ -47,7 +47,7 @@ package struct SagaEvent: Hashable, Sendable {
   init(from reader: inout ByteReader) throws(WireError) {
     let raw = try reader.read(UInt8.self)
     guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "event of a saga", value: UInt64(raw))
+      throw .unknownValue(what: "saga event kind", value: UInt64(raw))
     }
     self.kind = kind
     step = try reader.readStepNumber()

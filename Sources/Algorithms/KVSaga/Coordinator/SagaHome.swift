@@ -26,7 +26,9 @@ package struct SagaHome: Sendable {
   private var applied = LogIndex.zero
 
   package init(_ group: GroupID, liveLimit: Int, keptLimit: Int) {
-    precondition(liveLimit > 0 && keptLimit >= 0, "\(liveLimit) live sagas, \(keptLimit) kept")
+    precondition(
+      liveLimit > 0 && keptLimit >= 0,
+      "invalid saga limits: \(liveLimit) unfinished, \(keptLimit) retained")
     self.group = group
     self.liveLimit = liveLimit
     ended = SagaMemory(limit: keptLimit)
@@ -36,7 +38,7 @@ package struct SagaHome: Sendable {
 
   /// Records the index of the entry being applied, and checks that indexes never decrease.
   private mutating func advance(to index: LogIndex) {
-    precondition(index >= applied, "entry \(index) after \(applied)")
+    precondition(index >= applied, "saga entry \(index) applied out of order, after \(applied)")
     applied = index
   }
 

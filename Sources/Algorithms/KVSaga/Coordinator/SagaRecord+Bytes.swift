@@ -57,9 +57,11 @@ extension SagaRecord {
     state = try SagaStateFormat.state(from: &reader, steps: operations.count)
     for _ in 0..<(try reader.read(UInt8.self)) { events.append(try SagaEvent(from: &reader)) }
     try reader.finish()
-    guard reached <= operations.count else { throw .invalid("saga: it reached too many steps") }
+    guard reached <= operations.count else {
+      throw .invalid("saga record: more steps reached than the saga has")
+    }
     guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index else {
-      throw .invalid("saga: its beginning does not fit the rest")
+      throw .invalid("saga record: the header is inconsistent with the body")
     }
   }
 }

@@ -40,7 +40,7 @@ package struct SagaRecord: Hashable, Sendable {
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation], run: SagaRun,
     milliseconds: UInt64
   ) {
-    precondition(!operations.isEmpty, "a saga without steps: \(id)")
+    precondition(!operations.isEmpty, "saga \(id) has no steps")
     self.id = id
     self.title = title
     self.digest = digest

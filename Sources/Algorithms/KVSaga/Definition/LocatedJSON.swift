@@ -33,7 +33,7 @@ struct LocatedJSON {
       try cursor.finish("the end of the definition")
     } catch {
       let line = Self.line(of: min(error.offset ?? 0, bytes.count), in: bytes)
-      throw SagaProblem(line: line, path: "", text: "this is not JSON: \(error.text)")
+      throw SagaProblem(line: line, path: "", text: "invalid JSON: \(error.text)")
     }
   }
 
@@ -78,7 +78,7 @@ struct LocatedJSON {
       let text = String(decoding: cursor.bytes[range], as: UTF8.self)
       return LocatedJSON(
         line, isWhole ? Int64(text).map(Value.integer) ?? .otherNumber : .otherNumber)
-    default: throw cursor.unexpected("a value of JSON")
+    default: throw cursor.unexpected("a JSON value")
     }
   }
 
@@ -86,12 +86,12 @@ struct LocatedJSON {
   var kind: String {
     switch value {
     case .null: "null"
-    case .bool: "true or false"
+    case .bool: "a boolean"
     case .integer: "a number"
-    case .text: "a text"
-    case .array: "a list"
+    case .text: "a string"
+    case .array: "an array"
     case .object: "an object"
-    case .otherNumber: "a number that is not whole"
+    case .otherNumber: "a number that is not a 64-bit integer"
     }
   }
 }

@@ -10,12 +10,12 @@ extension SagaDefinition {
   ) throws(SagaProblem) -> SagaPlan {
     if let missing = inputs.first(where: { given[$0] == nil }) {
       throw SagaProblem(
-        line: 1, path: "inputs", text: "'\(missing)' has no value: give it as \(missing)=VALUE")
+        line: 1, path: "inputs", text: "missing input '\(missing)'; pass it as \(missing)=VALUE")
     }
     if let strange = given.keys.sorted().first(where: { !inputs.contains($0) }) {
       throw SagaProblem(
         line: 1, path: "inputs",
-        text: "there is no input '\(strange)'"
+        text: "unknown input '\(strange)'"
           + SagaProblem.suggestion(for: strange, among: inputs))
     }
     let planner = SagaPlanner(definition: self, values: given)
@@ -25,7 +25,7 @@ extension SagaDefinition {
       let reading = SagaReading(inputs: inputs, before: Array(steps[..<at]))
       if let rule = reading.brokenRule(step) { throw planner.problem(at, rule) }
       guard let found = keyspace(step.mutation.keyspace) else {
-        throw planner.problem(at, "there is no keyspace '\(step.mutation.keyspace)'")
+        throw planner.problem(at, "unknown keyspace '\(step.mutation.keyspace)'")
       }
       if found.mode == .ap { try planner.check(at, in: found) }
       var operation = try planner.operation(at, in: found.id)
@@ -57,16 +57,18 @@ private struct SagaPlanner {
     guard let pivot = definition.pivot, pivot < at else {
       throw problem(
         at,
-        "\(name), where nothing can be undone: a step there comes after the one with "
+        "\(name), so the step cannot be compensated; move it after the step with "
           + "\"pivot\": true")
     }
     guard keyspace.quorum.conflict == .lastWriteWins else {
       throw problem(
-        at, "\(name) that keeps siblings, which only who has read them can replace: use another")
+        at,
+        "\(name) that keeps siblings, which only a client that has read them can replace; "
+          + "use another keyspace")
     }
     switch definition.steps[at].mutation.action {
     case .put, .delete: break
-    case .cas, .add, .append: throw problem(at, "\(name), where a step can put and delete")
+    case .cas, .add, .append: throw problem(at, "\(name), which supports only put and delete steps")
     }
   }
 
@@ -74,7 +76,7 @@ private struct SagaPlanner {
     let step = definition.steps[at]
     let key = try known(step.mutation.key, of: at, "the key")
     guard (1...Limits.keyBytes).contains(key.count) else {
-      throw problem(at, "a key of \(key.count) bytes: it has 1 to \(Limits.keyBytes)")
+      throw problem(at, "invalid key length \(key.count): must be 1 to \(Limits.keyBytes) bytes")
     }
     let (mutation, value) = try mutation(step.mutation.action, of: at)
     let pivot = definition.pivot ?? definition.steps.count
@@ -95,7 +97,7 @@ private struct SagaPlanner {
     if let compensation = step.compensation {
       let (mutation, value) = try self.mutation(compensation, of: at)
       guard value == nil else {
-        throw problem(at, "a compensation can't refer to what steps answer")
+        throw problem(at, "a compensation cannot refer to step results")
       }
       operation.compensation = .mutation(mutation)
     }
@@ -115,7 +117,8 @@ private struct SagaPlanner {
     case .cas(let expected, let template):
       let (value, later) = try value(template, of: at)
       return (
-        .put(value: value, condition: .ifValue(try known(expected, of: at, "what is expected"))),
+        .put(
+          value: value, condition: .ifValue(try known(expected, of: at, "the expected value"))),
         later
       )
     case .append(let template):
@@ -125,7 +128,7 @@ private struct SagaPlanner {
       let (text, later) = try value(template, of: at)
       guard let delta = later == nil ? SagaOperation.delta(text) : 0 else {
         let inputs = template.inputs.map { " (\($0): '\(values[$0] ?? "")')" }.joined()
-        throw problem(at, "'\(text.text ?? "")' is no whole number to add\(inputs)")
+        throw problem(at, "delta '\(text.text ?? "")' is not an integer\(inputs)")
       }
       return (.add(delta: delta, minimum: minimum, maximum: maximum), later)
     }
@@ -136,7 +139,7 @@ private struct SagaPlanner {
   ) throws(SagaProblem) -> Bytes {
     let (value, later) = try value(template, of: at)
     guard later == nil else {
-      throw problem(at, "\(what) can't depend on what a step answers")
+      throw problem(at, "\(what) cannot depend on a step's result")
     }
     return value
   }
@@ -153,7 +156,7 @@ private struct SagaPlanner {
       case .result(let step, let field):
         guard let number = definition.steps.firstIndex(where: { $0.name == step }),
           let field = SagaValue.Field.allCases.first(where: { $0.name == field })
-        else { throw problem(at, "there is no step that answers '\(step).\(field)'") }
+        else { throw problem(at, "unknown step result '\(step).\(field)'") }
         if !text.isEmpty { pieces.append(.bytes(Bytes(text))) }
         text = ""
         pieces.append(.answer(step: number, field))

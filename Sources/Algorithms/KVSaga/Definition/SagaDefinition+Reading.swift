@@ -7,7 +7,8 @@ extension SagaDefinition {
     guard bytes.count <= Limits.sagaDefinitionBytes else {
       throw SagaProblem(
         line: 1, path: "",
-        text: "the definition has \(bytes.count) bytes: the limit is \(Limits.sagaDefinitionBytes)")
+        text: "definition is too large: \(bytes.count) bytes, and the limit is "
+          + "\(Limits.sagaDefinitionBytes)")
     }
     var fields = try SagaFields(LocatedJSON(parsing: bytes), "", "a saga")
     name = try fields.text("name")
@@ -17,7 +18,7 @@ extension SagaDefinition {
     steps = []
     guard (1...Limits.sagaSteps).contains(list.count) else {
       throw fields.problem(
-        "steps", "there are \(list.count) steps: 1 to \(Limits.sagaSteps) are allowed")
+        "steps", "a saga must have 1 to \(Limits.sagaSteps) steps, found \(list.count)")
     }
     for (at, json) in list.enumerated() {
       steps.append(try Self.step(json, "steps[\(at)]", steps, inputs))
@@ -32,15 +33,16 @@ extension SagaDefinition {
     var fields = try SagaFields(json, path, "a step")
     let name = try fields.text("name")
     guard !before.contains(where: { $0.name == name }) else {
-      throw fields.problem("name", "another step has the name '\(name)'")
+      throw fields.problem("name", "duplicate step name '\(name)'")
     }
     let reading = SagaReading(inputs: inputs, before: before)
     let named = actions.filter { fields.has($0) }
     guard named.count == 1, let action = named.first else {
-      let what = named.isEmpty ? "it does nothing" : "it does \(named.joined(separator: " and "))"
-      throw fields.problem("", "\(what): a step has one of \(actions.joined(separator: ", "))")
+      let what = named.isEmpty ? "no action" : "several actions (\(named.joined(separator: ", ")))"
+      throw fields.problem(
+        "", "the step has \(what); use exactly one of \(actions.joined(separator: ", "))")
     }
-    var own = try fields.object(action, "the \(action)")
+    var own = try fields.object(action, "the \(action) action")
     let mutation = Mutation(
       keyspace: try own.text("keyspace"), key: try reading.template(&own, "key"),
       action: try reading.action(action, &own))
@@ -50,9 +52,9 @@ extension SagaDefinition {
     step.takesLock = try fields.flag("lock")
     step.timeoutMilliseconds = try fields.integer("timeout_ms")
     if fields.has("retry") {
-      var retry = try fields.object("retry", "the retry")
+      var retry = try fields.object("retry", "the retry policy")
       guard let times = try retry.integer("times") else {
-        throw retry.problem("", "it needs the field 'times'")
+        throw retry.problem("", "missing field 'times'")
       }
       step.retries = times
       step.retryMilliseconds = try retry.integer("pause_ms")
@@ -61,9 +63,9 @@ extension SagaDefinition {
     if fields.has("compensate") {
       var inverse = try fields.object("compensate", "the compensation")
       guard let action = actions.first(where: { inverse.has($0) }) else {
-        throw fields.problem("compensate", "it has one of \(actions.joined(separator: ", "))")
+        throw fields.problem("compensate", "expected one of \(actions.joined(separator: ", "))")
       }
-      var body = try inverse.object(action, "the \(action)")
+      var body = try inverse.object(action, "the \(action) action")
       // A compensation may also refer to the step that it compensates.
       let reading = SagaReading(inputs: inputs, before: before + [step])
       step.compensation = try reading.action(action, &body)
@@ -87,7 +89,7 @@ struct SagaReading {
   ) throws(SagaProblem) -> SagaTemplate {
     let text = try fields.textOrNumber(name)
     guard let template = SagaTemplate(text) else {
-      throw fields.problem(name, "a reference does not end: write ${name}")
+      throw fields.problem(name, "unterminated reference; write it as ${name}")
     }
     for part in template.parts {
       switch part {
@@ -96,20 +98,20 @@ struct SagaReading {
         guard !inputs.contains(input) else { continue }
         throw fields.problem(
           name,
-          "there is no input '\(input)'"
+          "unknown input '\(input)'"
             + SagaProblem.suggestion(for: input, among: inputs + before.map(\.name)))
       case .result(let step, let field):
         guard let found = before.first(where: { $0.name == step }) else {
           throw fields.problem(
             name,
-            "no earlier step has the name '\(step)'"
+            "no earlier step is named '\(step)'"
               + SagaProblem.suggestion(for: step, among: before.map(\.name)))
         }
         let results = found.mutation.action.results.map(\.name)
         guard !results.contains(field) else { continue }
         throw fields.problem(
           name,
-          "the step '\(step)' answers no '\(field)'"
+          "step '\(step)' has no result '\(field)'"
             + SagaProblem.suggestion(for: field, among: results))
       }
     }
@@ -132,7 +134,7 @@ struct SagaReading {
       let minimum = try fields.integer("minimum") ?? .min
       let maximum = try fields.integer("maximum") ?? .max
       guard minimum <= maximum else {
-        throw fields.problem("minimum", "it is above the maximum, \(maximum)")
+        throw fields.problem("minimum", "the minimum is greater than the maximum (\(maximum))")
       }
       return .add(delta: delta, minimum: minimum, maximum: maximum)
     }
@@ -140,13 +142,13 @@ struct SagaReading {
 
   private func brokenRange(_ step: SagaDefinition.Step) -> String? {
     if let timeout = step.timeoutMilliseconds, !(10...86_400_000).contains(timeout) {
-      return "a time-out of \(timeout) ms: it has 10 ms to a day"
+      return "timeout of \(timeout) ms is out of range: must be between 10 ms and one day"
     }
     if !(0...100).contains(step.retries) {
-      return "\(step.retries) further tries: it has 0 to 100"
+      return "retry count \(step.retries) is out of range: must be between 0 and 100"
     }
     if let pause = step.retryMilliseconds, !(1...60_000).contains(pause) {
-      return "a pause of \(pause) ms: it has 1 ms to a minute"
+      return "retry pause of \(pause) ms is out of range: must be between 1 ms and one minute"
     }
     return nil
   }
@@ -154,33 +156,33 @@ struct SagaReading {
   /// Returns an error message if the step is invalid at its position, or `nil` if it is valid.
   func brokenRule(_ step: SagaDefinition.Step) -> String? {
     if let problem = brokenRange(step) { return problem }
-    if step.mutation.key.hasResults { return "the key can't depend on what a step answers" }
+    if step.mutation.key.hasResults { return "the key cannot depend on a step's result" }
     if case .add(let delta, _, _) = step.mutation.action, delta.isPlain,
       DecimalText.parse(Bytes(delta.plainText)) == nil
     {
-      return "'\(delta.plainText)' is no whole number to add"
+      return "delta '\(delta.plainText)' is not an integer"
     }
     let pivot = before.first(where: \.isPivot)
     if step.isPivot {
-      if let pivot { return "'\(pivot.name)' is the pivot already: there is one at most" }
-      if step.takesLock { return "the pivot is the last that can fail: it takes no lock" }
-      if step.compensation != nil { return "the pivot is never undone: leave 'compensate' out" }
+      if let pivot { return "a saga can have only one pivot, and '\(pivot.name)' is the pivot" }
+      if step.takesLock { return "the pivot cannot take a lock: it is the last step that can fail" }
+      if step.compensation != nil { return "the pivot is never compensated; remove 'compensate'" }
       return nil
     }
     guard let pivot else {
       if case .delete = step.mutation.action, !step.takesLock {
-        return "a delete before the pivot takes a lock, or nobody could bring the record back: add "
+        return "a delete before the pivot needs a lock, so that the record can be restored; add "
           + "\"lock\": true"
       }
       return nil
     }
-    if step.takesLock { return "after the pivot, '\(pivot.name)', nothing takes a lock" }
+    if step.takesLock { return "a step after the pivot '\(pivot.name)' cannot take a lock" }
     if step.compensation != nil {
-      return "after the pivot, '\(pivot.name)', nothing is undone: leave 'compensate' out"
+      return "a step after the pivot '\(pivot.name)' is never compensated; remove 'compensate'"
     }
     switch step.mutation.action {
     case .cas, .put(_, ifAbsent: true):
-      return "after the pivot, '\(pivot.name)', a step must not fail: it has no condition"
+      return "a step after the pivot '\(pivot.name)' must not fail, so it cannot be conditional"
     case .put, .delete, .add, .append: return nil
     }
   }

@@ -17,7 +17,8 @@ struct SagaFields {
 
   init(_ json: LocatedJSON, _ path: String, _ what: String) throws(SagaProblem) {
     guard case .object(let members) = json.value else {
-      throw SagaProblem(line: json.line, path: path, text: "\(what) is an object, not \(json.kind)")
+      throw SagaProblem(
+        line: json.line, path: path, text: "\(what) must be an object, found \(json.kind)")
     }
     line = json.line
     self.path = path
@@ -26,7 +27,7 @@ struct SagaFields {
     for member in members {
       guard lines[member.name] == nil else {
         throw SagaProblem(
-          line: member.line, path: path, text: "the field '\(member.name)' stands there twice")
+          line: member.line, path: path, text: "duplicate field '\(member.name)'")
       }
       lines[member.name] = member.line
     }
@@ -52,14 +53,14 @@ struct SagaFields {
       !Self.known.contains($0)
         && SagaProblem.suggestion(for: $0, among: [name]).contains("did you mean")
     }
-    let hint = near.first.map { ": '\($0)' is no field of it" } ?? ""
-    throw problem("", "\(what) needs the field '\(name)'\(hint)")
+    let hint = near.first.map { "; found the unknown field '\($0)' instead" } ?? ""
+    throw problem("", "\(what) is missing the field '\(name)'\(hint)")
   }
 
   mutating func text(_ name: String) throws(SagaProblem) -> String {
     let json = try need(name)
     guard case .text(let text) = json.value, !text.isEmpty else {
-      throw problem(name, "it is a text that is not empty, not \(json.kind)")
+      throw problem(name, "expected a non-empty string, found \(json.kind)")
     }
     return text
   }
@@ -70,14 +71,14 @@ struct SagaFields {
     switch json.value {
     case .text(let text): return text
     case .integer(let number): return String(number)
-    default: throw problem(name, "it is a text or a whole number, not \(json.kind)")
+    default: throw problem(name, "expected a string or an integer, found \(json.kind)")
     }
   }
 
   mutating func integer(_ name: String) throws(SagaProblem) -> Int64? {
     guard let json = take(name) else { return nil }
     guard case .integer(let number) = json.value else {
-      throw problem(name, "it is a whole number, not \(json.kind)")
+      throw problem(name, "expected an integer, found \(json.kind)")
     }
     return number
   }
@@ -85,7 +86,7 @@ struct SagaFields {
   mutating func flag(_ name: String) throws(SagaProblem) -> Bool {
     guard let json = take(name) else { return false }
     guard case .bool(let flag) = json.value else {
-      throw problem(name, "it is true or false, not \(json.kind)")
+      throw problem(name, "expected true or false, found \(json.kind)")
     }
     return flag
   }
@@ -93,7 +94,7 @@ struct SagaFields {
   mutating func list(_ name: String) throws(SagaProblem) -> [LocatedJSON] {
     let json = try need(name)
     guard case .array(let list) = json.value else {
-      throw problem(name, "it is a list, not \(json.kind)")
+      throw problem(name, "expected an array, found \(json.kind)")
     }
     return list
   }
@@ -104,7 +105,7 @@ struct SagaFields {
     var texts: [String] = []
     for json in try list(name) {
       guard case .text(let text) = json.value, !text.isEmpty, !texts.contains(text) else {
-        throw problem(name, "it is a list of names, each once")
+        throw problem(name, "expected an array of distinct, non-empty strings")
       }
       texts.append(text)
     }
@@ -121,7 +122,7 @@ struct SagaFields {
     guard let strange = members.first else { return }
     throw problem(
       strange.name,
-      "\(what) has no field '\(strange.name)'"
+      "\(what) has an unknown field '\(strange.name)'"
         + SagaProblem.suggestion(for: strange.name, among: asked))
   }
 }

@@ -40,15 +40,15 @@ extension SagaOperation {
     let name = try reader.readText(limit: Limits.metadataBytes, what: "step name")
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-    guard !key.isEmpty else { throw .invalid("key: it is empty") }
+    guard !key.isEmpty else { throw .invalid("key: must not be empty") }
     let mutation = try KeyMutation(withKindFrom: &reader)
     let rawRole = try reader.read(UInt8.self)
     guard let role = Role(rawValue: rawRole) else {
-      throw .unknownValue(what: "role of a step", value: UInt64(rawRole))
+      throw .unknownValue(what: "saga step role", value: UInt64(rawRole))
     }
     let flags = try reader.read(UInt8.self)
     guard flags & ~Self.flags == 0 else {
-      throw .unknownValue(what: "flags of a step", value: UInt64(flags))
+      throw .unknownValue(what: "saga step flags", value: UInt64(flags))
     }
     self.init(
       keyspace, key, mutation, role: role, takesLock: flags & 1 != 0,

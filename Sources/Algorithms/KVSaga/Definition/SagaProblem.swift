@@ -22,6 +22,6 @@ package struct SagaProblem: Error, Hashable, Sendable, CustomStringConvertible {
   /// list of valid names.
   static func suggestion(for name: String, among names: [String]) -> String {
     if let near = Suggestion.nearest(to: name, among: names) { return ": did you mean '\(near)'?" }
-    return names.isEmpty ? "" : ": choose among \(names.joined(separator: ", "))"
+    return names.isEmpty ? "" : ": expected one of \(names.joined(separator: ", "))"
   }
 }

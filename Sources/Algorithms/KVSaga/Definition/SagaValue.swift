@@ -152,10 +152,10 @@ extension SagaValue {
         let step = try reader.readStepNumber()
         let raw = try reader.read(UInt8.self)
         guard let field = Field(rawValue: raw) else {
-          throw .unknownValue(what: "answer of a step", value: UInt64(raw))
+          throw .unknownValue(what: "saga step result field", value: UInt64(raw))
         }
         pieces.append(.answer(step: step, field))
-      default: throw .unknownValue(what: "piece of a value", value: UInt64(kind))
+      default: throw .unknownValue(what: "saga value piece kind", value: UInt64(kind))
       }
     }
   }

@@ -123,7 +123,7 @@ extension ByteReader {
   mutating func readStepNumber() throws(WireError) -> Int {
     let number = Int(try read(UInt8.self))
     guard number < Limits.sagaSteps else {
-      throw .unknownValue(what: "step of a saga", value: UInt64(number))
+      throw .unknownValue(what: "saga step number", value: UInt64(number))
     }
     return number
   }
@@ -181,7 +181,7 @@ extension SagaMessage {
     case 8:
       let attempt = try reader.read(UInt32.self)
       body = .write(try Version(from: &reader), attempt: attempt)
-    default: throw .unknownValue(what: "message of a saga", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga message kind", value: UInt64(kind))
     }
   }
 }
@@ -227,7 +227,7 @@ extension SagaAnswer {
     case 4, 7: body = .end(isFinal: kind == 7)
     case 5: body = .version(try Version(from: &reader))
     case 6: body = .outdated(try Version(from: &reader))
-    default: throw .unknownValue(what: "answer to a saga", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga response kind", value: UInt64(kind))
     }
     self.init(run, saga, number: number, body)
   }
@@ -256,7 +256,7 @@ extension SagaStepAnswer {
     case 3, 6: self = .died(isNext: kind == 6)
     case 4: self = .busy
     case 5: self = .ended
-    default: throw .unknownValue(what: "answer to a step", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga step response kind", value: UInt64(kind))
     }
   }
 }
@@ -286,7 +286,7 @@ extension SagaUndoAnswer {
     case 4: self = .stuck(try CommandResult(from: &reader))
     case 5: self = .closed
     case 6: self = .ended
-    default: throw .unknownValue(what: "answer to a compensation", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga compensation response kind", value: UInt64(kind))
     }
   }
 }

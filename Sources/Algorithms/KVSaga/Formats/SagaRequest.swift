@@ -43,10 +43,10 @@ package enum SagaRequest: Hashable, Sendable {
     case 2:
       let raw = try reader.read(UInt8.self)
       guard let order = SagaRecord.Order(rawValue: raw) else {
-        throw .unknownValue(what: "order about a saga", value: UInt64(raw))
+        throw .unknownValue(what: "saga operator command", value: UInt64(raw))
       }
       self = .order(order)
-    default: throw .unknownValue(what: "request about a saga", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga request kind", value: UInt64(kind))
     }
     try reader.finish()
   }
@@ -96,41 +96,42 @@ package struct SagaPlan: Hashable, Sendable {
   }
 
   private func problem(with step: SagaOperation, _ at: Int, pivot: Int?) -> String? {
-    if let problem = step.mutation.problem { return "has \(problem)" }
+    if let problem = step.mutation.problem { return "is invalid: \(problem)" }
     if case .add(let add) = step.mutation, add.delta == .min {
-      return "adds what can't be taken back: \(add.delta)"
+      return "adds a delta that cannot be negated for compensation: \(add.delta)"
     }
     if let value = step.value {
       guard value.pieces.count <= SagaValue.mostPieces else {
-        return "has a value of more than \(SagaValue.mostPieces) pieces"
+        return "has a value with more than \(SagaValue.mostPieces) parts"
       }
       for case .answer(let earlier, let field) in value.pieces {
         guard earlier < at else {
-          return "needs the answer of step \(earlier + 1), which comes later"
+          return "refers to the result of step \(earlier + 1), which is not an earlier step"
         }
         guard field == .version || !steps[earlier].isQuorum else {
-          return "needs '\(field.name)' of step \(earlier + 1), which no ap keyspace answers"
+          return "refers to '\(field.name)' of step \(earlier + 1), but a step in an ap keyspace "
+            + "has no such result"
         }
       }
     }
     if step.isQuorum {
       guard step.role == .retriable else {
-        return "is in an ap keyspace, where nothing can be undone: it must come after the pivot"
+        return "is in an ap keyspace and cannot be compensated; move it after the pivot"
       }
       let problem = step.mutation.problemWithoutConsensus
       return problem.map { "is in an ap keyspace: \($0)" }
     }
     switch step.role {
     case .compensatable:
-      if let pivot, pivot < at { return "would be undone, and comes after the pivot" }
+      if let pivot, pivot < at { return "is marked as compensatable but comes after the pivot" }
       guard case .delete = step.mutation, !step.takesLock else { return nil }
-      return "deletes, and takes no lock"
+      return "is a delete before the pivot and must take a lock"
     case .pivot: return pivot == at ? nil : "is a second pivot"
     case .retriable:
-      guard let pivot, pivot < at else { return "can't be undone, and no pivot comes before" }
+      guard let pivot, pivot < at else { return "cannot be compensated and has no earlier pivot" }
       guard !steps[..<pivot].contains(where: { $0.isSameKey(as: step) }) else { return nil }
-      return "comes after the pivot, and changes a key that no step before the pivot has: another "
-        + "saga could be in its way"
+      return "comes after the pivot but changes a key that no step before the pivot changes, so "
+        + "another saga could block it"
     }
   }
 }

@@ -34,7 +34,7 @@ enum SagaStateFormat {
     case 2, 4: return .died(step: step, isNext: kind == 4)
     case 3: return .timedOut(step: step)
     case 5: return .aborted(step: step)
-    default: throw .unknownValue(what: "cause of an undo", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga compensation cause", value: UInt64(kind))
     }
   }
 
@@ -85,7 +85,7 @@ enum SagaStateFormat {
       let outcome = try reader.read(UInt8.self)
       var keys: [Int] = []
       for _ in 0..<(try reader.read(UInt8.self)) { keys.append(try reader.readStepNumber()) }
-      guard keys.allSatisfy({ $0 < steps }) else { throw .invalid("saga: it has no such step") }
+      guard keys.allSatisfy({ $0 < steps }) else { throw .invalid("saga: step is out of range") }
       return .ending(
         SagaRecord.Ending(
           outcome: outcome == 0 ? nil : try self.outcome(outcome), keys: keys))
@@ -93,13 +93,13 @@ enum SagaStateFormat {
       let running = try running(from: &reader, steps: steps)
       return .stuck(running, try CommandResult(from: &reader))
     case 5: return .ended(try outcome(try reader.read(UInt8.self)))
-    default: throw .unknownValue(what: "state of a saga", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga state", value: UInt64(kind))
     }
   }
 
   private static func outcome(_ raw: UInt8) throws(WireError) -> SagaRecord.Outcome {
     guard let outcome = SagaRecord.Outcome(rawValue: raw) else {
-      throw .unknownValue(what: "outcome of a saga", value: UInt64(raw))
+      throw .unknownValue(what: "saga outcome", value: UInt64(raw))
     }
     return outcome
   }
@@ -116,10 +116,10 @@ enum SagaStateFormat {
     from reader: inout ByteReader, steps: Int
   ) throws(WireError) -> Running {
     let step = try reader.readStepNumber()
-    guard step < steps else { throw .invalid("saga: it has no such step") }
+    guard step < steps else { throw .invalid("saga: step is out of range") }
     var running = Running(step: step, attempt: try reader.read(UInt32.self))
     let flags = try reader.read(UInt8.self)
-    guard flags < 8 else { throw .unknownValue(what: "flags of a step", value: UInt64(flags)) }
+    guard flags < 8 else { throw .unknownValue(what: "saga step flags", value: UInt64(flags)) }
     running.isFencing = flags & 1 != 0
     running.isAborted = flags & 2 != 0
     if flags & 4 != 0 { running.version = try Version(from: &reader) }
@@ -148,7 +148,7 @@ enum SagaStateFormat {
     case 3: return .done
     case 4: return .stuck(try CommandResult(from: &reader))
     case 5: return .closing
-    default: throw .unknownValue(what: "undo of a step", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga compensation status", value: UInt64(kind))
     }
   }
 }
@@ -158,7 +158,7 @@ extension ByteReader {
   mutating func readSagaOperations() throws(WireError) -> [SagaOperation] {
     let count = Int(try read(UInt8.self))
     guard (1...Limits.sagaSteps).contains(count) else {
-      throw .unknownValue(what: "count of steps", value: UInt64(count))
+      throw .unknownValue(what: "saga step count", value: UInt64(count))
     }
     var operations: [SagaOperation] = []
     for _ in 0..<count { operations.append(try SagaOperation(from: &self)) }

@@ -32,13 +32,14 @@ extension SagaKey {
   package init(from reader: inout ByteReader) throws(WireError) {
     let origin = LogIndex(try reader.read(UInt64.self))
     let base = LogIndex(try reader.read(UInt64.self))
-    let count = try reader.readCount(limit: Int(UInt16.max), minimumSize: 23, what: "saga marks")
+    let count = try reader.readCount(
+      limit: Int(UInt16.max), minimumSize: 23, what: "saga write intents")
     var marks: [SagaMark] = []
     for _ in 0..<count {
       let run = try SagaRun(from: &reader)
       let saga = try SagaID(from: &reader)
       let flags = try reader.read(UInt8.self)
-      guard flags < 4 else { throw .unknownValue(what: "flags of a mark", value: UInt64(flags)) }
+      guard flags < 4 else { throw .unknownValue(what: "write intent flags", value: UInt64(flags)) }
       marks.append(
         SagaMark(run: run, saga: saga, isShared: flags & 1 != 0, isLock: flags & 2 != 0))
     }
@@ -117,7 +118,7 @@ extension SagaRow {
     case 3: state = .refused(try CommandResult(from: &reader))
     case 4: state = .died
     case 5: state = .fenced
-    default: throw .unknownValue(what: "row of a step", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga step row state", value: UInt64(kind))
     }
   }
 

@@ -69,7 +69,7 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Records a write that is not part of a saga. The key must not be locked.
   package mutating func written(at index: LogIndex, isAddition: Bool) {
-    precondition(lock == nil, "a write at \(index) of a key that a saga has locked")
+    precondition(lock == nil, "entry \(index) writes a key that a saga has locked")
     note(index, isAddition: isAddition)
   }
 

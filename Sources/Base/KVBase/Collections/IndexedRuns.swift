@@ -38,7 +38,7 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   /// Starts a new run with `value` at `index`.
   package mutating func append(_ value: Value, from index: LogIndex) {
     precondition(
-      index > last.firstIndex, "a run from \(index) on after one from \(last.firstIndex)")
+      index > last.firstIndex, "run at \(index) does not follow the run at \(last.firstIndex)")
     runs.append(Run(firstIndex: index, value: value))
   }
 
@@ -65,10 +65,10 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
 
   /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
-    if runs.isEmpty { return "no run" }
+    if runs.isEmpty { return "the list of runs is empty" }
     for position in 1..<runs.count where runs[position].firstIndex <= runs[position - 1].firstIndex
     {
-      return "a run from \(runs[position].firstIndex) on after one from "
+      return "runs out of order: the run at index \(runs[position].firstIndex) follows the run at "
         + "\(runs[position - 1].firstIndex)"
     }
     return nil

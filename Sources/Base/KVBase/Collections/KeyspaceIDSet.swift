@@ -84,13 +84,13 @@ package struct KeyspaceIDSet: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let count = try reader.readCount(
-      limit: Limits.droppedKeyspaceRanges, minimumSize: 8, what: "ranges of keyspaces")
+      limit: Limits.droppedKeyspaceRanges, minimumSize: 8, what: "keyspace ID ranges")
     ranges.reserveCapacity(count)
     for _ in 0..<count {
       let first = try reader.read(UInt32.self)
       let last = try reader.read(UInt32.self)
       let follows = ranges.last.map { UInt64($0.upperBound) + 1 < UInt64(first) } ?? true
-      guard first <= last, follows else { throw .invalid("keyspaces: ranges that do not rise") }
+      guard first <= last, follows else { throw .invalid("keyspace ID ranges: not ascending") }
       ranges.append(first...last)
       self.count += Int(last - first) + 1
     }

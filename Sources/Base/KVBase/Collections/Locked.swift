@@ -18,13 +18,13 @@ package final class Locked<Value>: @unchecked Sendable {
     unsafe mutex = .allocate(capacity: 1)
     var attributes = pthread_mutexattr_t()
     var status = unsafe pthread_mutexattr_init(&attributes)
-    precondition(status == 0, "pthread_mutexattr_init answered \(status)")
+    precondition(status == 0, "pthread_mutexattr_init returned \(status)")
     if isFair {
       // The kernel hands a priority-inheritance mutex directly to a waiting thread.
       unsafe pthread_mutexattr_setprotocol(&attributes, Int32(PTHREAD_PRIO_INHERIT))
     }
     status = unsafe pthread_mutex_init(mutex, &attributes)
-    precondition(status == 0, "pthread_mutex_init answered \(status)")
+    precondition(status == 0, "pthread_mutex_init returned \(status)")
     unsafe pthread_mutexattr_destroy(&attributes)
   }
 
@@ -45,7 +45,7 @@ package final class Locked<Value>: @unchecked Sendable {
 
   @usableFromInline func lock() {
     let status = unsafe pthread_mutex_lock(mutex)
-    precondition(status == 0, "pthread_mutex_lock answered \(status)")
+    precondition(status == 0, "pthread_mutex_lock returned \(status)")
   }
 
   @usableFromInline func unlock() { unsafe pthread_mutex_unlock(mutex) }

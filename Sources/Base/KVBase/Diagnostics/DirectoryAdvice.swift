@@ -45,66 +45,70 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   package var description: String {
     switch self {
     case .inUse:
-      "stop that process first; a node of another cluster needs another --data-dir"
+      "stop that process first; a node of another cluster needs its own --data-dir"
     case .otherNode: "choose another --data-dir or --id"
     case .otherSettings:
-      "start it with those again. If they were wrong, \(Self.startAnew)"
-    case .notEmpty: "choose a new or an empty one with --data-dir"
+      "start the node with the original settings. If those were wrong, \(Self.startAnew)"
+    case .notEmpty: "choose a new or empty directory with --data-dir"
     case .lostIdentity:
-      "put the file 'identity' back, and that file alone, from a copy of any age. If the first "
-        + "start of this node was interrupted, \(Self.startAnew). Else " + Self.lostData.description
+      "restore only the file 'identity', from a backup of any age. If the first start of this node "
+        + "was interrupted, \(Self.startAnew). Otherwise, " + Self.lostData.description
     case .mixed:
-      "put 'identity', 'log' and 'state' back as they were together when the node last stopped"
+      "restore 'identity', 'log' and 'state' together, as they were when the node last stopped"
     case .newerFormat: "start the newer build again"
     // All nodes have to start empty, because a cluster rejects a single member that returns with an
     // empty directory.
     case .olderFormat:
-      "start the older build again. To go on with this one, 'kvctl export' every keyspace with the "
-        + "older build, start all nodes of the new build with empty data directories, and 'kvctl "
-        + "import' there"
-    case .lostData:
-      "keep the directory; the other nodes go on without it, as long as they are a majority. Never "
-        + "start the node on an older copy (an image of this very disk, made after the node "
-        + "stopped, is none). To have all copies again, \(Self.replace)"
-    case .lostDisk:
-      "start it with the --data-dir that it had. If that disk is lost for good, \(Self.replace)"
-    case .wentBack:
-      "run the node once only, with the --data-dir that it had last. If that is lost, or refused "
-        + "too, \(Self.replace)"
-    case .setAside:
-      "The directory is kept, and may hold writes at level 'one' that no other node has: 'kvnode "
-        + "export --id ID --data-dir DIR --keyspace NAME' prints them, to be reviewed and given to "
+      "start the older build again. To upgrade, run 'kvctl export' for every keyspace with the "
+        + "older build, start all nodes of the new build with empty data directories, and run "
         + "'kvctl import'"
+    case .lostData:
+      "keep the directory; the other nodes continue without it as long as they are a majority. "
+        + "Never start the node on an older copy (an image of this disk taken after the node "
+        + "stopped is not an older copy). To restore full replication, \(Self.replace)"
+    case .lostDisk:
+      "start the node with its previous --data-dir. If that disk is permanently lost, "
+        + "\(Self.replace)"
+    case .wentBack:
+      "run only one process for this node, with its most recent --data-dir. If that directory is "
+        + "lost or is also rejected, \(Self.replace)"
+    case .setAside:
+      "The directory is kept and may hold writes at level 'one' that no other node has. Print "
+        + "them with 'kvnode export --id ID --data-dir DIR --keyspace NAME', review them, and "
+        + "pass them to 'kvctl import'"
     case .joins:
-      "start it with --join HOST:PORT, the address of another node, and another --data-dir, an "
-        + "empty one"
+      "start the node with a new, empty --data-dir and --join HOST:PORT (the address of another "
+        + "node)"
     case .replaced:
-      "start the node with the --data-dir that has taken its place; if there is none yet, "
+      "start the node with the --data-dir that replaced this one; if there is none yet, "
         + Self.joins.description
     case .notAMember:
-      "to be one of those, give its --id and its --data-dir; to join them, an empty --data-dir and "
-        + "--join HOST:PORT, the address of one of them; to form a cluster with this node, "
-        + "start every node with an empty --data-dir and the same --peers"
+      "to run as an existing member, use that member's --id and --data-dir; to join the cluster, "
+        + "use an empty --data-dir and --join HOST:PORT (the address of a member); to create a "
+        + "cluster that includes this node, start every node with an empty --data-dir and the "
+        + "same --peers"
     case .otherCluster: "check --peers and --data-dir"
     case .clusterOfOne:
-      "If a cluster of several was meant: stop this node, move its data directory away, and start "
-        + "it with --join HOST:PORT if that runs already, else every node with the same --peers, "
+      "If you wanted a multi-node cluster, stop this node and move its data directory away. Then "
+        + "start it with --join HOST:PORT if that cluster is already running; otherwise start "
+        + "every node with the same --peers, "
         + "such as --peers 1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403"
-    case .formed: "To form a new cluster, start every node with an empty --data-dir"
+    case .formed: "To create a new cluster, start every node with an empty --data-dir"
     case .lostVotes:
-      "Start the nodes with those; if they are lost and this cluster has never served, stop all "
-        + "nodes, move their data directories away, and start them again"
+      "Start the nodes with their original data directories. If those are lost and this cluster "
+        + "has never served requests, stop all nodes, move their data directories away, and start "
+        + "them again"
     }
   }
 
   /// Keeps the old directory, so that an operator who wrongly assumed it was empty can restore it.
   private static var startAnew: String {
-    "move the directory away and start again; keep it until you have seen that nothing is missing, "
-      + "and put it back where the cluster refuses the node without it"
+    "move the directory away and start again; keep it until you have verified that no data is "
+      + "missing, and put it back if the cluster rejects the node without it"
   }
 
   private static var replace: String {
-    "give the disk up with 'kvctl members replace ID', and start the node with another "
-      + "--data-dir, an empty one, and --join HOST:PORT, the address of another node"
+    "declare the disk lost with 'kvctl members replace ID', then start the node with a new, empty "
+      + "--data-dir and --join HOST:PORT (the address of another node)"
   }
 }

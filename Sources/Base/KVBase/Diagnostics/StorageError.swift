@@ -14,7 +14,7 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
   package var description: String {
     switch self {
     case .io(let text), .damaged(let text), .foreign(let text), .misuse(let text): text
-    case .compacted: "the entries asked for are no longer kept"
+    case .compacted: "the requested log entries have been compacted"
     }
   }
 }

@@ -132,7 +132,7 @@ extension JSON {
       try cursor.word("null")
       return .null
     case _ where cursor.isAtNumber(): return try number(&cursor)
-    default: throw cursor.unexpected("a value of JSON")
+    default: throw cursor.unexpected("a JSON value")
     }
   }
 
@@ -142,7 +142,7 @@ extension JSON {
     if isWhole, let integer = Int64(text) { return .integer(integer) }
     if isWhole, let unsigned = UInt64(text) { return .unsigned(unsigned) }
     guard let number = Double(text), number.isFinite else {
-      throw JSONError(at: range.lowerBound, text: "a number is too large")
+      throw JSONError(at: range.lowerBound, text: "number is too large")
     }
     return .number(number)
   }

@@ -11,16 +11,16 @@ extension JSONCursor {
         return try text(bytes[start..<at], from: start)
       }
       if byte == UInt8(ascii: "\\") { return try escapedString(from: start) }
-      guard byte >= 0x20 else { throw unexpected("a character of a string") }
+      guard byte >= 0x20 else { throw unexpected("a valid string character") }
       at += 1
     }
-    throw JSONError(at: at, text: "the line ends within a string")
+    throw JSONError(at: at, text: "unterminated string")
   }
 
   @usableFromInline
   func text(_ slice: ArraySlice<UInt8>, from start: Int) throws(JSONError) -> String {
     guard let text = String(validating: slice, as: UTF8.self) else {
-      throw JSONError(at: start, text: "a string is not UTF-8")
+      throw JSONError(at: start, text: "string is not valid UTF-8")
     }
     return text
   }
@@ -38,15 +38,15 @@ extension JSONCursor {
         out.append(contentsOf: UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter)
       case 0..<0x20:
         at -= 1
-        throw unexpected("a character of a string")
+        throw unexpected("a valid string character")
       default: out.append(byte)
       }
     }
-    throw JSONError(at: at, text: "the line ends within a string")
+    throw JSONError(at: at, text: "unterminated string")
   }
 
   private mutating func escape() throws(JSONError) -> UnicodeScalar {
-    guard at < end else { throw JSONError(at: at, text: "the line ends within a string") }
+    guard at < end else { throw JSONError(at: at, text: "unterminated string") }
     at += 1
     switch bytes[at - 1] {
     case UInt8(ascii: "\""): return "\""
@@ -58,7 +58,7 @@ extension JSONCursor {
     case UInt8(ascii: "r"): return "\r"
     case UInt8(ascii: "t"): return "\t"
     case UInt8(ascii: "u"): return try unicodeEscape()
-    default: throw JSONError(at: at - 1, text: "there is no such escape in a string of JSON")
+    default: throw JSONError(at: at - 1, text: "invalid escape sequence in a JSON string")
     }
   }
 
@@ -77,14 +77,14 @@ extension JSONCursor {
         return scalar
       }
     }
-    throw JSONError(at: start, text: "half of a surrogate pair stands alone")
+    throw JSONError(at: start, text: "unpaired surrogate in a Unicode escape")
   }
 
   private mutating func fourDigits() throws(JSONError) -> UInt32 {
     var number: UInt32 = 0
     for _ in 0..<4 {
       guard at < end, let digit = Self.hexDigit(bytes[at]) else {
-        throw unexpected("one of four hexadecimal digits")
+        throw unexpected("four hexadecimal digits")
       }
       number = number << 4 | UInt32(digit)
       at += 1
@@ -139,7 +139,7 @@ extension JSONCursor {
       let (product, overflow) = number.multipliedReportingOverflow(by: 10)
       let (sum, carry) = product.addingReportingOverflow(UInt64(bytes[at] - 0x30))
       guard !overflow, !carry else {
-        throw JSONError(at: start, text: "a number is beyond 64 bits")
+        throw JSONError(at: start, text: "number does not fit in 64 bits")
       }
       number = sum
       at += 1
@@ -147,7 +147,7 @@ extension JSONCursor {
     guard at > digits, at - digits == 1 || bytes[digits] != 0x30 else { throw unexpected(what) }
     if isAtFraction {
       throw JSONError(
-        at: start, text: "a number with a fraction or exponent stands where \(what) should")
+        at: start, text: "expected \(what), found a number with a fraction or exponent")
     }
     return Integer(isNegative: isNegative, magnitude: number)
   }
@@ -168,7 +168,7 @@ extension JSONCursor {
     let digits = at
     try skipDigits()
     guard at - digits == 1 || bytes[digits] != 0x30 else {
-      throw JSONError(at: digits, text: "a number begins with 0")
+      throw JSONError(at: digits, text: "number has a leading zero")
     }
     let isWhole = !isAtFraction
     if at < end, bytes[at] == UInt8(ascii: ".") {

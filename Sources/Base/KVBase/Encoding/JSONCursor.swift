@@ -69,10 +69,10 @@ package struct JSONCursor {
   @inlinable
   package mutating func word(_ word: StaticString) throws(JSONError) {
     let length = word.utf8CodeUnitCount
-    guard at + length <= end else { throw unexpected("a value of JSON") }
+    guard at + length <= end else { throw unexpected("a JSON value") }
     for offset in 0..<length {
       guard unsafe bytes[at + offset] == word.utf8Start[offset] else {
-        throw unexpected("a value of JSON")
+        throw unexpected("a JSON value")
       }
     }
     at += length
@@ -85,7 +85,7 @@ package struct JSONCursor {
   package mutating func array(
     _ element: (inout JSONCursor) throws(JSONError) -> Void
   ) throws(JSONError) {
-    try enter(UInt8(ascii: "["), "an array of JSON")
+    try enter(UInt8(ascii: "["), "a JSON array")
     if !skip(UInt8(ascii: "]")) {
       while true {
         try element(&self)
@@ -102,7 +102,7 @@ package struct JSONCursor {
   package mutating func object(
     _ member: (inout JSONCursor) throws(JSONError) -> Void
   ) throws(JSONError) {
-    try enter(UInt8(ascii: "{"), "an object of JSON")
+    try enter(UInt8(ascii: "{"), "a JSON object")
     if !skip(UInt8(ascii: "}")) {
       while true {
         try member(&self)
@@ -115,7 +115,7 @@ package struct JSONCursor {
 
   @inlinable
   package mutating func name() throws(JSONError) -> String {
-    let name = try string("the name of a field")
+    let name = try string("a field name")
     try colon()
     return name
   }
@@ -128,7 +128,7 @@ package struct JSONCursor {
     guard peek() == bracket else { throw unexpected(what) }
     guard depth <= maximumDepth else {
       throw JSONError(
-        at: at, text: "brackets stand within brackets more than \(maximumDepth) deep")
+        at: at, text: "arrays and objects are nested more than \(maximumDepth) levels deep")
     }
     depth += 1
     at += 1
@@ -149,7 +149,7 @@ package struct JSONCursor {
         try cursor.skipValue()
       }
     case _ where isAtNumber(): _ = try number()
-    default: throw unexpected("a value of JSON")
+    default: throw unexpected("a JSON value")
     }
   }
 
@@ -163,9 +163,9 @@ package struct JSONCursor {
   @usableFromInline
   package func unexpected(_ expected: String) -> JSONError {
     guard at < end else {
-      return JSONError(at: at, text: "the line ends where \(expected) should stand")
+      return JSONError(at: at, text: "expected \(expected), found the end of the line")
     }
-    return JSONError(at: at, text: "\(JSONCursor.name(bytes[at])) stands where \(expected) should")
+    return JSONError(at: at, text: "expected \(expected), found \(JSONCursor.name(bytes[at]))")
   }
 
   /// Formats a byte for an error message.

@@ -22,8 +22,9 @@ package enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
       "\(what) too long: \(length), the limit is \(limit)"
     case .unknownValue(let what, let value): "unknown \(what) \(value)"
     case .checksum(let expected, let found):
-      "checksum \(String(found, radix: 16)) where \(String(expected, radix: 16)) was expected"
-    case .trailing(let count): "\(count) bytes too many"
+      "checksum mismatch: found \(String(found, radix: 16)), "
+        + "expected \(String(expected, radix: 16))"
+    case .trailing(let count): "\(count) unexpected trailing bytes"
     case .invalid(let what): "invalid \(what)"
     }
   }

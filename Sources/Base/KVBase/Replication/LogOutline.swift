@@ -98,7 +98,7 @@ package struct LogOutline: Hashable, Sendable {
   ) {
     precondition(
       index == lastIndex.next && term >= lastTerm,
-      "entry \(index) of term \(term) after \(lastIndex) of term \(lastTerm)")
+      "entry \(index) (term \(term)) cannot follow entry \(lastIndex) (term \(lastTerm))")
     if term > lastTerm { terms.append(term, from: index) }
     if let configuration { changes.append(configuration, from: index) }
     lastIndex = index
@@ -109,7 +109,7 @@ package struct LogOutline: Hashable, Sendable {
   package mutating func truncate(after index: LogIndex) -> Bool {
     precondition(
       index >= baseIndex && index <= lastIndex,
-      "truncation to \(index) of a log \(baseIndex)...\(lastIndex)")
+      "truncation index \(index) is outside the log range \(baseIndex)...\(lastIndex)")
     terms.truncate(after: index)
     let rollsBack = changes.last.index > index
     changes.truncate(after: index)
@@ -121,7 +121,7 @@ package struct LogOutline: Hashable, Sendable {
   package mutating func compact(through index: LogIndex) {
     precondition(
       index >= baseIndex && index <= lastIndex,
-      "compaction to \(index) of a log \(baseIndex)...\(lastIndex)")
+      "compaction index \(index) is outside the log range \(baseIndex)...\(lastIndex)")
     terms.rebase(to: index)
     changes.compact(through: index)
     baseIndex = index
@@ -130,17 +130,21 @@ package struct LogOutline: Hashable, Sendable {
   /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
     if let broken = terms.brokenInvariant ?? changes.brokenInvariant { return broken }
-    if lastIndex < baseIndex { return "a log from \(baseIndex) to \(lastIndex)" }
+    if lastIndex < baseIndex { return "last index \(lastIndex) is below base index \(baseIndex)" }
     if terms.first.firstIndex != baseIndex {
-      return "terms from \(terms.first.firstIndex) on, base \(baseIndex)"
+      return "terms start at index \(terms.first.firstIndex) instead of base index \(baseIndex)"
     }
     for position in 1..<terms.runs.count
     where terms.runs[position].term <= terms.runs[position - 1].term {
-      return "term \(terms.runs[position].term) after \(terms.runs[position - 1].term)"
+      return "term \(terms.runs[position].term) follows term \(terms.runs[position - 1].term)"
     }
-    if terms.last.firstIndex > lastIndex { return "a term from \(terms.last.firstIndex) on" }
-    if changes.first.index > baseIndex { return "no configuration at \(baseIndex)" }
-    if changes.last.index > lastIndex { return "a configuration at \(changes.last.index)" }
+    if terms.last.firstIndex > lastIndex {
+      return "a term starts at index \(terms.last.firstIndex), past the end of the log"
+    }
+    if changes.first.index > baseIndex { return "no configuration at base index \(baseIndex)" }
+    if changes.last.index > lastIndex {
+      return "a configuration is at index \(changes.last.index), past the end of the log"
+    }
     return nil
   }
 }

@@ -20,20 +20,20 @@ extension Call {
 
   private var problemWithQuorumTerms: String? {
     if options.after != nil {
-      return "an index says nothing of an ap keyspace: read with the token of the session"
+      return "an ap keyspace does not support reading after a log index; use a session token"
     }
-    if options.context != nil, !work.isMutation { return "a context is for puts and deletes" }
+    if options.context != nil, !work.isMutation { return "only puts and deletes accept a context" }
     if options.timeToLive != nil {
-      guard case .mutate(_, .put) = work else { return "a time to live is for puts" }
-      if options.timeToLive == .zero { return "a time to live of 0: give it some time" }
+      guard case .mutate(_, .put) = work else { return "only puts accept a time to live" }
+      if options.timeToLive == .zero { return "the time to live must be greater than 0" }
     }
     guard options.consistency == .session else { return nil }
     if options.session == nil {
-      return "a read at level session needs the token of the session: give it (kvctl: --session"
-        + " FILE), or use another level"
+      return "a read at level session needs a session token; pass one (in kvctl, --session"
+        + " FILE) or use another level"
     }
     if case .scan = work {
-      return "an ap keyspace has no scans at level session, which speaks of single keys:"
+      return "an ap keyspace does not support scans at level session, which tracks single keys;"
         + " use quorum, one or all"
     }
     return nil
@@ -41,10 +41,11 @@ extension Call {
 
   private var problemWithConsensusTerms: String? {
     if options.context != nil {
-      return "a cp keyspace has no contexts: write on condition of the version that was read"
+      return "a cp keyspace does not support contexts; make the write conditional on the version"
     }
     if options.timeToLive != nil {
-      return "a cp keyspace has no times to live: delete the record, or use an ap keyspace"
+      return "a cp keyspace does not support a time to live; delete the record yourself or use an"
+        + " ap keyspace"
     }
     return nil
   }

@@ -54,14 +54,14 @@ enum Work: Sendable {
     case .mutate(_, let mutation): mutation.name
     case .meta(.createKeyspace): "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
-    case .meta: "change of the members"
+    case .meta: "membership change"
     case .get: "get"
     case .gets, .multiGet: "multi-get"
     case .page, .scan: "scan"
-    case .endSessions, .endSession: "end of the session"
-    case .map: "fetching the cluster map"
-    case .status, .statusAt: "status"
-    case .health: "health"
+    case .endSessions, .endSession: "end session"
+    case .map: "cluster map request"
+    case .status, .statusAt: "status request"
+    case .health: "health check"
     case .repair: "repair"
     }
   }

@@ -26,13 +26,13 @@ extension ClientOperation {
   /// Validates the operation on the client. Returns an error message, or `nil` if the operation is
   /// valid.
   func problem(with options: CallOptions) -> String? {
-    if options.timeout == .zero { return "a time-out of 0: give it some time" }
+    if options.timeout == .zero { return "the timeout must be greater than 0" }
     switch self {
     case .mutate(let key, let mutation): return Self.problem(key: key) ?? mutation.problem
     case .get(let key): return Self.problem(key: key)
     case .multiGet(let keys):
       if keys.count > Limits.clientMultiGetKeys {
-        return "\(keys.count) keys in one multi-get: the limit is \(Limits.clientMultiGetKeys)"
+        return "too many keys in a multi-get: \(keys.count) (limit \(Limits.clientMultiGetKeys))"
       }
       for key in keys {
         if let problem = Self.problem(key: key) { return problem }
@@ -47,17 +47,17 @@ extension ClientOperation {
   }
 
   private static func problem(key: Bytes) -> String? {
-    if key.isEmpty { return "the key is empty: a key has 1 to \(Limits.keyBytes) bytes" }
+    if key.isEmpty { return "the key is empty; a key must have 1 to \(Limits.keyBytes) bytes" }
     guard key.count > Limits.keyBytes else { return nil }
-    return "a key of \(key.count) bytes: the limit is \(Limits.keyBytes)"
+    return "key too long: \(key.count) bytes (limit \(Limits.keyBytes))"
   }
 
   private static func problem(query: ScanQuery) -> String? {
     if query.from.count > Limits.keyBytes || (query.to?.count ?? 0) > Limits.keyBytes {
-      return "a bound of the scan is longer than a key may be, \(Limits.keyBytes) bytes"
+      return "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
     }
     guard query.limit >= 1, query.limit <= Limits.pageRecords else {
-      return "a page of \(query.limit) records: it may have 1 to \(Limits.pageRecords)"
+      return "invalid page size \(query.limit): expected 1 to \(Limits.pageRecords) records"
     }
     return nil
   }

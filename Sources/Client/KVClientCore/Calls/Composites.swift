@@ -148,7 +148,7 @@ struct Composites: Sendable {
     case .quorumScan(var merge):
       defer { slots[Int(slot)].progress = .quorumScan(merge) }
       return merge.nextRequest()
-    case .free, .gets, .quorumGets, .ends: preconditionFailure("composite \(slot) is no scan")
+    case .free, .gets, .quorumGets, .ends: preconditionFailure("composite \(slot) is not a scan")
     }
   }
 
@@ -164,7 +164,7 @@ struct Composites: Sendable {
     case (.quorumScan(var merge), .keys(let keys)):
       defer { slots[Int(slot)].progress = .quorumScan(merge) }
       return merge.receive(partition: partition, keys, more: more)
-    default: preconditionFailure("composite \(slot) is no scan of these")
+    default: preconditionFailure("composite \(slot) is not a scan of this page's keyspace mode")
     }
   }
 }

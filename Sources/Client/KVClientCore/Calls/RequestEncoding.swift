@@ -48,7 +48,8 @@ extension Call {
     case .health:
       request.body = .health
       request.encode(into: &writer)
-    case .multiGet, .scan, .endSessions: preconditionFailure("\(work.name) is sent as its parts")
+    case .multiGet, .scan, .endSessions:
+      preconditionFailure("\(work.name) is a composite call; only its parts can be sent")
     }
   }
 
@@ -61,7 +62,7 @@ extension Call {
     switch work {
     case .get(let key): terms.seen = options.session?.version(of: key, in: options.keyspace)
     case .gets(let keys, _):
-      precondition(keys.count == 1, "\(keys.count) keys in a session read: one has a version")
+      precondition(keys.count == 1, "an ap session read must have 1 key, not \(keys.count)")
       terms.seen = options.session?.version(of: keys[0], in: options.keyspace)
     default: break
     }
@@ -90,7 +91,7 @@ extension Call {
     into writer: inout ByteWriter
   ) {
     guard let stamp else {
-      preconditionFailure("a mutation without a session, with the route \(route)")
+      preconditionFailure("mutation has no session stamp (route \(route))")
     }
     let command = Command(session: stamp, body: body)
     request.consistency = options.consistency

@@ -92,8 +92,8 @@ struct Peer: Sendable {
     if let problem { return problem.describe(name, now) }
     switch link.state {
     case .greeting: return PeerProblem.Kind.noHello(isClosed: false).describe(name)
-    case .connecting, .ready, .draining: return "\(name) does not answer"
-    case .idle, .backingOff: return "\(name) not tried"
+    case .connecting, .ready, .draining: return "\(name) is not responding"
+    case .idle, .backingOff: return "\(name) was not contacted"
     }
   }
 }

@@ -41,10 +41,10 @@ struct PeerProblem: Sendable {
 
     var text: String {
       switch self {
-      case .start: "start what is down, or correct its address"
-      case .checkAddress: "check that the address is a kvnode's"
-      case .checkNetwork: "see whether it hangs, or a firewall or the network is in the way"
-      case .sameRelease: "use a client of the cluster's release"
+      case .start: "check that kvnode is running and that its address is correct"
+      case .checkAddress: "check that the address belongs to a kvnode"
+      case .checkNetwork: "check for a hung node, a firewall or a network problem"
+      case .sameRelease: "use a client from the same release as the cluster"
       }
     }
   }
@@ -53,15 +53,15 @@ struct PeerProblem: Sendable {
 extension PeerProblem.Kind {
   func describe(_ name: String, lasting: String = "") -> String {
     switch self {
-    case .refused: "\(name) down\(lasting)"
+    case .refused: "\(name): connection refused\(lasting)"
     case .disconnected: "\(name) closed the connection"
     case .noHello(let isClosed):
       isClosed
-        ? "\(name) closed the connection without a word"
-        : "\(name) accepts connections and says nothing"
-    case .notANode: "\(name) does not speak the protocol of kvnode"
+        ? "\(name) closed the connection before the handshake"
+        : "\(name) accepted the connection but sent no handshake"
+    case .notANode: "\(name) does not speak the kvnode protocol"
     case .timedOut: "\(name) timed out\(lasting)"
-    case .unreachable: "\(name) can't be reached\(lasting)"
+    case .unreachable: "\(name) unreachable\(lasting)"
     case .version(let text), .address(let text), .other(let text): "\(name): \(text)"
     }
   }
@@ -101,13 +101,13 @@ extension PeerProblem.Kind {
     case .goaway(let goaway), .rejected(let goaway): self = .other(goaway.message)
     case .version(let lowest, let highest):
       self = .version(
-        "it speaks protocol versions \(lowest) to \(highest), this client "
+        "protocol version mismatch: the node supports \(lowest) to \(highest), this client uses "
           + "\(Hello.protocolVersion)")
     case .unreadable(let error):
-      self = end.wasReady ? .other("what it sent can't be read: \(error)") : .notANode
+      self = end.wasReady ? .other("cannot decode the received data: \(error)") : .notANode
     case .unexpected(let type):
       self =
-        end.wasReady ? .other("what it sent can't be read: an unexpected \(type) frame") : .notANode
+        end.wasReady ? .other("protocol violation: unexpected \(type) frame") : .notANode
     }
   }
 }

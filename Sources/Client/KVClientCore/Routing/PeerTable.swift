@@ -328,7 +328,7 @@ struct PeerTable: Sendable {
       answerHandled(peer, now, &outputs)
     case .end(let end): self.end(peer, end, now, &outputs, problem)
     case .deliver, .sendHello, .sendPong, .sendGoaway:
-      preconditionFailure("the link to \(peers[peer].name) asks for \(action)")
+      preconditionFailure("unexpected action \(action) from the link to \(peers[peer].name)")
     }
   }
 

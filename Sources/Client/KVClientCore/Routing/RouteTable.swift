@@ -70,11 +70,11 @@ struct RouteTable: Sendable {
   /// Returns the reason why `new` cannot be a map of this cluster, or `nil` if it is acceptable.
   func problem(with new: ClusterView) -> String? {
     if new.map.clusterID != 0, clusterID != 0, new.map.clusterID != clusterID {
-      return "it belongs to another cluster: check the endpoints"
+      return "the node belongs to a different cluster; check the endpoints"
     }
-    guard new.map.isFormed else { return "its map is that of no cluster" }
+    guard new.map.isFormed else { return "the node's cluster has not been bootstrapped" }
     if let view, view.map.partitions != new.map.partitions {
-      return "its map has \(new.map.partitions) partitions, not \(view.map.partitions)"
+      return "the cluster map has \(new.map.partitions) partitions, expected \(view.map.partitions)"
     }
     return nil
   }

@@ -55,10 +55,10 @@ package struct PageToken: Hashable, Sendable {
 
   /// Returns the reason why this token is not valid for the given scan, or `nil` if it is valid.
   func problem(keyspace: KeyspaceID, query: ScanQuery) -> String? {
-    if self.keyspace != keyspace { return "it is of another keyspace" }
-    if descending != query.descending { return "it is of a scan in the other direction" }
-    if keysOnly != query.keysOnly { return "it is of a scan that differs in keys-only" }
-    if boundsDigest != query.boundsDigest { return "it is of a scan with other bounds" }
+    if self.keyspace != keyspace { return "the keyspace differs" }
+    if descending != query.descending { return "the scan direction differs" }
+    if keysOnly != query.keysOnly { return "the keys-only setting differs" }
+    if boundsDigest != query.boundsDigest { return "the key range differs" }
     return nil
   }
 }

@@ -103,7 +103,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   /// Merges a partition's response. Returns `false` if the node sent an invalid page, such as keys
   /// that are out of order or out of bounds.
   mutating func receive(partition: Int, _ page: [Element], more: Bool) -> Bool {
-    precondition(cursors[partition].isInFlight, "partition \(partition) was not asked")
+    precondition(cursors[partition].isInFlight, "no request in flight to partition \(partition)")
     cursors[partition].isInFlight = false
     guard isInOrder(page, of: partition), !(page.isEmpty && more) else { return false }
     cursors[partition].buffer = page

@@ -41,7 +41,8 @@ struct SessionWindow: Sendable {
   mutating func open(_ sequence: UInt64) -> UInt64 {
     isUsed = true
     let added = entries.append(Entry(sequence: sequence, isDone: false))
-    precondition(added, "sequence \(sequence): \(entries.count) of \(entries.limit) are open")
+    precondition(
+      added, "session window full at sequence \(sequence): \(entries.count) of \(entries.limit)")
     return firstOrdinal + UInt64(entries.count - 1)
   }
 
@@ -49,7 +50,7 @@ struct SessionWindow: Sendable {
   mutating func close(_ ordinal: UInt64) {
     precondition(
       ordinal >= firstOrdinal && ordinal < firstOrdinal + UInt64(entries.count),
-      "ordinal \(ordinal) of \(firstOrdinal) and \(entries.count) more")
+      "ordinal \(ordinal) is outside the window (first \(firstOrdinal), count \(entries.count))")
     entries[Int(ordinal - firstOrdinal)].isDone = true
     while let first = entries.first, first.isDone {
       _ = entries.popFirst()

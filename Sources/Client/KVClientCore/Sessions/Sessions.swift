@@ -44,7 +44,7 @@ struct Sessions: Sendable {
     if windows.isEmpty {
       windows = Array(repeating: SessionWindow(client: first), count: groups)
     }
-    precondition(windows.count == groups, "\(groups) groups, \(windows.count) before")
+    precondition(windows.count == groups, "group count changed from \(windows.count) to \(groups)")
   }
 
   mutating func admit(_ call: CallRef, to group: Int) -> Admission {

@@ -28,7 +28,7 @@ struct OpenTable<Element: Sendable>: Sendable {
   /// Inserts an element and returns its ID. The table must not be full.
   mutating func insert(_ element: Element) -> UInt64 {
     if free.isEmpty {
-      precondition(slots.count < Self.limit, "\(slots.count) elements are open")
+      precondition(slots.count < Self.limit, "pending table is full: \(slots.count) elements")
       free.append(UInt16(slots.count))
       slots.append(Slot(uses: firstUse))
     }
@@ -56,7 +56,7 @@ struct OpenTable<Element: Sendable>: Sendable {
     _modify {
       if let at = position(number) {
         yield &slots[at].element
-        precondition(slots[at].element != nil, "\(number) was taken away while it was changed")
+        precondition(slots[at].element != nil, "element \(number) was set to nil in place")
       } else {
         var nothing: Element?
         yield &nothing

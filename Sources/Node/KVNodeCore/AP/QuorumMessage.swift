@@ -188,7 +188,7 @@ extension QuorumMessage {
   ) throws(WireError) {
     let raw = try reader.read(UInt8.self)
     guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "peer message of a partition", value: UInt64(raw))
+      throw .unknownValue(what: "ap message kind", value: UInt64(raw))
     }
     from = envelope.from
     to = envelope.to
@@ -212,7 +212,7 @@ extension QuorumMessage {
     case .updateAnswer:
       let raw = try reader.read(UInt8.self)
       guard let answer = UpdateAnswer(rawValue: raw) else {
-        throw .unknownValue(what: "answer to an update", value: UInt64(raw))
+        throw .unknownValue(what: "update response", value: UInt64(raw))
       }
       return .updateAnswer(operation: number, answer)
     case .read:

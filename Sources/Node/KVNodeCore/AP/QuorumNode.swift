@@ -132,8 +132,8 @@ struct QuorumNode: Sendable {
   var leftOver: String? {
     let counts = [
       ("waiting writes", waitingBytes), ("reads", reads.heldBytes),
-      ("keys that are not asked for", reads.unaskedKeys), ("entries to apply", backlogBytes),
-      ("updates without an answer", outstanding.reduce(0) { $0 + $1.bytes }),
+      ("unrequested multi-get keys", reads.unaskedKeys), ("entries to apply", backlogBytes),
+      ("unacknowledged updates", outstanding.reduce(0) { $0 + $1.bytes }),
     ]
     let left = counts.filter { $0.1 != 0 }
     return left.isEmpty ? nil : left.map { "\($0.0): \($0.1)" }.joined(separator: ", ")

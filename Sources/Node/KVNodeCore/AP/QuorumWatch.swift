@@ -56,10 +56,12 @@ struct QuorumWatch: Sendable {
     for hints in report.hints where !owed.contains(hints.node) {
       events.append(
         .note(
-          .info, "node \(hints.node.rawValue) is owed records: it gets them when it is back"))
+          .info,
+          "storing hints for node \(hints.node.rawValue); they will be delivered when it is "
+            + "reachable"))
     }
     for node in owed where !report.hints.contains(where: { $0.node == node }) {
-      events.append(.note(.info, "node \(node.rawValue) is owed no records any more"))
+      events.append(.note(.info, "no hints are pending for node \(node.rawValue) any more"))
     }
     owed = report.hints.map(\.node)
     observe(standing, now: now, &events)
@@ -67,8 +69,8 @@ struct QuorumWatch: Sendable {
     isQuarantined.toggle()
     events.append(
       isQuarantined
-        ? .note(.error, "no writes to ap keyspaces are coordinated here: \(report.quarantine)")
-        : .note(.info, "the clock is good again: writes to ap keyspaces are coordinated"))
+        ? .note(.error, "clock skew: refusing to coordinate ap writes: \(report.quarantine)")
+        : .note(.info, "clock skew resolved: coordinating ap writes again"))
   }
 
   private mutating func observe(
@@ -81,12 +83,13 @@ struct QuorumWatch: Sendable {
     guard isLate != isStanding, !isLate || !isNew else { return }
     isStanding = isLate
     guard isLate, let standing else {
-      return events.append(.note(.info, "deletions in ap keyspaces are forgotten again"))
+      return events.append(.note(.info, "tombstone purging in ap keyspaces has resumed"))
     }
     events.append(
       .note(
         .warning,
-        "deletions in ap keyspaces have been kept for \(standing.milliseconds / 1000) s, until all "
-          + "replicas are reached (partition \(standing.partition.rawValue): \(standing.reached))"))
+        "tombstones in ap keyspaces have not been purged for \(standing.milliseconds / 1000) s; "
+          + "purging requires all replicas to be reachable "
+          + "(partition \(standing.partition.rawValue): \(standing.reached))"))
   }
 }

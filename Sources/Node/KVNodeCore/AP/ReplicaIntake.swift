@@ -75,8 +75,8 @@ enum ReplicaIntake {
     outputs.events.append(
       .note(
         .error,
-        "\(message.partition): \(message.from) is stable through \(message.stable), and this "
-          + "replica was never asked: what it says is ignored"))
+        "\(message.partition): ignoring a message from \(message.from): its stable time "
+          + "\(message.stable) is from an anti-entropy round that did not include this replica"))
     return false
   }
 }

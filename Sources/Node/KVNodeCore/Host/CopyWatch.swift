@@ -107,9 +107,9 @@ struct CopyWatch: Sendable {
   private static func older(than seen: DirectoryHistory.Peer) -> Goaway {
     Goaway(
       .wentBack,
-      "the data directory of node \(seen.node.rawValue) is an older copy, or is run twice: it "
-        + "lacks what the node had in its start \(seen.start), at log position \(seen.position): "
-        + "\(DirectoryAdvice.wentBack)")
+      "the data directory of node \(seen.node.rawValue) was rolled back to an older copy or is in "
+        + "use twice: it lacks data that the node had in start \(seen.start), at log position "
+        + "\(seen.position): \(DirectoryAdvice.wentBack)")
   }
 
   /// Probes whether the node's previous process is still running. Returns the GOAWAY that rejects
@@ -124,7 +124,7 @@ struct CopyWatch: Sendable {
     guard !probe.isAnswered else {
       return Goaway(
         .wentBack,
-        "node \(new.node.rawValue) runs already, on another copy of this data directory: "
+        "node \(new.node.rawValue) is already running on another copy of this data directory: "
           + "\(DirectoryAdvice.wentBack)")
     }
     probes.removeAll { $0.node == new.node }

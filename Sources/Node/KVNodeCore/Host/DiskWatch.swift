@@ -42,13 +42,14 @@ struct DiskWatch: Sendable {
     }
     stalled = late
     guard late != nil else {
-      outputs.events.append(.note(.warning, "log writes are done again"))
+      outputs.events.append(.note(.warning, "disk recovered: log writes are completing again"))
       return false
     }
     outputs.events.append(
       .note(
         .warning,
-        "no log write was done for \(patience.limit): this node leads nothing until one is"))
+        "disk stalled: no log write completed in \(patience.limit); stepping down in all groups "
+          + "until one completes"))
     patience.ranOut()
     return true
   }

@@ -128,8 +128,9 @@ struct Formation: Sendable {
       .note(
         .info,
         isJudge
-          ? "node \(peer.rawValue) knows the cluster, and no other data directory of this node"
-          : "nobody knows of a cluster yet: beginning a new one"))
+          ? "admitted by node \(peer.rawValue): the cluster has no other data directory "
+            + "registered for this node"
+          : "no peer knows of an existing cluster: bootstrapping a new one"))
   }
 
   /// Records that `peer` is active but cannot decide on this node yet.
@@ -178,8 +179,8 @@ struct Formation: Sendable {
 
   private static func advice(undecided: [NodeID]) -> String {
     let names = undecided.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
-    return "all nodes answer, and of these some have voted in a cluster that has no leader now: "
-      + "node \(names). A majority of the first data directories is missing. "
+    return "bootstrap is stuck: all nodes respond, but some have voted in a cluster that now has "
+      + "no leader (node \(names)). A majority of the original data directories is missing. "
       + "\(DirectoryAdvice.lostVotes)"
   }
 

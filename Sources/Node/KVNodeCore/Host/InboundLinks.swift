@@ -66,7 +66,7 @@ struct InboundLinks: Sendable {
     for connection in links.keys.sorted(by: { $0.rawValue < $1.rawValue }) {
       guard let inbound = links[connection] else { continue }
       if let broken = inbound.link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
-        return "the link that \(inbound.remote) opened: \(broken)"
+        return "inbound link from \(inbound.remote): \(broken)"
       }
     }
     return nil
@@ -154,8 +154,8 @@ struct InboundLinks: Sendable {
     guard clientCount >= clientLimit else { return nil }
     return Goaway(
       .tooManyClients,
-      "node \(node.rawValue) serves \(clientLimit) clients and has files for no more: raise its "
-        + "limit of open files, or use fewer connections")
+      "client limit reached: node \(node.rawValue) serves \(clientLimit) clients and has no file "
+        + "descriptors for more: raise its limit of open files, or use fewer connections")
   }
 
   /// Handles bytes that are not a valid frame, or a frame whose payload cannot be decoded.

@@ -88,8 +88,8 @@ struct MemberWatch: Sendable {
       outputs.events.append(
         .note(
           .warning,
-          "node \(node.rawValue) answers over its connection only: datagrams between it and this "
-            + "node get lost; let UDP pass where TCP does (\(core.address(of: node) ?? "-"))"))
+          "UDP datagrams to or from node \(node.rawValue) are lost; it responds only over TCP: "
+            + "allow UDP on the same port (\(core.address(of: node) ?? "-"))"))
     }
     let news = GossipNews(
       appeared: asked.changes.filter { $0.liveness == .up }.map(\.node), moved: asked.moved)

@@ -103,7 +103,7 @@ struct Membership: Sendable {
   func problem(withClient hello: Hello) -> Goaway? {
     guard !isOfAnotherCluster(hello) else {
       return Goaway(
-        .wrongCluster, "this node is of another cluster than the client expects")
+        .wrongCluster, "wrong cluster: this node is not in the cluster that the client expects")
     }
     return nil
   }
@@ -115,8 +115,8 @@ struct Membership: Sendable {
     guard hello.role == .node, hello.node == expected else {
       return Goaway(
         .wrongNode,
-        "node \(hello.node.rawValue) answered where node \(expected.rawValue) was expected: check "
-          + "the addresses in --peers")
+        "wrong node at this address: expected node \(expected.rawValue), but node "
+          + "\(hello.node.rawValue) responded: check the addresses in --peers")
     }
     let problem = problem(withNode: hello)
     return problem?.reason == .notAMember && guests.contains(hello) ? nil : problem
@@ -159,14 +159,14 @@ struct Membership: Sendable {
   private func undecided(_ hello: Hello, _ question: String) -> Goaway {
     Goaway(
       .cannotJudgeYet,
-      "node \(configuration.node.rawValue) has yet to make sure whether node "
-        + "\(hello.node.rawValue) \(question): it waits to hear from the meta group's leader")
+      "node \(configuration.node.rawValue) can't yet verify whether node "
+        + "\(hello.node.rawValue) \(question): waiting for the leader of the meta group")
   }
 
   private func unprepared(_ hello: Hello) -> Goaway {
     Goaway(
       .wipedDisk,
-      "node \(hello.node.rawValue) comes to a cluster that was there before: "
+      "node \(hello.node.rawValue) has a new data directory, but the cluster already exists: "
         + "\(DirectoryAdvice.joins)")
   }
 
@@ -198,7 +198,7 @@ struct Membership: Sendable {
 
   func problem(withNode hello: Hello) -> Goaway? {
     guard hello.node != configuration.node else {
-      return Goaway(.wrongNode, "both sides are node \(hello.node.rawValue)")
+      return Goaway(.wrongNode, "duplicate node ID: both sides are node \(hello.node.rawValue)")
     }
     // Check the cluster ID before the member list, because each cluster has its own list.
     guard !isOfAnotherCluster(hello) else {
@@ -220,8 +220,8 @@ struct Membership: Sendable {
       return Goaway(
         .creationDiffers,
         "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) were started with "
-          + "different --peers ids, --zones, --partitions, --replication or --mode: make them "
-          + "equal")
+          + "different --peers ids, --zones, --partitions, --replication or --mode: use the same "
+          + "values on all nodes")
     }
     if isReplaced(hello) { return Self.replaced(hello.node) }
     // Skip this check for an active node. It was already admitted with its current disk, and the
@@ -231,8 +231,8 @@ struct Membership: Sendable {
     {
       return Goaway(
         .wipedDisk,
-        "node \(hello.node.rawValue) is a member of the cluster with another data directory than "
-          + "the one it has now: \(DirectoryAdvice.lostDisk)")
+        "data directory mismatch: the cluster has a different data directory registered for node "
+          + "\(hello.node.rawValue): \(DirectoryAdvice.lostDisk)")
     }
     return nil
   }
@@ -240,7 +240,7 @@ struct Membership: Sendable {
   static func replaced(_ node: NodeID) -> Goaway {
     Goaway(
       .notAMember,
-      "this data directory of node \(node.rawValue) was given up for lost: "
+      "this data directory of node \(node.rawValue) was declared lost: "
         + "\(DirectoryAdvice.replaced)")
   }
 
@@ -249,7 +249,7 @@ struct Membership: Sendable {
     guard map.isFormed else {
       return Goaway(
         .creationDiffers,
-        "node \(node.rawValue) is not among the peers of node \(configuration.node.rawValue): "
+        "node \(node.rawValue) is not in the --peers of node \(configuration.node.rawValue): "
           + "give all nodes the same --peers")
     }
     let members = map.members.map { "\($0.node.rawValue)" }.joined(separator: ", ")

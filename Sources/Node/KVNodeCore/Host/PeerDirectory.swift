@@ -98,7 +98,7 @@ struct PeerDirectory: Sendable {
   func brokenInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for at in peers.indices {
       if let broken = peers[at].link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
-        return "the link to \(peers[at].node): \(broken)"
+        return "outbound link to \(peers[at].node): \(broken)"
       }
     }
     return nil

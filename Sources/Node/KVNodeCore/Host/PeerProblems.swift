@@ -47,34 +47,34 @@ struct PeerProblems: Sendable {
 
   private static func text(_ end: LinkEnd, _ address: String, _ because: String?) -> String {
     switch end.cause {
-    case .refused: "nobody listens at \(address)"
+    case .refused: "connection refused at \(address)"
     case .lost, .requested:
-      because ?? (end.wasReady ? "the connection broke" : "\(address) closed the connection")
-    case .connectTimeout: "no answer from \(address)"
-    case .helloTimeout: "\(address) accepts connections and says nothing"
-    case .silence: "it went silent"
-    case .goaway(let goaway): "it refuses this node: \(goaway.message)"
+      because ?? (end.wasReady ? "connection lost" : "\(address) closed the connection")
+    case .connectTimeout: "connection to \(address) timed out"
+    case .helloTimeout: "\(address) accepted the connection but sent no HELLO"
+    case .silence: "stopped responding"
+    case .goaway(let goaway): "rejected this node: \(goaway.message)"
     case .rejected(let goaway): goaway.message
     case .version(let lowest, let highest):
-      "it speaks versions \(lowest) to \(highest) of the protocol, and this node "
-        + "\(Hello.protocolVersion)"
+      "protocol version mismatch: the peer supports versions \(lowest) to \(highest), this node "
+        + "uses \(Hello.protocolVersion)"
     case .unreadable, .unexpected:
-      end.wasReady ? "it broke the protocol" : "what answers at \(address) is not a kvnode"
+      end.wasReady ? "protocol violation" : "the service at \(address) is not a kvnode"
     }
   }
 
   private static func warning(_ cause: LinkEnd.Cause, _ node: NodeID) -> String? {
     switch cause {
     case .goaway(let goaway):
-      "node \(node.rawValue) refuses the connection: \(goaway.message)"
+      "node \(node.rawValue) rejected this node: \(goaway.message)"
     case .rejected(let goaway):
       "closing the connection to node \(node.rawValue): \(goaway.message)"
-    case .unreadable(let error): "protocol violation of node \(node.rawValue): \(error)"
+    case .unreadable(let error): "protocol violation by node \(node.rawValue): \(error)"
     case .version(let lowest, let highest):
-      "node \(node.rawValue) speaks versions \(lowest) to \(highest) of the protocol, and this "
-        + "one \(Hello.protocolVersion)"
+      "protocol version mismatch: node \(node.rawValue) supports versions \(lowest) to \(highest), "
+        + "this node uses \(Hello.protocolVersion)"
     case .unexpected(let type):
-      "protocol violation of node \(node.rawValue): an unexpected \(type) frame"
+      "protocol violation by node \(node.rawValue): unexpected \(type) frame"
     case .refused, .lost, .connectTimeout, .helloTimeout, .silence, .requested: nil
     }
   }

@@ -39,13 +39,13 @@ struct StartWatch: Sendable {
     let reason: String
     if !isAdmitted {
       reason =
-        "this node is new, and waits until it has met enough of the others to take part; not met"
+        "this node is new and must contact enough peers before it can participate; not connected"
     } else if !isFormed, unreachable.isEmpty {
-      reason = "the cluster is being formed"
+      reason = "the cluster is bootstrapping"
     } else if !isFormed {
-      reason = "waiting for a majority that forms the cluster; not reached"
+      reason = "waiting for a majority to bootstrap the cluster; unreachable"
     } else if unreachable.count * 2 >= others + 1 {
-      reason = "waiting for a majority of the nodes; not reached"
+      reason = "waiting for a majority of the nodes; unreachable"
     } else {
       return ""
     }
@@ -67,6 +67,6 @@ struct StartWatch: Sendable {
     logAt = nil
     guard text != logged else { return }
     logged = text
-    outputs.events.append(.note(.info, text.isEmpty ? "waiting no longer" : text))
+    outputs.events.append(.note(.info, text.isEmpty ? "no longer waiting for other nodes" : text))
   }
 }

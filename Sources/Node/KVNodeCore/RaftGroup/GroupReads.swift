@@ -29,7 +29,7 @@ struct GroupReads: Sendable {
   ) {
     let bytes = ReadBudget.cost(of: command)
     guard context.readBudget.take(bytes, for: caller.connection) else {
-      return outputs.fail(caller, context.overloaded("the queue of reads"))
+      return outputs.fail(caller, context.overloaded("read queue"))
     }
     var read = PendingRead(
       caller: caller, command: command, served: .readIndex, deadline: terms.deadline,
@@ -140,7 +140,7 @@ struct GroupReads: Sendable {
       return
     }
     guard !context.reads.isFull else {
-      return fail(read, context.overloaded("the threads that read"), &context, &outputs)
+      return fail(read, context.overloaded("read thread pool"), &context, &outputs)
     }
     let receipt = Receipt(
       served: read.served, node: context.node, group: own.group, term: raft.term,

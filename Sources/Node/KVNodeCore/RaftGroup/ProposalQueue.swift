@@ -31,7 +31,9 @@ struct ProposalQueue: Sendable {
     while let first = pending.first, first.index <= result.index {
       _ = pending.popFirst()
       guard let caller = first.caller else { continue }
-      precondition(first.index >= firstIndex, "\(first.index) was applied before \(firstIndex)")
+      precondition(
+        first.index >= firstIndex,
+        "pending proposal \(first.index) precedes the applied batch starting at \(firstIndex)")
       receipt.index = first.index
       outputs.reply(caller, .applied(result.results[first.index - firstIndex], receipt))
     }

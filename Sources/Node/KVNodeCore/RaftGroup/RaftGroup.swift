@@ -89,13 +89,12 @@ struct RaftGroup: Engine {
     raft.checkInvariants()
     precondition(
       applying.index <= raft.commitIndex || transfers.isResetting,
-      "\(group): applied \(applying.index), commit \(raft.commitIndex)")
+      "\(group): applied index \(applying.index) exceeds commit index \(raft.commitIndex)")
     precondition(
-      isLeader || proposals.isEmpty, "\(group): \(proposals.count) proposals wait at a \(raft.role)"
-    )
+      isLeader || proposals.isEmpty, "\(group): \(raft.role) has \(proposals.count) open proposals")
     precondition(
       isLeader || reads.waitingForRound == 0,
-      "\(group): \(reads.waitingForRound) reads wait for a round of a \(raft.role)")
+      "\(group): \(reads.waitingForRound) reads wait for ReadIndex on a \(raft.role)")
   }
 
   // MARK: Requests
@@ -123,9 +122,9 @@ struct RaftGroup: Engine {
     guard isLeader else { return notLeader(now.instant, context) }
     if let failure = Refusals.createdAhead(command, in: raft, now: now, context) { return failure }
     guard !context.isUnderPressure, !proposals.isFull else {
-      return context.overloaded("the state store")
+      return context.overloaded("state store")
     }
-    guard !context.uncommitted.isFull else { return context.overloaded("the log") }
+    guard !context.uncommitted.isFull else { return context.overloaded("Raft log") }
     do {
       let index = try raft.propose(
         .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
@@ -154,7 +153,7 @@ struct RaftGroup: Engine {
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
     // An undecodable entry, once committed, would stop every node that applies it, at every start.
-    precondition((try? Command(decoding: payload)) != nil, "\(body) does not decode")
+    precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     guard
       let index = try? raft.propose(
         .command, payload: payload, wallMilliseconds: now.wallMilliseconds,
@@ -187,7 +186,7 @@ struct RaftGroup: Engine {
     _ message: PeerMessage, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) throws(WireError) {
     guard raft.admits(message.term) else {
-      throw .invalid("peer message: a term too far above the group's")
+      throw .invalid("peer message: term is too far above the group's current term")
     }
     guard message.to == identity.id, !transfers.isResetting else { return }
     switch message.body {
@@ -268,7 +267,7 @@ struct RaftGroup: Engine {
       guard applying.receives(number, through: through), !transfers.isResetting else { return }
       guard let entries, !entries.isEmpty else {
         outputs.fatal =
-          "group \(group) needs entry \(read.from) to apply it, and the log no longer holds it"
+          "group \(group) cannot apply entry \(read.from): the entry is no longer in the log"
         return
       }
       apply(entries, &context, &outputs)

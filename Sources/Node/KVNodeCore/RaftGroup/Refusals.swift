@@ -29,14 +29,14 @@ enum Refusals {
     if let leader = raft.leader, leader.node != context.node {
       return Failure(
         .unavailable, .notLeader, notStarted: true,
-        "node \(leader.node.rawValue) leads \(name)", leader: leader.node)
+        "not the leader: node \(leader.node.rawValue) leads \(name)", leader: leader.node)
     }
     if context.isShuttingDown { return shuttingDown(context.node) }
     if raft.isRemoved { return removed(group, context.node) }
     let patience = context.electionTimeout * 2
     guard raft.timeWithoutQuorum(now: now) >= patience else {
       return Failure(
-        .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader: retry",
+        .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader; retry",
         retryAfter: .milliseconds(20))
     }
     let configuration = raft.configuration
@@ -50,7 +50,7 @@ enum Refusals {
       return Failure(
         .unavailable, .noLeader, notStarted: true,
         "\(name) has had no leader for \(raft.timeWithoutQuorum(now: now)) (\(reachable)): retry; "
-          + "if that lasts, look for slow disks in the nodes' logs", retryAfter: .milliseconds(50))
+          + "if this persists, check the node logs for slow disks", retryAfter: .milliseconds(50))
     }
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
@@ -61,8 +61,8 @@ enum Refusals {
   static func followersAreFull(of group: GroupID) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "no majority of the replicas of \(name(of: group)) can take more before it has applied what "
-        + "it has: retry later", retryAfter: .milliseconds(50))
+      "\(name(of: group)) is overloaded: too many replicas have a full apply backlog; retry later",
+      retryAfter: .milliseconds(50))
   }
 
   /// Returns an error if the client ID in an encoded command has a creation time too far in the
@@ -85,8 +85,9 @@ enum Refusals {
     #endif
     return Failure(
       .failedPrecondition, .createdAhead, notStarted: true,
-      "the client's id was created \(created - present) ms after the present time of node "
-        + "\(context.node.rawValue): set the clock of the client's machine", renewAt: present)
+      "client clock is ahead: the client ID was created \(created - present) ms after the current "
+        + "time on node \(context.node.rawValue); correct the clock on the client's machine",
+      renewAt: present)
   }
 
   static func leadershipLost(
@@ -95,19 +96,20 @@ enum Refusals {
     let leader = raft.leader?.node
     return Failure(
       .unavailable, .leadershipLost, notStarted: false,
-      "node \(context.node.rawValue) lost the leadership of \(name(of: group)) before the command "
-        + "was committed: it may yet take effect",
+      "node \(context.node.rawValue) lost leadership of \(name(of: group)) before the command was "
+        + "committed; the command may still take effect",
       leader: leader == context.node ? nil : leader)
   }
 
   static func tooOld(age: TimeAmount?, limit: TimeAmount, node: NodeID) -> Failure {
     let what =
       age.map {
-        "may be \($0) old, and \(limit) was the limit: give a higher --max-age, or leave it out"
-      } ?? "may be of any age, since it has heard of no leader since it started: leave --max-age "
-      + "out, or retry once there is a leader"
+        "may be \($0) old, and the limit is \(limit); raise or omit --max-age"
+      } ?? "has an unknown age, because the node has not heard from a leader since it started; "
+      + "omit --max-age, or retry once there is a leader"
     return Failure(
-      .unavailable, .tooOld, notStarted: true, "what node \(node.rawValue) has \(what)")
+      .unavailable, .tooOld, notStarted: true,
+      "replica is too stale: the data on node \(node.rawValue) \(what)")
   }
 
   /// `problem` is a sentence that tells the user which alternatives are supported.
@@ -122,7 +124,7 @@ enum Refusals {
   static func unconfirmed(_ group: GroupID, _ node: NodeID) -> Failure {
     Failure(
       .deadlineExceeded, .expired, notStarted: true,
-      "no majority confirmed in time that node \(node.rawValue) leads \(name(of: group))")
+      "read timed out: no majority confirmed that node \(node.rawValue) leads \(name(of: group))")
   }
 
   static func notApplied(
@@ -130,8 +132,8 @@ enum Refusals {
   ) -> Failure {
     Failure(
       .deadlineExceeded, .expired, notStarted: true,
-      "node \(node.rawValue) has applied entry \(applied) of \(name(of: group)), and "
-        + "\(required) was asked for")
+      "read timed out waiting for entry \(required) of \(name(of: group)): node \(node.rawValue) "
+        + "has applied only through entry \(applied)")
   }
 
   static func beyondLog(
@@ -139,9 +141,9 @@ enum Refusals {
   ) -> Failure {
     Failure(
       .outOfRange, .malformed, notStarted: true,
-      "entry \(required) of \(name(of: group)) was asked for, and there is none: the log of "
-        + "node \(node.rawValue), which leads it, ends at \(last). Give --after what a receipt of "
-        + "this cluster said")
+      "entry \(required) of \(name(of: group)) does not exist: the log of the leader, "
+        + "node \(node.rawValue), ends at entry \(last); pass --after a value from a receipt of "
+        + "this cluster")
   }
 
   static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {

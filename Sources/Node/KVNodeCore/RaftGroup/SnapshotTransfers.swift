@@ -229,7 +229,7 @@ struct SnapshotTransfers: Sendable {
       guard receiver.isReceiving(id) else { return nil }
       if let problem {
         outputs.events.append(
-          .note(.warning, "a snapshot for group \(own.group) was refused: \(problem)"))
+          .note(.warning, "rejected a snapshot for group \(own.group): \(problem)"))
         abandon(own, raft, &context, &outputs)
       } else if receiver.stepDone(group: own.group, &outputs) {
         requestChunk(own, raft, &context, &outputs)

@@ -38,7 +38,8 @@ struct ReadBudget: Sendable {
     bytes -= cost
     let left = connections[connection, default: 0] - cost
     precondition(
-      left >= 0 && bytes >= 0, "\(cost) bytes of \(connection), which holds \(left + cost)")
+      left >= 0 && bytes >= 0,
+      "read budget underflow: released \(cost) bytes of \(connection), which holds \(left + cost)")
     connections[connection] = left == 0 ? nil : left
   }
 

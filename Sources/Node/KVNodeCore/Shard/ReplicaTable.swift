@@ -58,7 +58,8 @@ struct ReplicaTable: Sendable {
   mutating func add(_ group: RaftGroup) {
     precondition(
       group.handle == nextHandle && slot(of: group.group) == nil,
-      "\(group.group) is added as \(group.handle), and \(nextHandle) is next")
+      "cannot add \(group.group) with handle \(group.handle): the group already has a slot, or "
+        + "the handle is not the next free one (\(nextHandle))")
     if let slot = free.popLast() {
       groups[slot] = group
       isLive[slot] = true

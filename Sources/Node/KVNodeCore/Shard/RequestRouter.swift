@@ -31,7 +31,7 @@ struct RequestRouter: Sendable {
   private(set) var isAdmitted = false
   private var isFenced = false
   /// The reason that the node is not serving yet, for error messages.
-  private var waitsFor = "it has just been started"
+  private var waitsFor = "the node has just started"
 
   init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap) {
     self.node = node
@@ -107,14 +107,14 @@ struct RequestRouter: Sendable {
     case .meta(let command) where !command.isInternal: break
     case .endSession:
       guard let group = request.group else {
-        return .refused(Self.malformed("the end of a session must name its group"))
+        return .refused(Self.malformed("an end-session request must specify its group"))
       }
       return .engine(group, .mutate(encoded))
     default:
       return .refused(
         Failure(
           .permissionDenied, .malformed, notStarted: true,
-          "only a node itself proposes a command of this kind"))
+          "internal command: clients may not send commands of this kind"))
     }
     return .engine(.meta, .mutate(encoded))
   }
@@ -123,26 +123,26 @@ struct RequestRouter: Sendable {
   /// key.
   private func problem(withSaga id: Bytes, _ mutation: KeyMutation) -> Failure? {
     guard id.count <= Limits.sagaIDBytes else {
-      return Self.malformed("the id of a saga has at most \(Limits.sagaIDBytes) bytes")
+      return Self.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
     }
     guard case .put(let put) = mutation, put.condition == .always else {
-      return Self.malformed("that is no request about a saga")
+      return Self.malformed("invalid saga request: expected an unconditional put")
     }
     let request: SagaRequest
     do throws(WireError) {
       request = try SagaRequest(decoding: put.value)
     } catch {
-      return Self.malformed("the request about a saga can't be decoded: \(error)")
+      return Self.malformed("cannot decode the saga request: \(error)")
     }
     guard case .start(let plan) = request else { return nil }
     for step in plan.steps {
       if let failure = problem(withKeyspace: step.keyspace) { return failure }
       let keyspace = map.keyspace(step.keyspace)
       guard (keyspace?.mode == .ap) == step.isQuorum else {
-        return Refusals.wrongMode("a step of a saga is planned for a keyspace of the other mode")
+        return Refusals.wrongMode("a saga step was planned for the wrong keyspace mode (cp or ap)")
       }
       if keyspace?.mode == .ap, keyspace?.quorum.conflict == .siblings {
-        return Refusals.wrongMode("no step of a saga is in a keyspace that keeps siblings")
+        return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
       }
     }
     return plan.problem.map { Self.malformed("step \($0.step + 1) \($0.text)") }
@@ -159,7 +159,7 @@ struct RequestRouter: Sendable {
       if id >= map.nextKeyspace { return mapBehind }
       return Failure(
         .notFound, .unknownKeyspace, notStarted: true,
-        "there is no keyspace with id \(id.rawValue): fetch the map again")
+        "no keyspace has ID \(id.rawValue); fetch the cluster map again")
     }
     return nil
   }
@@ -177,11 +177,11 @@ struct RequestRouter: Sendable {
       guard let first = keys.first else { return .refused(Self.malformed("no keys were given")) }
       group = self.group(of: first)
       guard keys.allSatisfy({ self.group(of: $0) == group }) else {
-        return .refused(Self.malformed("the keys of one request must be of one partition"))
+        return .refused(Self.malformed("all keys of a request must be in the same partition"))
       }
     case .scan:
       guard let named = request.group, named != .meta else {
-        return .refused(Self.malformed("a scan must name its group"))
+        return .refused(Self.malformed("a scan must specify its group"))
       }
       group = named
     case .pending(let plain):
@@ -192,7 +192,7 @@ struct RequestRouter: Sendable {
     }
     if let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap {
       guard let partition = group.partition else {
-        return .refused(Self.malformed("the keys of a keyspace are in partitions"))
+        return .refused(Self.malformed("a read of an ap keyspace must target a partition"))
       }
       return quorumRoute.read(keyspace, command, request, partition: partition, now: now)
     }
@@ -206,7 +206,7 @@ struct RequestRouter: Sendable {
   private func route(_ command: RepairCommand, _ request: Request, now: Instant) -> Route {
     if let failure = problem(withKeyspace: command.keyspace) { return .refused(failure) }
     guard let partition = request.group?.partition else {
-      return .refused(Self.malformed("a repair must name the group of its partition"))
+      return .refused(Self.malformed("a repair request must specify its partition's group"))
     }
     guard let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap else {
       return .refused(Refusals.wrongMode(RepairCommand.refusalWithConsensus))
@@ -227,7 +227,8 @@ struct RequestRouter: Sendable {
   ) -> Failure? {
     if request.deadline == .zero {
       return Failure(
-        .deadlineExceeded, .expired, notStarted: true, "the time was over before it was begun")
+        .deadlineExceeded, .expired, notStarted: true,
+        "deadline expired before the request was started")
     }
     if context.isShuttingDown, request.consistency != .stale {
       return Refusals.shuttingDown(node, leader: successor == node ? nil : successor)
@@ -245,14 +246,14 @@ struct RequestRouter: Sendable {
   var unformed: Failure {
     Failure(
       .unavailable, .starting, notStarted: true,
-      "node \(node.rawValue) does not serve yet: \(waitsFor)",
+      "node \(node.rawValue) is not serving yet: \(waitsFor)",
       retryAfter: isAdmitted ? .milliseconds(20) : .milliseconds(100))
   }
 
   private var mapBehind: Failure {
     Failure(
       .unavailable, .mapBehind, notStarted: true,
-      "node \(node.rawValue) has only seen map \(map.epoch), and the client a newer one: retry",
+      "node \(node.rawValue) has an older cluster map (epoch \(map.epoch)) than the client; retry",
       retryAfter: .milliseconds(20))
   }
 

@@ -96,7 +96,7 @@ struct Shard: Sendable {
     do {
       request = try Request(decoding: payload)
     } catch {
-      outputs.fail(caller, RequestRouter.malformed("the request can't be decoded: \(error)"))
+      outputs.fail(caller, RequestRouter.malformed("cannot decode the request: \(error)"))
       return nil
     }
     switch router.route(request, now: now.instant) {
@@ -141,7 +141,9 @@ struct Shard: Sendable {
     var envelope: PeerEnvelope?
     while !reader.isAtEnd {
       let payload = try PeerPayload(from: &reader, after: &envelope)
-      guard payload.from.node == peer else { throw .invalid("peer message: another's replica") }
+      guard payload.from.node == peer else {
+        throw .invalid("peer message: the sending replica belongs to another node")
+      }
       switch payload {
       case .group(let message):
         guard let slot = table.slot(of: message.group) else { continue }

@@ -79,7 +79,7 @@ struct ShardContext: Sendable {
   func overloaded(_ what: String) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "\(what) of node \(node.rawValue) has too much to do: retry later",
+      "node \(node.rawValue) is overloaded (\(what)); retry later",
       retryAfter: .milliseconds(50))
   }
 }

@@ -61,7 +61,7 @@ struct AnswerJudge {
     case .records, .page, .sessionsEnded, .map, .status, .health, .valuesOfKeys, .keyPage,
       .repair:
       return world.violate(
-        .readContent, "\(operation.kind.rawValue) was answered by \(outcome)")
+        .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }
     let kind = pending.operation.counted.index
     world.observer.counts.kinds[kind].tried += 1
@@ -96,7 +96,7 @@ struct AnswerJudge {
       found, receipt, key, after: seen,
       world.options.profile.quorum?.conflict ?? .lastWriteWins)
     if let problem {
-      world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) found \(problem)")
+      world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) returned \(problem)")
     }
     if world.options.profile.quorum?.conflict == .siblings, let known = pending.known {
       world.observer.quorums.checkRead(found, KeyName(key), known: known)

@@ -106,8 +106,8 @@ package struct EffectChecks: Sendable {
     if effect.result != result {
       report(
         .stateMachineSafety,
-        "entry \(index) of \(group), a \(change.name) of \(key), was answered \(result); on what "
-          + "the log had made of the key it is \(effect.result)")
+        "entry \(index) of \(group) (\(change.name) of \(key)) returned \(result); expected "
+          + "\(effect.result) from the key's earlier entries")
     }
     let value: Bytes? = if case .put(let value) = effect.change { value } else { nil }
     versions[recordKey, default: []].append(Version(index: index, value: value))
@@ -135,7 +135,7 @@ package struct EffectChecks: Sendable {
       let id = GroupKey(group: group.rawValue, keyspace: keyspace.rawValue, key: key)
       let version = versions[id]?.last { $0.index <= index.rawValue }
       if version?.index != record.version.rawValue || version?.value != record.value {
-        return "\(key) is \(record.value) of version \(record.version), and the log made it "
+        return "\(key) is \(record.value) at version \(record.version); expected from the log: "
           + Self.text(version)
       }
     }
@@ -143,7 +143,7 @@ package struct EffectChecks: Sendable {
       id.group == group.rawValue && all.last { $0.index <= index.rawValue }?.value != nil
     }
     return expected == records.count
-      ? nil : "there are \(records.count), and the log has left \(expected)"
+      ? nil : "found \(records.count) records; expected \(expected) from the log"
   }
 
   /// Checks that the client's creation time is not too far ahead of the entry's log time. The check
@@ -154,8 +154,8 @@ package struct EffectChecks: Sendable {
     guard !overflows, client.createdMilliseconds > latest else { return }
     report(
       .creationTime,
-      "entry \(entry.index) of \(group) has log time \(entry.logTimeMilliseconds), and is of "
-        + "client \(client)")
+      "entry \(entry.index) of \(group) has log time \(entry.logTimeMilliseconds), but its "
+        + "client \(client) was created too far in the future")
   }
 
   /// Checks that a sequence number is accepted only for the first command that used it.
@@ -178,9 +178,9 @@ package struct EffectChecks: Sendable {
     }
     report(
       .commandIdentity,
-      "entry \(entry.index) of \(group) is another command under sequence "
-        + "\(command.session.sequence) of client \(command.session.client), and was answered "
-        + "\(result)")
+      "entry \(entry.index) of \(group) reuses sequence number "
+        + "\(command.session.sequence) of client \(command.session.client) for a different "
+        + "command, but returned \(result)")
   }
 
   // MARK: Responses
@@ -205,8 +205,8 @@ package struct EffectChecks: Sendable {
     if index.rawValue < floor {
       report(
         .realTime,
-        "\(what()) was answered as of entry \(index) of \(group), and entry \(floor) was "
-          + "acknowledged before it was asked for")
+        "\(what()) was served at entry \(index) of \(group), but entry \(floor) had been "
+          + "acknowledged before the request started")
     }
   }
 
@@ -225,19 +225,19 @@ package struct EffectChecks: Sendable {
       }
       report(
         .readContent,
-        "\(what()) answered \(record.value) of version \(record.version) as of entry \(index) of "
-          + "\(group); in force there: \(Self.text(inForce))")
+        "\(what()) returned \(record.value) at version \(record.version) as of entry \(index) of "
+          + "\(group); expected: \(Self.text(inForce))")
     } else if inForce?.value != nil {
       report(
         .readContent,
-        "\(what()) answered that the key is absent as of entry \(index) of \(group); in force "
-          + "there: \(Self.text(inForce))")
+        "\(what()) found no record as of entry \(index) of \(group); expected: "
+          + "\(Self.text(inForce))")
     }
   }
 
   private static func text(_ version: Version?) -> String {
     guard let version else { return "nothing" }
-    return version.value.map { "\($0) of version \(version.index)" }
+    return version.value.map { "\($0) at version \(version.index)" }
       ?? "deleted at version \(version.index)"
   }
 
@@ -248,7 +248,7 @@ package struct EffectChecks: Sendable {
     if index < after {
       report(
         .sessionOrder,
-        "\(what()) was served as of entry \(index) of \(group), and the session had seen \(after)")
+        "\(what()) was served at entry \(index) of \(group), but the session had seen \(after)")
     }
   }
 }

@@ -44,7 +44,7 @@ struct JointQuorumChecks {
       }
       if unmet.isEmpty { return nil }
     }
-    return "\(receipt.version) was acknowledged at '\(receipt.level)' with copies on \(copies): "
-      + "too few of \(unmet)"
+    return "write \(receipt.version) was acknowledged at level '\(receipt.level)' with copies on "
+      + "\(copies), which is too few of the replicas \(unmet)"
   }
 }

@@ -22,13 +22,13 @@ enum MoveRemains {
       }
       guard isNamed, let generation = view.generation else {
         if isNamed { found.append("no replica of \(group)") }
-        if view.generation != nil { found.append("a replica of \(group), which has moved away") }
+        if view.generation != nil { found.append("a replica of \(group) that has moved away") }
         continue
       }
       allowed.append(StateKey(group, generation).range)
       guard let present = raft.groups[at].configurations.inForce(at: view) else { continue }
       let named = GroupConfiguration(voters: set.voters, learners: set.learners, move: present.move)
-      if present != named { found.append("\(present) in \(group), and the map has \(named)") }
+      if present != named { found.append("\(present) in \(group), but the map has \(named)") }
     }
     do throws(StorageError) {
       let view = try node.state.machines.store.makeView()
@@ -38,9 +38,9 @@ enum MoveRemains {
         return false
       }
     } catch {
-      found.append("a store that can't be read: \(error)")
+      found.append("an unreadable store: \(error)")
     }
-    return found.map { "after all moves \(node.id) has \($0)" }
+    return found.map { "after all replica moves finished, \(node.id) has \($0)" }
   }
 
   /// Returns the key ranges in which a node may have rows of an ap partition. `replicas` lists the

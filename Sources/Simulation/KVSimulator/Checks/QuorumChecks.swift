@@ -64,7 +64,7 @@ struct QuorumChecks {
   func problem(withOnlyWrite name: KeyName, at time: HybridTime) -> String? {
     let versions = (updates[name] ?? []).map(\.version)
     guard versions.count == 1, versions[0].time == time else {
-      return "\(name.key) was written with \(versions), and its saga says that it was at \(time)"
+      return "\(name.key) was written with versions \(versions); its saga recorded one at \(time)"
     }
     return nil
   }
@@ -83,7 +83,7 @@ struct QuorumChecks {
           findings.append(
             (
               .versions,
-              "\(version) of \(keyed.name.key) names two writes; n\(node + 1) has the second"
+              "version \(version) of \(keyed.name.key) reused for another write on n\(node + 1)"
             ))
         }
         continue
@@ -153,11 +153,12 @@ struct QuorumChecks {
     if status.stable < before.stable || status.fence < before.fence
       || status.ceiling < before.ceiling || status.latest < before.latest
     {
-      findings.append((.stableTime, "\(name), \(status.partition): \(status) after \(before)"))
+      findings.append(
+        (.stableTime, "\(name), \(status.partition): status regressed from \(before) to \(status)"))
     }
     if status.stable > status.fence {
       findings.append(
-        (.stableTime, "\(name), \(status.partition) is stable beyond its fence: \(status)"))
+        (.stableTime, "\(name), \(status.partition): stable time exceeds the fence: \(status)"))
     }
     if status.stable > highestStable(of: status.partition) {
       checkExchange(status.partition, through: status.stable, name)
@@ -177,8 +178,8 @@ struct QuorumChecks {
       findings.append(
         (
           .stableTime,
-          "\(name) is the first that is stable through \(stable), and of \(key.key) the nodes have "
-            + "merged what there was through \(merged)"
+          "\(name) committed stable time \(stable) before the replicas of \(key.key) converged; "
+            + "latest merged timestamps by node: \(merged)"
         ))
     }
   }
@@ -207,7 +208,7 @@ struct QuorumChecks {
         findings.append(
           (
             .stableTime,
-            "through \(stable) \(first.node) holds \(a) of \(key.key), and \(name) holds \(b)"
+            "\(key.key) diverges at stable time \(stable): \(first.node) has \(a), \(name) \(b)"
           ))
       }
     }
@@ -246,7 +247,7 @@ struct QuorumChecks {
     } else {
       guard isPeriodic else {
         findings.append(
-          (.acknowledgedWrite, "\(version) of \(key.key) was acknowledged, and no replica has it"))
+          (.acknowledgedWrite, "acknowledged write \(version) of \(key.key) is on no replica"))
         return
       }
       early.append((key, version))
@@ -262,7 +263,7 @@ struct QuorumChecks {
       findings.append(
         (
           .realTime,
-          "\(version) of \(key.key) was given after \(known.acknowledged) had been acknowledged"
+          "\(key.key): version \(version) is not above the acknowledged \(known.acknowledged)"
         ))
     }
   }
@@ -285,15 +286,15 @@ struct QuorumChecks {
     findings.append(
       (
         .acknowledgedWrite,
-        "\(receipt.version) of \(key.key) was acknowledged at '\(receipt.level)', and \(holders) "
-          + "have it"
+        "write \(receipt.version) of \(key.key) was acknowledged at level '\(receipt.level)', but "
+          + "only \(holders) replicas have it"
       ))
   }
 
   /// Checks a `quorum` read of a `siblings` key that is only written at `quorum` or `all`.
   mutating func checkRead(_ found: FoundValues, _ key: KeyName, known: Known) {
     for what in siblings.judge(found.values.map(\.version), of: key, after: known.siblings) {
-      findings.append((.acknowledgedWrite, "a read at quorum: \(what)"))
+      findings.append((.acknowledgedWrite, "quorum read: \(what)"))
     }
   }
 
@@ -310,7 +311,7 @@ struct QuorumChecks {
       }
       for node in statuses.indices where !holds(node, PartitionID(UInt16(partition))) {
         guard let left = statuses[node][partition], !left.isBlank else { continue }
-        unsettled.append("\(nodes[node]) has left: \(left)")
+        unsettled.append("\(nodes[node]) still has state of a removed replica: \(left)")
       }
       let latest = max(written(partition), all.map(\.1.latest).max() ?? .zero)
       for (name, status) in all
@@ -337,7 +338,7 @@ struct QuorumChecks {
     statesCompared += 1
     for (key, version) in early {
       findings.append(
-        (.acknowledgedWrite, "\(version) of \(key.key) was acknowledged, and never written"))
+        (.acknowledgedWrite, "acknowledged write \(version) of \(key.key) was never logged"))
     }
     early = []
     for key in names where holds(key) {
@@ -360,14 +361,14 @@ struct QuorumChecks {
         findings.append(
           (
             .acknowledgedWrite,
-            "\(update.version) of \(key.key) was acknowledged; \(name) holds "
-              + "\(live), and nothing later was written"
+            "acknowledged write \(update.version) of \(key.key) was lost: \(name) holds "
+              + "\(live), and no later write superseded it"
           ))
       }
       for value in record?.live ?? []
       where !(updates[key] ?? []).contains(where: { $0.record.live == [value] }) {
         findings.append(
-          (.acknowledgedWrite, "\(name) holds \(value.version) of \(key.key), which nobody wrote"))
+          (.acknowledgedWrite, "\(name) has \(value.version) of \(key.key), which no client wrote"))
       }
     }
   }

@@ -157,7 +157,7 @@ struct QuorumLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) takes \(latest) of \(keyed.name.key) first-hand, behind its fence "
+            "\(name) accepted update \(latest) of \(keyed.name.key) at or below its fence "
               + "\(replica.fence)"
           ))
       }
@@ -168,7 +168,8 @@ struct QuorumLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) merges what is as of \(floor), and is stable through \(replica.stable) itself"
+            "\(name) merged records from stable time \(floor), but its own stable time is "
+              + "\(replica.stable)"
           ))
       }
       for keyed in records { judge(keyed.record.latest, keyed.name, limit: limit, name) }
@@ -177,7 +178,7 @@ struct QuorumLogChecks {
     case .commit(let through):
       if through > replica.fence {
         findings.append(
-          (.stableTime, "\(name) becomes stable through \(through), fence \(replica.fence)"))
+          (.stableTime, "\(name) committed stable time \(through) above fence \(replica.fence)"))
       }
       nodes[node].replicas[at].stable = max(replica.stable, through)
     case .clear:
@@ -194,7 +195,7 @@ struct QuorumLogChecks {
   ) {
     guard time > limit else { return }
     findings.append(
-      (.versions, "\(replica) takes \(time) of \(name.key), when its clock allows \(limit)"))
+      (.versions, "\(replica) accepted timestamp \(time) for \(name.key); its limit is \(limit)"))
   }
 
   private mutating func judge(
@@ -207,8 +208,8 @@ struct QuorumLogChecks {
     findings.append(
       (
         .admission,
-        "\(name) takes \(version) of \(keyed.name.key) of one that knows replicas \(sent.epoch), "
-          + "and has joined \(replica.joined)"
+        "\(name) accepted update \(version) of \(keyed.name.key) from a coordinator at epoch "
+          + "\(sent.epoch) after joining epoch \(replica.joined)"
       ))
   }
 
@@ -217,19 +218,19 @@ struct QuorumLogChecks {
     let name = name(node, partition)
     let replica = before.replicas[Int(partition.rawValue)]
     if time <= replica.given {
-      findings.append((.versions, "\(name) gives \(time) after \(replica.given)"))
+      findings.append((.versions, "\(name) assigned timestamp \(time) after \(replica.given)"))
     }
     if time <= before.firstCeiling || time > before.ceiling {
       findings.append(
         (
           .versions,
-          "\(name) gives \(time), when ceilings allow what is above \(before.firstCeiling) and "
-            + "not above \(before.ceiling)"
+          "\(name) assigned timestamp \(time) outside its clock ceilings: it must be above "
+            + "\(before.firstCeiling) and at most \(before.ceiling)"
         ))
     }
     if time <= replica.mark {
       findings.append(
-        (.stableTime, "\(name) gives \(time) after it named the mark \(replica.mark)"))
+        (.stableTime, "\(name) assigned timestamp \(time) at or below its mark \(replica.mark)"))
     }
     nodes[node].replicas[Int(partition.rawValue)].given = max(replica.given, time)
   }
@@ -268,8 +269,8 @@ struct QuorumLogChecks {
       findings.append(
         (
           .sentBeforeDurable,
-          "\(name(node, message.partition)) tells \(message.to) that it has \(promise), which is "
-            + "not durable"
+          "\(name(node, message.partition)) acknowledged \(promise) to \(message.to) before it "
+            + "was durable"
         ))
     }
     guard case .round(.mark(_, let mark)) = message.body else { return }
@@ -279,7 +280,8 @@ struct QuorumLogChecks {
       findings.append(
         (
           .stableTime,
-          "\(name(node, message.partition)) names the mark \(mark) while \(open.time) is on its way"
+          "\(name(node, message.partition)) reported anti-entropy mark \(mark) while write "
+            + "\(open.time) was in flight"
         ))
     }
   }

@@ -31,7 +31,7 @@ extension RaftChecks {
       if index > replica.durableLast {
         report(
           .applyOrder,
-          "\(name(at)) applied entry \(index) of g\(group), and its log is durable up to "
+          "\(name(at)) applied entry \(index) of g\(group), but its log is only durable up to "
             + "\(replica.durableLast)")
       }
       groups[group].replicas[at].appliedIndex = index
@@ -51,8 +51,8 @@ extension RaftChecks {
     if bytes > 2 * backlogBytes {
       report(
         .applyBacklog,
-        "\(name(node)) takes entry \(entries[0].index) of g\(group), and has \(bytes) bytes of "
-          + "committed entries to apply, of \(backlogBytes) that it may have")
+        "\(name(node)) accepted entry \(entries[0].index) of g\(group) with an apply backlog of "
+          + "\(bytes) bytes; the limit is \(backlogBytes)")
     }
     groups[group].replicas[node].backlog.wrote(entries)
   }
@@ -85,8 +85,8 @@ extension RaftChecks {
       {
         report(
           .stateMachineSafety,
-          "\(name(node)) answered entry \(slot + 1) of g\(group) with \(result.results[at]), and "
-            + "another replica with \(groups[group].results[slot])")
+          "entry \(slot + 1) of g\(group) returned \(result.results[at]) on \(name(node)), but "
+            + "\(groups[group].results[slot]) on another replica")
       }
       slot += 1
     }
@@ -103,7 +103,7 @@ extension RaftChecks {
     if known != digest {
       report(
         .stateMachineSafety,
-        "the state of g\(group) on \(name(node)) differs from another's at index \(index)")
+        "state digests of g\(group) at index \(index) differ between \(name(node)) and a peer")
     }
   }
 
@@ -118,7 +118,8 @@ extension RaftChecks {
     if lasts < before.durableLast {
       report(
         .durability,
-        "\(name(at)) had entry \(before.durableLast) of g\(group) durable and found \(lasts)")
+        "\(name(at)) lost durable entries of g\(group): entry \(before.durableLast) was durable, "
+          + "but the recovered log ends at \(lasts)")
     }
     if log.hardState.term < before.durableHardState.term
       || (log.hardState.term == before.durableHardState.term
@@ -127,20 +128,20 @@ extension RaftChecks {
     {
       report(
         .durability,
-        "\(name(at)) had term \(before.durableHardState.term) of g\(group) durable with its vote, "
-          + "and found another")
+        "\(name(at)) lost its durable term \(before.durableHardState.term) or its vote in "
+          + "g\(group) across a restart")
     }
     if let generation = before.durableGeneration, log.generation < generation {
       report(
         .durability,
-        "\(name(at)) had generation \(generation) of g\(group) durable, and found "
+        "\(name(at)) had generation \(generation) of g\(group) durable, but recovered generation "
           + "\(log.generation)")
     }
     if UInt64(entries.count) != lasts - log.baseIndex.rawValue {
       report(
         .durability,
-        "\(name(at)) found entries \(log.baseIndex.rawValue + 1) to \(lasts) of g\(group) and can "
-          + "read \(entries.count)")
+        "\(name(at)) recovered entries \(log.baseIndex.rawValue + 1) to \(lasts) of g\(group), "
+          + "but only \(entries.count) are readable")
     }
     let marks = entries.map { EntryMark($0) }
     compareDisk(group, at, log, marks)
@@ -155,12 +156,12 @@ extension RaftChecks {
     for stated in log.configurations
     where !stated.configuration.voters.isEmpty && !isReplaced(stated.index.rawValue, group, at) {
       checkConfiguration(
-        stated.configuration, asOf: stated.index.rawValue, group, at, "its log at the start")
+        stated.configuration, asOf: stated.index.rawValue, group, at, "the recovered log")
     }
     if !status.configuration.voters.isEmpty {
       checkConfiguration(
         status.configuration, asOf: status.appliedIndex.rawValue, group, at,
-        "its state at the start")
+        "the recovered state")
     }
   }
 
@@ -180,8 +181,8 @@ extension RaftChecks {
       if before.durableGeneration != nil || before.durableHardState.term > .zero {
         report(
           .durability,
-          "\(name(at)) had made its replica of g\(group) durably, up to entry "
-            + "\(before.durableLast) and term \(before.durableHardState.term), and found none")
+          "\(name(at)) lost its replica of g\(group) across a restart; it was durable up to entry "
+            + "\(before.durableLast) and term \(before.durableHardState.term)")
       }
       groups[group].replicas[at] = ReplicaView()
       groups[group].disks[at] = DurableLog()

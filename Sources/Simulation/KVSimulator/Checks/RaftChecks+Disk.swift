@@ -34,7 +34,10 @@ extension RaftChecks {
     let group = Int(message.group.rawValue)
     guard group < groups.count else { return }
     if let id = groups[group].identities.present[node], message.from != id {
-      report(.admission, "\(name(node)) speaks as \(message.from) in g\(group), and it is \(id)")
+      report(
+        .admission,
+        "\(name(node)) sent a message as replica \(message.from) of g\(group), but its replica ID "
+          + "is \(id)")
     }
     let disk = groups[group].disks[node]
     switch message.body {
@@ -45,8 +48,8 @@ extension RaftChecks {
       guard disk.hardState.term < message.term || disk.hardState.vote != message.to else { return }
       report(
         .sentBeforeDurable,
-        "\(name(node)) gives \(message.to) its vote in term \(message.term) of g\(group), and its "
-          + "disk has term \(disk.hardState.term) with "
+        "\(name(node)) voted for \(message.to) in term \(message.term) of g\(group) before the "
+          + "vote was durable; its disk has term \(disk.hardState.term) with "
           + (disk.hardState.vote.map { "a vote for \($0)" } ?? "no vote"))
     case .raft(.appendResponse(let response)):
       // Entries acknowledged in an earlier term may have been overwritten since.
@@ -56,8 +59,8 @@ extension RaftChecks {
       else { return }
       report(
         .sentBeforeDurable,
-        "\(name(node)) says in term \(message.term) of g\(group) that it holds entry \(match), and "
-          + "its disk has entry \(disk.last) and term \(disk.hardState.term)")
+        "\(name(node)) acknowledged entry \(match) in term \(message.term) of g\(group), but "
+          + "its disk only has entry \(disk.last) and term \(disk.hardState.term)")
     case .raft(.append(let append)): sends(append, from: node, of: group)
     case .raft, .snapshot: break
     }
@@ -92,22 +95,22 @@ extension RaftChecks {
       if let index = disk.firstDifference(foundAfter: base, found) {
         report(
           .durability,
-          "\(name(node)) had entry \(index) of g\(group) durable, and found another in its place")
+          "durable entry \(index) of g\(group) on \(name(node)) changed across a restart")
       }
       // `recovered` already reports the loss of entries that the node knew to be durable.
       let known = groups[group].replicas[node].durableLast
       if base + UInt64(found.count) < disk.last, disk.last > known {
         report(
           .durability,
-          "the disk of \(name(node)) had entry \(disk.last) of g\(group), and entry "
-            + "\(base + UInt64(found.count)) is the last that was found")
+          "the disk of \(name(node)) had entry \(disk.last) of g\(group), but the recovered log "
+            + "ends at entry \(base + UInt64(found.count))")
       }
     }
     if log.hardState.term < disk.hardState.term {
       report(
         .durability,
-        "the disk of \(name(node)) had term \(disk.hardState.term) of g\(group), and "
-          + "\(log.hardState.term) was found")
+        "the disk of \(name(node)) had term \(disk.hardState.term) of g\(group), but the node "
+          + "recovered term \(log.hardState.term)")
     }
     groups[group].disks[node].recover(base: base, found, log.hardState, log.generation)
   }

@@ -97,8 +97,8 @@ package struct RaftChecks: Sendable {
       if replica.isLeader && replica.term == truncation.term {
         report(
           .leaderAppendOnly,
-          "\(name(at)) leads g\(truncation.group) in term \(truncation.term) and replaced entry "
-            + "\(truncation.index)")
+          "\(name(at)) overwrote entry \(truncation.index) while leading g\(truncation.group) in "
+            + "term \(truncation.term)")
       }
     }
     for (group, from) in appended {
@@ -122,7 +122,7 @@ package struct RaftChecks: Sendable {
       if start > replica.last + 1 || start <= replica.base {
         report(
           .logMatching,
-          "\(name(node)) wrote entry \(start) of g\(group), whose log there is "
+          "\(name(node)) wrote entry \(start) of g\(group), but its log spans entries "
             + "\(replica.base + 1) to \(replica.last)")
         return
       }
@@ -140,11 +140,11 @@ package struct RaftChecks: Sendable {
       let group = Int(id.rawValue)
       checkReset(group, node, index.rawValue, term.rawValue, generation)
       if index == .zero, let gone = groups[group].identities.make(configuration, on: node) {
-        report(.admission, "\(name(node)) makes a replica of g\(group) again: \(gone) is gone")
+        report(.admission, "\(name(node)) recreated its removed replica \(gone) of g\(group)")
       }
       // A joining replica does not know the group's voters yet.
       if !configuration.voters.isEmpty {
-        checkConfiguration(configuration, asOf: index.rawValue, group, node, "a reset")
+        checkConfiguration(configuration, asOf: index.rawValue, group, node, "a log reset")
       }
       groups[group].replicas[node].reset(
         base: index.rawValue, term: term.rawValue, generation: generation)
@@ -165,7 +165,7 @@ package struct RaftChecks: Sendable {
         .oneVote, "\(name(node)) went from term \(old.term) back to \(state.term) in g\(group)")
     }
     if state.term == old.term, let vote = old.vote, state.vote != vote {
-      let new = state.vote.map { "\($0)" } ?? "nobody"
+      let new = state.vote.map { "\($0)" } ?? "no candidate"
       report(
         .oneVote,
         "\(name(node)) voted for \(vote) and then for \(new) in term \(state.term) of g\(group)")
@@ -199,16 +199,16 @@ package struct RaftChecks: Sendable {
       if known.mark != mark || known.previousTerm != previousTerm {
         report(
           .logMatching,
-          "entry \(index) of term \(mark.term) in g\(group) is not the same on \(name(node)) as "
-            + "elsewhere, or follows another one")
+          "entry \(index) of term \(mark.term) in g\(group), or its predecessor's term, differs "
+            + "between \(name(node)) and another replica")
       }
     } else {
       groups[group].seen[position].append((mark, previousTerm))
       if let leader = groups[group].leaders[mark.term], leader != node {
         report(
           .electionSafety,
-          "\(name(node)) made entry \(index) of term \(mark.term) in g\(group), which "
-            + "\(name(leader)) leads in that term")
+          "\(name(node)) created entry \(index) of term \(mark.term) in g\(group), but "
+            + "\(name(leader)) is the leader of that term")
       }
     }
   }
@@ -244,20 +244,20 @@ package struct RaftChecks: Sendable {
     if let present = replica.generation, generation <= present {
       report(
         .stateMachineSafety,
-        "\(name(node)) begins its log of g\(group) anew in generation \(generation), and has "
+        "\(name(node)) reset its log of g\(group) to generation \(generation), but already has "
           + "generation \(present)")
     }
     if index < replica.appliedIndex || index < replica.base || index == 0 && replica.last > 0 {
       report(
         .applyOrder,
-        "\(name(node)) begins its log of g\(group) anew after entry \(index), and had applied "
-          + "\(replica.appliedIndex) of \(replica.last)")
+        "\(name(node)) reset its log of g\(group) back to entry \(index), but had applied "
+          + "\(replica.appliedIndex) of \(replica.last) entries")
     }
     guard index > 0 else { return }
     guard index <= UInt64(groups[group].committed.count) else {
       report(
         .stateMachineSafety,
-        "\(name(node)) installed a snapshot of g\(group) up to \(index), and only "
+        "\(name(node)) installed a snapshot of g\(group) up to \(index), but only "
           + "\(groups[group].committed.count) entries are known to be committed")
       return
     }
@@ -265,7 +265,7 @@ package struct RaftChecks: Sendable {
     if committed.term != term {
       report(
         .stateMachineSafety,
-        "\(name(node)) installed a snapshot of g\(group) up to \(index) of term \(term), and the "
+        "\(name(node)) installed a snapshot of g\(group) up to \(index) of term \(term), but the "
           + "entry committed there has term \(committed.term)")
     }
   }
@@ -282,8 +282,8 @@ package struct RaftChecks: Sendable {
     if own.contains(where: { known.adding(learner: $0) == configuration }) { return }
     report(
       .configuration,
-      "\(name(node)): \(who) says that the configuration of g\(group) as of entry \(index) is "
-        + "\(configuration), and the log made it \(known)")
+      "\(name(node)): \(who) has configuration \(configuration) for g\(group) at entry \(index); "
+        + "expected \(known) from the committed log")
   }
 
   // MARK: Events
@@ -358,15 +358,15 @@ package struct RaftChecks: Sendable {
       if known != mark {
         report(
           .stateMachineSafety,
-          "entry \(index) of g\(group) has term \(mark.term) on \(name(node)), and one of term "
-            + "\(known.term) was committed there")
+          "committed entry \(index) of g\(group) has term \(mark.term) on \(name(node)), but a "
+            + "different entry of term \(known.term) was committed at that index")
       }
       return
     }
     guard index == count + 1 else {
       report(
         .stateMachineSafety,
-        "\(name(node)) committed entry \(index) of g\(group), and nobody committed \(count + 1)")
+        "\(name(node)) committed entry \(index) of g\(group) before entry \(count + 1)")
       return
     }
     groups[group].committed.append(
@@ -381,8 +381,8 @@ package struct RaftChecks: Sendable {
       guard holders * 2 <= voters.count else { continue }
       report(
         .durableMajority,
-        "entry \(index) of term \(mark.term) in g\(group) was committed by \(name(node)) and is "
-          + "durable on \(holders) of \(voters.count) voters")
+        "\(name(node)) committed entry \(index) of term \(mark.term) in g\(group), but it is "
+          + "durable on only \(holders) of \(voters.count) voters")
     }
   }
 }

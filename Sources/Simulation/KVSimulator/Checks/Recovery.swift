@@ -67,20 +67,20 @@ struct Recovery {
   func reportMissing(_ clients: ClientRunner, _ world: inout World) {
     checkConnections(&world)
     for node in members where !node.isRunning {
-      world.violate(.liveness, "\(node.id) does not run after all faults were healed")
+      world.violate(.liveness, "\(node.id) is not running after all faults were healed")
     }
     if clients.openOperations > 0 || clients.unreadKeys > 0 {
       world.violate(
         .liveness,
-        "\(clients.openOperations) reads are not answered and \(clients.unreadKeys) not begun, "
+        "\(clients.openOperations) reads are still pending and \(clients.unreadKeys) not started "
           + "\(Self.limit(world.options.profile) / 1_000_000_000) s after all faults were healed")
     }
     for what in unsettled(world) {
-      world.violate(.convergence, "an ap replica is not settled: \(what)")
+      world.violate(.convergence, "an ap replica has not converged: \(what)")
     }
     for node in nodes {
       guard let left = node.process.leftOver else { continue }
-      world.violate(.leftOver, "\(node.id) serves nobody and still counts \(left)")
+      world.violate(.leftOver, "resource leak: \(node.id) is idle but still accounts for \(left)")
     }
     for node in nodes {
       if let saga = node.sagaInProgress { world.violate(.sagas, "\(node.id): \(saga)") }
@@ -88,7 +88,7 @@ struct Recovery {
     for what in leftByMoves(world) { world.violate(.leftOver, what) }
     for what in members.undiscovered(at: world.time) { world.violate(.liveness, what) }
     for (group, applied) in divergedGroups(world) {
-      world.violate(.convergence, "the replicas of g\(group) have applied \(applied)")
+      world.violate(.convergence, "replicas of g\(group) differ in applied index: \(applied)")
     }
   }
 
@@ -120,7 +120,7 @@ extension [SimulatedNode] {
     compactMap { node in
       let up = node.process.core?.members(thatAre: .up, now: node.now(time).instant) ?? []
       let missing = map(\.id).filter { $0 != node.id && !up.contains($0) }
-      return missing.isEmpty ? nil : "\(node.id) does not know that \(missing) are up"
+      return missing.isEmpty ? nil : "gossip on \(node.id) does not report \(missing) as up"
     }
   }
 }

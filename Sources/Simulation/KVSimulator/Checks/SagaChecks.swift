@@ -38,15 +38,15 @@ struct SagaChecks {
 
   private mutating func add(_ record: SagaRecord) {
     guard let outcome = record.outcome else {
-      unfinished.append("\(record.id) has not ended: \(record.state)")
+      unfinished.append("saga \(record.id) has not finished: \(record.state)")
       return
     }
     counts["\(outcome)", default: 0] += 1
-    if record.runs > 1 { counts["begun anew", default: 0] += 1 }
+    if record.runs > 1 { counts["restarted", default: 0] += 1 }
     guard outcome == .completed else { return }
     for (operation, result) in zip(record.operations, record.results) where operation.isQuorum {
       guard case .written(let version)? = result else {
-        unfinished.append("\(record.id) is completed, and \(operation.key) was not written")
+        unfinished.append("saga \(record.id) completed without writing \(operation.key)")
         continue
       }
       notes.append((operation.key, HybridTime(version.rawValue)))
@@ -62,7 +62,7 @@ struct SagaChecks {
       + Set(balances.keys).union(expected.keys).sorted().compactMap { key in
         let (found, due) = (balances[key] ?? 0, expected[key] ?? 0)
         return found == due
-          ? nil : "\(key) is \(found), and the completed sagas have made it \(due)"
+          ? nil : "\(key) has balance \(found); expected \(due) from the completed sagas"
       }
   }
 }

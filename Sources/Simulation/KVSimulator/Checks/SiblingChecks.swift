@@ -49,8 +49,8 @@ struct SiblingChecks {
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()
     let back = live.filter { known.superseded[$0, default: 0] > 0 }
     return lost.map {
-      "\($0) of \(key.key) was acknowledged, and is gone; no client had seen it that wrote since"
+      "acknowledged sibling \($0) of \(key.key) was lost; no later writer had read it"
     }
-      + back.map { "\($0) of \(key.key) is there again, and was superseded" }
+      + back.map { "superseded sibling \($0) of \(key.key) has reappeared" }
   }
 }

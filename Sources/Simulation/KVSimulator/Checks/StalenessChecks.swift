@@ -56,9 +56,9 @@ package struct StalenessChecks: Sendable {
     found.append(
       (
         .staleness,
-        "\(what()) with a maximum age of \(maximumAge) was served as of entry \(index) of "
-          + "\(group), and entry \(missing.index) was acknowledged "
-          + "\((start - missing.time) / 1_000_000) ms before it was asked for"
+        "\(what()) with a maximum age of \(maximumAge) was served at entry \(index) of "
+          + "\(group), but entry \(missing.index) had been acknowledged "
+          + "\((start - missing.time) / 1_000_000) ms before the request"
       ))
   }
 }

@@ -40,7 +40,7 @@ struct StateChecks: Sendable {
       imagesCompared += 1
       if let difference = image.difference(from: first.image) {
         report(
-          "the state of \(group) as of entry \(image.index) on \(who) is not that on \(first.who): "
+          "state of \(group) at entry \(image.index) differs between \(who) and \(first.who): "
             + difference)
       }
     } else {
@@ -50,10 +50,10 @@ struct StateChecks: Sendable {
       // Records written by sagas are checked separately at the end of the run.
       let records = try image.records().filter { SagaChecks.isOfOthers($0.keyspace, $0.key) }
       if let difference = effects.difference(records, group, at: image.index) {
-        report("the records of \(group) as of entry \(image.index) on \(who): \(difference)")
+        report("wrong records in \(group) at entry \(image.index) on \(who): \(difference)")
       }
     } catch {
-      report("a record of \(group) on \(who) can't be read: \(error)")
+      report("cannot decode a record of \(group) on \(who): \(error)")
     }
   }
 
@@ -69,7 +69,7 @@ struct StateChecks: Sendable {
       default: false
       }
     guard !isSame else { return }
-    let holds = record.map { "\($0.value) of version \($0.version)" } ?? "nothing"
+    let holds = record.map { "\($0.value) at version \($0.version)" } ?? "nothing"
     report(
       "\(who) holds \(holds) for \(expected.key) after entry \(expected.index) of \(group), which "
         + (expected.value.map { "put \($0)" } ?? "deleted it"))
@@ -84,7 +84,7 @@ struct StateChecks: Sendable {
     }
     if let difference = image.difference(from: stored) {
       report(
-        "\(who) would find another state of \(group) at a start than it has as of entry "
+        "stored state of \(group) on \(who) differs from its live state at entry "
           + "\(image.index): \(difference)")
     }
   }

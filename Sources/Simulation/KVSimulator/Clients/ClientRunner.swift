@@ -105,7 +105,7 @@ struct ClientRunner {
       let lane = client.lanes.firstIndex(where: { $0.pending?.call == completion.call }),
       let pending = client.lanes[lane].pending
     else {
-      return world.violate(.liveness, "call \(completion.call.rawValue) ended twice")
+      return world.violate(.liveness, "client call \(completion.call.rawValue) completed twice")
     }
     client.lanes[lane].pending = nil
     world.record(

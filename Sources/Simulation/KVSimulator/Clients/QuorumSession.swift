@@ -60,6 +60,6 @@ struct QuorumSession {
     if receipt.version.replica.rawValue != 0 { latest[key] = max(self.seen(key), receipt.version) }
     // With siblings, a write with an earlier version may legitimately supersede the latest one.
     guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }
-    return "\(receipt.version), after its client had seen \(seen)"
+    return "version \(receipt.version), but the client had already seen \(seen)"
   }
 }

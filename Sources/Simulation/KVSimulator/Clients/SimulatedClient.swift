@@ -202,13 +202,13 @@ final class SimulatedClient {
   private func check(_ frame: Frame, _ world: inout World) -> Bool {
     switch frame.type {
     case .hello where (try? Hello(decoding: frame.payload)) == nil:
-      world.violate(.peerProtocol, "a client can't read a node's HELLO")
+      world.violate(.peerProtocol, "a client cannot decode a node's HELLO")
       return false
     case .response:
       do throws(WireError) {
         _ = try Reply(decoding: frame.payload)
       } catch {
-        world.violate(.peerProtocol, "a client can't read a reply: \(error)")
+        world.violate(.peerProtocol, "a client cannot decode a reply: \(error)")
       }
     default: break
     }

@@ -88,7 +88,7 @@ struct Transports {
   /// otherwise `nil`.
   mutating func countDial(from opener: Int, to acceptor: Int, time: UInt64) -> String? {
     dials.dialed(from: opener, to: acceptor, time: time).map {
-      "\(name(opener)) dials \(name(acceptor)) \($0)"
+      "missing back-off: \(name(opener)) dialed \(name(acceptor)) \($0)"
     }
   }
 

@@ -69,7 +69,7 @@ extension SimulatedNode {
   /// gets no input in return.
   func carryOutOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
     if !carried.peerFrames.isEmpty {
-      world.violate(.admission, "\(id) runs on an older copy, and takes part in the cluster")
+      world.violate(.admission, "\(id) sent replica messages from a rolled-back data directory")
     }
     sendFrames(carried, &world)
     if let reason = carried.fatal {
@@ -88,7 +88,7 @@ extension SimulatedNode {
     for other in nodes {
       let history = other.process.core?.history ?? other.configuration.history
       guard history.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
-      world.violate(.admission, "\(other.id) has accepted an older copy of \(id)")
+      world.violate(.admission, "\(other.id) accepted a rolled-back data directory of \(id)")
     }
     stop(losesPower: false, &world)
     copies.restored = nil

@@ -61,10 +61,10 @@ struct FaultInjector {
     of group: Int, _ active: inout ActiveFault, _ world: World
   ) -> Int? {
     guard let (node, term) = world.leader(of: group) else {
-      active.reason = "it is about the leader of g\(group), and nobody leads it"
+      active.reason = "g\(group) has no leader to target"
       return nil
     }
-    active.reason = "it leads g\(group) in term \(term)"
+    active.reason = "leader of g\(group) in term \(term)"
     active.victims = [node]
     return node
   }
@@ -175,21 +175,21 @@ struct FaultInjector {
     case .halves, .isolate, .isolateLeader, .oneWay, .deafLeader, .muteLeader, .flapping:
       unblock(&ended, &world)
       ended.didBite = seen > 0 || ended.connections > 0
-      return "\(seen) frames held back on its links, \(ended.connections) connections broken"
+      return "\(seen) frames held back on blocked links, \(ended.connections) connections broken"
     case .muteNewLeaders:
       ended.didBite = world.muting.end(index)
-      return ended.didBite ? "a new leader was muted" : "nobody began to lead"
+      return ended.didBite ? "a new leader was muted" : "no new leader was muted"
     case .unruly:
       makeUnruly(0, 0, 0, &world)
       ended.didBite = seen > 0
-      return "\(seen) frames lost, doubled or reordered"
+      return "\(seen) frames lost, duplicated or reordered"
     case .slowLinks(let node, let milliseconds):
       slowLinks(of: node, by: -milliseconds, &world)
       ended.didBite = seen > 0
-      return "\(seen) frames sent over its links"
+      return "\(seen) frames sent over the slowed links"
     case .halfOpen:
       ended.didBite = seen > 0 && ended.connections > 0
-      return "\(ended.connections) connections half open, \(seen) frames sent on such"
+      return "\(ended.connections) connections made half-open, \(seen) frames lost as a result"
     case .breakConnections: return "\(ended.connections) connections broken"
     case .wallJump, .clockRate:
       if case .clockRate(let node, _) = fault {
@@ -199,7 +199,7 @@ struct FaultInjector {
       if case .wallJump(let node, let milliseconds) = fault, world.options.profile.quorum != nil {
         nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)
       }
-      return ended.didBite ? "its process ran" : "its process did not run"
+      return ended.didBite ? "the node was running" : "the node was not running"
     case .crash, .crashLeader, .crashMajority, .crashAll, .shutdown:
       let died = ended.ended.count { !nodes[$0.index].isRunning || nodes[$0.index].life != $0 }
       ended.didBite = died > 0 && died == ended.ended.count
@@ -207,32 +207,32 @@ struct FaultInjector {
         nodes[node].process.release()
         nodes[node].start(&world)
       }
-      return "\(died) of \(ended.ended.count) processes that ran ended"
+      return "\(died) of \(ended.ended.count) running processes stopped"
     case .restore:
       for node in ended.nodes { ended.didBite = nodes[node].removeCopy(among: nodes, &world) }
-      return ended.didBite ? "it was refused with an older copy" : "it was not refused"
+      return ended.didBite ? "the rolled-back node was refused" : "the node was not refused"
     case .wipe:
       for node in ended.nodes { ended.didBite = nodes[node].giveDiskBack(&world) }
-      return ended.didBite ? "it was refused with an empty disk" : "it was not refused"
+      return ended.didBite ? "the wiped node was refused" : "the node was not refused"
     case .pause, .pauseLeader:
       for node in ended.nodes { ended.didBite = nodes[node].resume(&world) }
-      return ended.didBite ? "inputs had waited for it" : "nothing had waited for it"
+      return ended.didBite ? "inputs queued up during the pause" : "no inputs were queued"
     case .slowDisk(let node, _):
       nodes[node].machine.disk.slowness = world.options.profile.diskSlowness
       ended.didBite = seen > 0
-      return "\(seen) slow syncs of its disk"
+      return "\(seen) disk syncs were slowed"
     case .stuckDisk:
       ended.didBite = seen > 0
-      return "\(seen) syncs of its disk that waited"
+      return "\(seen) disk syncs were stalled"
     case .failedSync(let node):
       ended.didBite = !nodes[node].machine.disk.failsNextSync
       nodes[node].machine.disk.failsNextSync = false
-      return ended.didBite ? "a sync failed" : "there was no sync"
+      return ended.didBite ? "a sync failed" : "no sync was attempted"
     case .storePressure(let node):
       nodes[node].machine.disk.isStoreBehind = false
       let waiting = world.observer.raft.unappliedEntries(on: node)
       ended.didBite = waiting > 0
-      return "\(waiting) committed entries wait to be applied"
+      return "\(waiting) committed entries were waiting to be applied"
     }
   }
 

@@ -13,9 +13,9 @@ package struct InjectedFault: Hashable, Sendable, CustomStringConvertible {
 
   package var description: String {
     let names = victims.map { "n\($0 + 1)" }.joined(separator: ", ")
-    return "\(Trace.stamp(startNanoseconds)) \(kind.rawValue) of "
-      + (names.isEmpty ? "nobody" : names) + " (\(reason)): "
-      + (didBite ? "" : "MISSED: ") + proof
+    return "\(Trace.stamp(startNanoseconds)) \(kind.rawValue) on "
+      + (names.isEmpty ? "no particular node" : names) + " (\(reason)): "
+      + (didBite ? "" : "NO EFFECT: ") + proof
   }
 }
 
@@ -24,7 +24,7 @@ struct ActiveFault {
   var startNanoseconds: UInt64 = 0
   /// The target nodes. `reason` explains why they were chosen.
   var victims: [Int] = []
-  var reason = "drawn from the seed"
+  var reason = "chosen at random"
   /// Nodes to restart or resume when the fault ends.
   var nodes: [Int] = []
   var blocked: [(from: Int, to: Int)] = []

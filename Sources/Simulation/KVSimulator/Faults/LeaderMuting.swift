@@ -85,8 +85,8 @@ extension World {
     // In an ap run, an error note means that a replica found an inconsistency. The exception is
     // `APMonitor`'s note about clock skew, which clock faults are expected to cause.
     case .note(.error, let sentence)
-    where options.profile.quorum != nil && !sentence.hasPrefix("no writes to ap keyspaces"):
-      violate(.stableTime, "n\(node + 1) says: \(sentence)")
+    where options.profile.quorum != nil && !sentence.hasPrefix("clock skew: refusing"):
+      violate(.stableTime, "n\(node + 1) logged an error: \(sentence)")
     default: break
     }
   }

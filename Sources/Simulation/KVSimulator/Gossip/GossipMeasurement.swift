@@ -47,8 +47,8 @@ package struct GossipMeasurement: Sendable {
   }
 
   package static let heading = """
-           milliseconds until                                  a node, a second
-    nodes  all know  change   suspected  down   all know down  messages   bytes  wrong
+           milliseconds until                                  per node, second  false
+    nodes    all up  change   suspected  down   all know down  messages   bytes   down
     """
 
   package var row: String {

@@ -194,7 +194,7 @@ package struct GossipRun {
     do {
       try processes[node].core?.receive(payload, by: transport, now: time, into: &outputs)
     } catch {
-      preconditionFailure("a message of \(payload.count) bytes does not decode: \(error)")
+      preconditionFailure("cannot decode a gossip message of \(payload.count) bytes: \(error)")
     }
     finish(node)
   }
@@ -216,7 +216,7 @@ package struct GossipRun {
     bytes += message.payload.count
     precondition(
       message.transport == .link || message.payload.count <= Limits.datagramBytes,
-      "a datagram of \(message.payload.count) bytes")
+      "gossip datagram is too large: \(message.payload.count) bytes")
     let to = Self.position(message.to)
     guard (to < cut) == (node < cut) else { return }
     var delay = random.amount(from: .microseconds(200), to: .milliseconds(2)).nanoseconds

@@ -74,6 +74,6 @@ struct AddressOperator {
     let map = nodes.newestMap
     let stale = nodes.first { map?.member($0.id)?.address != $0.configuration.address }
     return nodes.undiscovered(at: time).first
-      ?? stale.map { "the map lacks the address of \($0.id)" }
+      ?? stale.map { "the cluster map lacks the current address of \($0.id)" }
   }
 }

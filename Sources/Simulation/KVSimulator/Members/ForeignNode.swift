@@ -35,7 +35,7 @@ struct ForeignNode {
 
   mutating func step(_ input: NodeInput, _ world: inout World) {
     if case .frame(_, let frame) = input, frame.type == .peer {
-      return report("is sent messages of replicas", &world)
+      return report("received replica messages", &world)
     }
     let now = clock.now(at: startedAt + world.time - arrivedAt)
     var outputs = NodeOutputs()
@@ -43,10 +43,10 @@ struct ForeignNode {
     if let number = outputs.announcement { core.step(.announced(number), now: now, into: &outputs) }
     if outputs.history != nil { core.step(.historySaved, now: now, into: &outputs) }
     core.finishTurn(now: now, into: &outputs)
-    if !outputs.peerFrames.isEmpty { report("sends messages of replicas", &world) }
-    if let reason = outputs.fatal { report("is made to stop: \(reason)", &world) }
+    if !outputs.peerFrames.isEmpty { report("sent replica messages", &world) }
+    if let reason = outputs.fatal { report("was forced to stop: \(reason)", &world) }
     let up = core.members(thatAre: .up, now: now.instant)
-    if !up.isEmpty { report("takes \(up) for its own members", &world) }
+    if !up.isEmpty { report("treats \(up) as members of its own cluster", &world) }
     for frame in outputs.frames {
       world.transports.send(
         Frame(type: frame.type, stream: frame.stream, payload: frame.payload),

@@ -65,12 +65,12 @@ struct MemberOperator {
 
   /// Describes the unfinished changes, for violation messages.
   var unsettled: String {
-    guard let map = nodes.newestMap else { return "there is no map" }
+    guard let map = nodes.newestMap else { return "no node has a cluster map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
       set.move.map { "g\(at) from \(set.voters) to \($0.voters), \($0.stage)" }
     }
     let others = places.indices.filter { places[$0] != .member }.map { "\(nodes[$0].id)" }
-    return "no members: \(others), map \(map.epoch), moves \(moves)"
+    return "nodes that are not members: \(others), map epoch \(map.epoch), moves \(moves)"
   }
 
   mutating func act(_ world: inout World) {

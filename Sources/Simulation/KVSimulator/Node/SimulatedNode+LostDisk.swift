@@ -29,7 +29,7 @@ extension SimulatedNode {
       if !hasLeft { process.holdDown() }
       hasLeft = true
     } else {
-      world.violate(.nodeStopped, "\(id) stopped: \(reason)")
+      world.violate(.nodeStopped, "\(id) stopped unexpectedly: \(reason)")
     }
     stop(losesPower: false, &world)
   }
@@ -49,7 +49,7 @@ extension SimulatedNode {
         history: configuration.history)
       log = empty
     } catch {
-      world.violate(.nodeStopped, "\(id) can't make a new log: \(error)")
+      world.violate(.nodeStopped, "\(id) cannot create a new log: \(error)")
       return false
     }
     state = state.emptied
@@ -67,7 +67,7 @@ extension SimulatedNode {
     do throws(StorageError) {
       log = try log.emptied()
     } catch {
-      world.violate(.nodeStopped, "\(id) can't make a new log: \(error)")
+      world.violate(.nodeStopped, "\(id) cannot create a new log: \(error)")
     }
     state = state.emptied
     configuration.incarnation = random.next() | 1
@@ -96,7 +96,7 @@ extension SimulatedNode {
     do throws(StorageError) {
       try log.end(losesPower: false, &random, &machine.disk.counts)
     } catch {
-      world.violate(.nodeStopped, "\(id) can't open its log again: \(error)")
+      world.violate(.nodeStopped, "\(id) cannot reopen its log: \(error)")
     }
     world.record(10, UInt64(index), lost.isRefused ? 1 : 0, "\(id) has its own disk again")
     if lost.isRefused {
@@ -110,6 +110,6 @@ extension SimulatedNode {
   /// vote or an acknowledgement.
   func checkThatItStaysOut(_ carried: NodeOutputs, _ world: inout World) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
-    world.violate(.admission, "\(id) has lost its disk, and takes part in the cluster")
+    world.violate(.admission, "\(id) participates in the cluster although its disk was wiped")
   }
 }

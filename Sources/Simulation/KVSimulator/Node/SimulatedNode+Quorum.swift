@@ -89,7 +89,7 @@ extension SimulatedNode {
       for case .data(.ap, let partition, let payload) in persist.records {
         guard let entries = try? QuorumEntries(decoding: payload).entries else {
           return world.violate(
-            .nodeStopped, "\(id) writes entries of \(partition) that don't decode")
+            .nodeStopped, "\(id) wrote undecodable ap entries for \(partition)")
         }
         world.observer.quorums.written(entries, by: index)
         written.append(
@@ -121,7 +121,7 @@ extension SimulatedNode {
         heldAtEnd.append((status, try records(of: status.partition)))
       }
     } catch {
-      world.violate(.durability, "the state of \(id) can't be read: \(error)")
+      world.violate(.durability, "cannot read the state of \(id): \(error)")
     }
   }
 
@@ -139,8 +139,8 @@ extension SimulatedNode {
       let lost = held.filter { !records.contains($0) }
       world.violate(
         .durability,
-        "\(id) holds \(records.count) records of \(after.partition) after its start, and held "
-          + "\(held.count) before; \(lost.map(\.name.key)) are not the same")
+        "log replay changed \(after.partition) on \(id): \(records.count) records after the "
+          + "restart, \(held.count) before; changed or missing keys: \(lost.map(\.name.key))")
     }
     heldAtEnd = []
   }
@@ -163,7 +163,7 @@ extension SimulatedNode {
       case .page(let records, let more)? = try state.quorums.read(
         partition, .page(all), tier: .all)?.answer
     else { return [] }
-    precondition(!more, "\(partition) has more records than a page")
+    precondition(!more, "the records of \(partition) do not fit in one page")
     return records
   }
 
@@ -179,7 +179,8 @@ extension SimulatedNode {
         guard process.map?.replicaSets[at + 1].replica(on: id) != nil else {
           let left = try records(of: partition).count
           if left > 0 {
-            world.violate(.leftOver, "\(id) has left \(partition), and holds \(left) records of it")
+            world.violate(
+              .leftOver, "\(id) no longer replicates \(partition) but holds \(left) of its records")
           }
           continue
         }
@@ -187,7 +188,7 @@ extension SimulatedNode {
           try records(of: partition), stable: status?.stable ?? .zero,
           holds: { Ring.partition(of: $0.key, partitions: partitions) == partition }, "\(id)")
       } catch {
-        world.violate(.acknowledgedWrite, "the state of \(id) can't be read: \(error)")
+        world.violate(.acknowledgedWrite, "cannot read the state of \(id): \(error)")
       }
     }
     world.collectFindings()

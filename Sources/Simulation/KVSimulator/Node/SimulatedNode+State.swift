@@ -54,7 +54,7 @@ extension SimulatedNode {
         try checkState(of: group, isRead: true, &world)
       }
     } catch {
-      world.violate(.equalState, "the state of \(id) can't be read: \(error)")
+      world.violate(.equalState, "cannot read the state of \(id): \(error)")
     }
   }
 }
@@ -87,7 +87,7 @@ extension SimulatedNode {
         }
       }
     } catch {
-      return world.violate(.sagas, "the sagas of \(nodes[0].id) can't be read: \(error)")
+      return world.violate(.sagas, "cannot read the saga records of \(nodes[0].id): \(error)")
     }
     for note in checks.notes {
       let name = KeyName(.default, note.key)
@@ -112,7 +112,7 @@ extension SimulatedNode {
       var envelope: PeerEnvelope?
       while reader.remaining > 0 {
         guard let payload = try? PeerPayload(from: &reader, after: &envelope) else {
-          return world.violate(.peerProtocol, "\(id) sends a frame that can't be read")
+          return world.violate(.peerProtocol, "\(id) sent an undecodable peer frame")
         }
         switch payload {
         case .group(let message):

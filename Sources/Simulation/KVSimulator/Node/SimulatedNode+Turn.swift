@@ -45,7 +45,9 @@ extension SimulatedNode {
     switch log.endSync(&machine.disk) {
     case nil: return
     case .failed(let number, let error):
-      if log.isSynced { world.violate(.nodeStopped, "\(id) stopped for no fault: \(error)") }
+      if log.isSynced {
+        world.violate(.nodeStopped, "\(id): log sync failed without an injected fault: \(error)")
+      }
       world.record(4, UInt64(index), number, "\(id) stops: \(error)")
       stop(losesPower: false, &world)
     case .durable(let number, let end):
@@ -177,7 +179,8 @@ extension SimulatedNode {
       guard isRunning, hasInput else { return }
       carried.removeAll()
     }
-    world.violate(.liveness, "\(id) did not end a turn in \(Self.maximumRounds) rounds")
+    world.violate(
+      .liveness, "\(id) did not finish an event loop iteration in \(Self.maximumRounds) passes")
     stop(losesPower: false, &world)
   }
 
@@ -260,7 +263,7 @@ extension SimulatedNode {
     guard let goaway = try? Goaway(decoding: goaway), goaway.reason == .protocolViolation else {
       return
     }
-    world.violate(.peerProtocol, "\(id) closes a connection: \(goaway.message)")
+    world.violate(.peerProtocol, "\(id) reported a protocol violation: \(goaway.message)")
   }
 
   // MARK: State machines
@@ -286,7 +289,7 @@ extension SimulatedNode {
       case .flush(let flush): self.flush(flush, &world)
       case .step(let transfer, let step):
         if case .stepDone(let problem?) = step {
-          world.violate(.nodeStopped, "\(id) refuses a chunk that a leader sent: \(problem)")
+          world.violate(.nodeStopped, "\(id) rejected a leader's snapshot chunk: \(problem)")
         }
         world.schedule(
           .answer(life, .core(.snapshot(transfer, step))), at: machine.disk.readEnds(world.time))

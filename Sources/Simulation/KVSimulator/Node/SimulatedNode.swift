@@ -84,7 +84,7 @@ final class SimulatedNode {
     do throws(StorageError) {
       try log.end(losesPower: losesPower, &random, &machine.disk.counts)
     } catch {
-      world.violate(.nodeStopped, "\(id) can't open its log again: \(error)")
+      world.violate(.nodeStopped, "\(id) cannot reopen its log: \(error)")
     }
     process.end()
     outputs.removeAll()
@@ -99,7 +99,7 @@ final class SimulatedNode {
 
   /// Reports a violation and stops the node. A storage error that was not injected indicates a bug.
   func stop(because error: any Error, _ world: inout World) {
-    world.violate(.nodeStopped, "\(id) stopped: \(error)")
+    world.violate(.nodeStopped, "\(id) stopped unexpectedly: \(error)")
     stop(losesPower: false, &world)
   }
 
@@ -137,7 +137,7 @@ final class SimulatedNode {
           random: random.fork(),
           now: now(world.time)))
     } catch {
-      world.violate(.nodeStopped, "\(id) can't start: \(error)")
+      world.violate(.nodeStopped, "\(id) failed to start: \(error)")
       process.holdDown()
       return
     }

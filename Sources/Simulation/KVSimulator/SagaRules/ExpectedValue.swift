@@ -15,7 +15,7 @@ struct ExpectedValue: CustomStringConvertible {
     var run: SagaRun
     var step: Int
 
-    var description: String { "step \(step) of run \(run)" }
+    var description: String { "step \(step) of attempt \(run)" }
   }
 
   /// A write that replaced the value, together with the additions made on top of it.

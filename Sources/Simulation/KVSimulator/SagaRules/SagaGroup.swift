@@ -46,7 +46,7 @@ struct SagaGroup {
   mutating func note(_ watermark: SagaWatermark, of home: GroupID, live: [SagaRun]) throws {
     guard watermarks.note(watermark, of: home) else { return }
     if let passed = live.first(where: { watermarks.hasEnded($0) }) {
-      throw SagaViolation("\(watermark) passes the live run \(passed)")
+      throw SagaViolation("watermark \(watermark) covers the unfinished attempt \(passed)")
     }
     for name in keys.keys.sorted() {
       for run in (keys[name]?.rows ?? [:]).keys.sorted() where watermarks.hasEnded(run) {
@@ -97,11 +97,11 @@ struct SagaGroup {
     }
     let tag = ExpectedValue.Tag(run: step.run, step: step.number)
     guard applied.insert(tag).inserted else { throw SagaViolation("\(tag) applied twice") }
-    if fenced.contains(tag) { throw SagaViolation("\(tag) applied after it was given up") }
+    if fenced.contains(tag) { throw SagaViolation("\(tag) applied after it was cancelled") }
     if let lock, lock.run != step.run {
-      throw SagaViolation("\(tag) applied under the lock of \(lock.saga)")
+      throw SagaViolation("\(tag) applied while saga \(lock.saga) held the lock")
     }
-    if ended.contains(step.run) { throw SagaViolation("\(tag) applied after its run ended") }
+    if ended.contains(step.run) { throw SagaViolation("\(tag) applied after its attempt ended") }
     if case .add(let add) = step.operation.mutation {
       keys[name]?.expected.add(add.delta, by: tag)
     } else {
@@ -124,7 +124,7 @@ struct SagaGroup {
     let tag = ExpectedValue.Tag(run: run, step: number)
     switch answer {
     case .undone where wasApplied:
-      if ended.contains(run) { throw SagaViolation("\(tag) undone after its run ended") }
+      if ended.contains(run) { throw SagaViolation("\(tag) compensated after its attempt ended") }
       undone.insert(tag)
       if case .mutation = operation.compensation, case .add(let add) = operation.mutation {
         keys[operation.key]?.expected.takeBack(tag, add.delta)
@@ -132,12 +132,12 @@ struct SagaGroup {
         keys[operation.key]?.expected.undo(tag)
       }
       if operation.takesLock, keys[operation.key]?.seen.contains(tag) ?? false {
-        throw SagaViolation("a reader has seen \(tag), which was under a lock and is undone")
+        throw SagaViolation("dirty read of \(tag), which held a lock and was later compensated")
       }
     case .never: fenced.insert(tag)
     default: break
     }
-    try check(operation.key, "after the undo of \(tag)")
+    try check(operation.key, "after compensating \(tag)")
     return answer
   }
 
@@ -192,7 +192,7 @@ struct SagaGroup {
     if let shown = key.shownUnderLock {
       // While the key is locked, readers must see the record from before the lock.
       guard shown == key.record else {
-        throw SagaViolation("a reader finds what is under a lock at \(name)")
+        throw SagaViolation("dirty read: a change to \(name) is visible while the key is locked")
       }
       return
     }
@@ -210,6 +210,6 @@ struct SagaGroup {
       return
     }
     throw SagaViolation(
-      "\(name) is \(key.value.map { "\($0.value)" } ?? "absent") \(when), and not \(key.expected)")
+      "\(name) is \(key.value.map { "\($0.value)" } ?? "absent") \(when); expected \(key.expected)")
   }
 }

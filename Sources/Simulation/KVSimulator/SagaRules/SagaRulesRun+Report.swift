@@ -29,7 +29,7 @@ extension SagaRulesRun {
         report.violations = [
           Violation(
             timeNanoseconds: report.simulatedNanoseconds, check: .sagas,
-            what: "part \(part): \(error)")
+            what: "model run \(part): \(error)")
         ]
         return report
       }

@@ -123,7 +123,7 @@ package struct SagaRulesRun {
       let sent = SagaEntry.message(message, watermark)
       guard case .message(let message, let watermark) = try SagaEntry(decoding: sent.encoded),
         .message(message, watermark) == sent
-      else { throw SagaViolation("\(message.body) arrives as another one") }
+      else { throw SagaViolation("message \(message.body) changed in an encoding round trip") }
       try deliver(message, watermark, home)
     case .toHome(let home, let entry): homes[home].pending.append(entry)
     case .start(let home, let id, let digest, let operations):
@@ -133,7 +133,7 @@ package struct SagaRulesRun {
       guard start == .started else { return }
       count("started")
       guard started.insert(id).inserted else {
-        throw SagaViolation("\(id) has started a second time")
+        throw SagaViolation("saga \(id) started twice")
       }
     }
   }
@@ -176,7 +176,7 @@ package struct SagaRulesRun {
     case .end(let isFinal):
       groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
-    case .version, .write: throw SagaViolation("\(message.body) came to a group")
+    case .version, .write: throw SagaViolation("ap message \(message.body) sent to a cp group")
     }
   }
 
@@ -208,7 +208,7 @@ package struct SagaRulesRun {
     if homes.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) { wasStuck = true }
     // Starvation is allowed if a saga needed an operator, because it may have blocked the others.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
-      throw SagaViolation("\(id) never had its turn in \(after.runs) runs")
+      throw SagaViolation("saga \(id) starved: it lost key conflicts for \(after.runs) attempts")
     }
     try check(before, after.outcome)
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
@@ -223,7 +223,7 @@ package struct SagaRulesRun {
     let ended = try EndedSaga.read(bytes)
     guard try SagaRecord(decoding: bytes) == record, (ended == nil) == (record.outcome == nil)
     else {
-      throw SagaViolation("\(record.id) is read back as another one: \(record.state)")
+      throw SagaViolation("saga \(record.id) changed in an encoding round trip: \(record.state)")
     }
   }
 
@@ -234,15 +234,15 @@ package struct SagaRulesRun {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }
       let key = group.keys[operation.key]
       if key?.saga?.mark(of: record.run) != nil {
-        throw SagaViolation("\(record.id) has ended, and \(operation.key) is still marked")
+        throw SagaViolation("saga \(record.id) ended but left a write intent on \(operation.key)")
       }
       if key?.isDropped ?? true { continue }
       let stands = group.hasApplied(record.run, number)
       if outcome == .completed, !stands {
-        throw SagaViolation("\(record.id) is completed without step \(number)")
+        throw SagaViolation("saga \(record.id) completed without the effect of step \(number)")
       }
       if outcome == .compensated || outcome == nil, stands {
-        throw SagaViolation("\(record.id) is undone, and step \(number) stands")
+        throw SagaViolation("step \(number) of compensated saga \(record.id) is still in effect")
       }
     }
   }
@@ -344,12 +344,12 @@ package struct SagaRulesRun {
     }
     let record = homes.flatMap(\.sagas.live).first
     throw SagaViolation(
-      "\(record.map { "\($0.id) does not end: run \($0.runs), \($0.state)" } ?? "no end")")
+      "\(record.map { "saga \($0.id) hangs in attempt \($0.runs): \($0.state)" } ?? "livelock")")
   }
 
   private func checkNothingLeft() throws {
     for (name, key) in groups.flatMap(\.keys).sorted(by: { $0.key < $1.key }) {
-      if let saga = key.saga { throw SagaViolation("\(name) keeps \(saga)") }
+      if let saga = key.saga { throw SagaViolation("leftover saga state on \(name): \(saga)") }
     }
   }
 }

@@ -45,7 +45,7 @@ struct DueKeyspaces {
     }
     switch found {
     case .success(let next): return next
-    case .failure(let error): throw .damaged("a row of what is due: \(error)")
+    case .failure(let error): throw .damaged("purge index row: \(error)")
     case nil: return nil
     }
   }

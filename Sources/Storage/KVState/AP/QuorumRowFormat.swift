@@ -127,7 +127,7 @@ package enum QuorumRowFormat {
   private static func checkVersion(_ reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
     guard format == formatVersion else {
-      throw .unknownValue(what: "format of an ap row", value: UInt64(format))
+      throw .unknownValue(what: "ap row format", value: UInt64(format))
     }
   }
 }

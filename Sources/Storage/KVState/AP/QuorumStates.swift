@@ -137,7 +137,7 @@ package final class QuorumStates<Store: StateStore> {
     for batch in batches where batch.sequence > state.progress.sequence {
       guard batch.sequence == state.progress.sequence + 1 else {
         throw .misuse(
-          "entries \(batch.sequence) of \(state.partition) after \(state.progress.sequence)")
+          "sequence gap in \(state.partition): \(batch.sequence) after \(state.progress.sequence)")
       }
       while Int(state.progress.entries) < batch.entries.count {
         let entry = batch.entries[Int(state.progress.entries)]

@@ -76,7 +76,7 @@ struct QuorumStep: Sendable {
         return false
       }
     }
-    if let problem { throw .damaged("rows of what is due in \(asked.keyspace): \(problem)") }
+    if let problem { throw .damaged("purge index of \(asked.keyspace): \(problem)") }
     if let next { self.next.append(next) }
     for at in found.indices {
       let name = found[at].name

@@ -392,7 +392,7 @@ extension QuorumRecord {
     }
     try self.init(stored: stored, name)
     guard self.policy == policy else {
-      throw .damaged("record \(name.key) of \(name.keyspace): it is not of '\(policy.name)'")
+      throw .damaged("record \(name.key) of \(name.keyspace): policy is not '\(policy.name)'")
     }
   }
 }

@@ -57,7 +57,7 @@ extension StateMachines {
         found.set(key, to: stored)
         bytes += stored.count
       case .absent: found.set(key, to: nil)
-      case .incomplete: throw .io("the state store answered a full read with \"incomplete\"")
+      case .incomplete: throw .io("the state store returned \"incomplete\" for a read from disk")
       }
       if bytes >= Limits.applyLookupBytes { break }
     }

@@ -51,7 +51,8 @@ struct ApplyTurn<Store: StateStore> {
       guard let slot = groups.slot(of: request.group),
         groups[slot: slot].generation == request.generation
       else {
-        throw .misuse("apply to \(request.group), generation \(request.generation): not open")
+        throw .misuse(
+          "cannot apply entries to \(request.group): generation \(request.generation) is not open")
       }
       let count = request.entries.count
       let result = try apply(number, to: &groups[slot: slot], store)
@@ -89,7 +90,7 @@ struct ApplyTurn<Store: StateStore> {
       let entry = requests[request].entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
         throw .misuse(
-          "entry \(entry.index) of term \(entry.term) of \(state.group) after "
+          "\(state.group): cannot apply entry \(entry.index) of term \(entry.term) after entry "
             + "\(state.progress.index) of term \(state.progress.term)")
       }
       let at = BatchWrites.Position(request: request, entry: position)
@@ -124,7 +125,7 @@ struct ApplyTurn<Store: StateStore> {
       guard case .saga(let bytes) = command.body else { return Decoded(command: command) }
       return Decoded(command: command, saga: try SagaEntry(decoding: bytes.detached()))
     } catch {
-      throw .damaged("entry \(entry.index) of \(state.group) does not decode: \(error)")
+      throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
     }
   }
 
@@ -188,7 +189,7 @@ struct ApplyTurn<Store: StateStore> {
         state.configuration = try GroupState.decode(
           entry.payload, GroupConfiguration.init(from:))
       } catch {
-        throw .damaged("entry \(entry.index) of \(state.group) does not decode: \(error)")
+        throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
       }
       state.changed.insert(.configuration)
       return .done
@@ -312,7 +313,7 @@ struct ApplyTurn<Store: StateStore> {
   ) throws(StorageError) -> CommandResult {
     guard case .put(let put) = mutation,
       let request = try? SagaRequest(decoding: put.value.detached())
-    else { throw .damaged("entry \(index) of \(state.group) asks nothing of a saga") }
+    else { throw .damaged("entry \(index) of \(state.group) is not a valid saga request") }
     let result = state.sagas.request(
       name, request, at: index, milliseconds: state.progress.logTimeMilliseconds)
     writeSagas(of: &state, at: index)
@@ -383,7 +384,7 @@ struct ApplyTurn<Store: StateStore> {
     if let found { return found }
     switch try lookUp(keyspace, key, of: state, LookedUpRecords(), store, tier: .all) {
     case .found(let record): return record
-    case .inFiles: throw .io("the state store answered a full read with \"incomplete\"")
+    case .inFiles: throw .io("the state store returned \"incomplete\" for a read from disk")
     }
   }
 
@@ -402,7 +403,7 @@ struct ApplyTurn<Store: StateStore> {
         return .found(written)
       }
     } catch {
-      throw .damaged("an entry of \(state.group) does not decode a second time: \(error)")
+      throw .damaged("cannot decode a previously decoded entry of \(state.group): \(error)")
     }
     scratch.key.removeAll()
     state.key.appendRecord(keyspace, key, to: &scratch.key)

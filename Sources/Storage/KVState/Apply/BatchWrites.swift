@@ -53,7 +53,7 @@ struct BatchWrites {
     let entry = request.entries[position]
     guard
       case .mutate(let keyspace, let key, let mutation) = try Command(decoding: entry.payload).body
-    else { preconditionFailure("a write was noted of entry \(entry.index), which is no mutation") }
+    else { preconditionFailure("entry \(entry.index) is noted as a write but is not a mutation") }
     switch mutation.effect(on: nil, at: entry.index).change {
     case .none: break
     case .put(let value):

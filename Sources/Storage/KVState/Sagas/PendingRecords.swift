@@ -57,7 +57,7 @@ struct PendingRecords<View: StateView> {
       var reader = ByteReader(row.value)
       return try SagaKey(from: &reader).pending
     } catch {
-      throw .damaged("what a saga has left at \(key) of \(stateKey.group): \(error)")
+      throw .damaged("saga state for key \(key) of \(stateKey.group): \(error)")
     }
   }
 }

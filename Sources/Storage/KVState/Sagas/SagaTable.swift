@@ -68,7 +68,7 @@ struct SagaTable {
   /// neither.
   var inProgress: String? {
     if let record = home.live.first {
-      return "'\(record.id)' has not ended: run \(record.runs), \(record.state)"
+      return "'\(record.id)' has not ended: attempt \(record.runs), \(record.state)"
     }
     return keys.first.map { "\($0.key.key) has \($0.value)" }
   }
@@ -343,7 +343,7 @@ extension SagaTable {
         let stored = try RecordFormat.decode(row.value)
         try table.restore(row.key, stored.value.detached(), floor: &floor)
       } catch {
-        throw .damaged("what sagas have left in \(key.group): \(error)")
+        throw .damaged("saga state of \(key.group): \(error)")
       }
     }
     // A saga's record is last written when the saga ends, so version order is completion order.

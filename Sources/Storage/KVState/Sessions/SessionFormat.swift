@@ -50,7 +50,7 @@ package enum SessionFormat {
     for _ in 0..<count {
       let kept = try keptResult(from: &reader)
       guard kept.sequence >= lowest, results.last.map({ $0.sequence < kept.sequence }) ?? true
-      else { throw .invalid("session: its sequences do not rise") }
+      else { throw .invalid("session: sequence numbers are not in ascending order") }
       results.append(kept)
     }
     try reader.finish()
@@ -97,7 +97,7 @@ package enum SessionFormat {
     for _ in 0..<count {
       let kept = try keptResult(from: &reader)
       guard kept.sequence >= lowest else {
-        throw .invalid("session change: a result below its mark")
+        throw .invalid("session change: a result is below the lowest unacknowledged sequence")
       }
       results.append(kept)
     }

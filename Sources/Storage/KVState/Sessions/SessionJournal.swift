@@ -43,7 +43,7 @@ struct SessionJournal {
       into: &scratch.value)
     for client in changes {
       guard let position = sessions.index(of: client) else {
-        preconditionFailure("\(client) was evicted by a batch that is no checkpoint")
+        preconditionFailure("\(client) was evicted in a batch that is not a checkpoint")
       }
       SessionFormat.encodeChange(sessions.sessions[position], into: &scratch.value)
     }
@@ -90,7 +90,7 @@ struct SessionJournal {
     journal.removeAll { $0.progress.index <= sessionsThrough }
     journal.sort { $0.progress.index < $1.progress.index }
     guard slot < Self.slots, journal.count == Int(slot) else {
-      throw .invalid("journal of sessions: rows are missing")
+      throw .invalid("session journal: rows are missing")
     }
     for change in journal.flatMap(\.changes) {
       let position = try sessions.replay(change)

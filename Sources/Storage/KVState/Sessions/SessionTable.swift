@@ -59,7 +59,7 @@ struct SessionTable {
   private(set) var forgotten: [ClientID] = []
 
   init(limit: Int = Limits.sessionsPerGroup, resultLimit: Int = Limits.resultsPerGroup) {
-    precondition(limit >= 2, "a table of \(limit) sessions: 2 at least")
+    precondition(limit >= 2, "the session limit must be at least 2, got \(limit)")
     self.limit = limit
     self.resultLimit = resultLimit
   }
@@ -259,7 +259,7 @@ struct SessionTable {
       guard kept.sequence >= sessions[position].lowestUnacknowledged,
         sessions[position].kept(kept.sequence) == nil,
         sessions[position].results.count < Limits.resultsPerSession
-      else { throw .invalid("session change: it does not follow") }
+      else { throw .invalid("session change: inconsistent with the stored session") }
       sessions[position].keep(kept)
       resultCount += 1
     }

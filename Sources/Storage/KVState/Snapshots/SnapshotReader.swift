@@ -38,7 +38,7 @@ package final class SnapshotReader<View: StateView> {
     do throws(WireError) {
       from = try SnapshotCursor(decoding: cursor)
     } catch {
-      throw .misuse("a snapshot of \(group) at a cursor that makes no sense: \(error)")
+      throw .misuse("invalid cursor for a snapshot of \(group): \(error)")
     }
     var writer = SnapshotFormat.Writer(
       group: group, index: head.progress.index, term: head.progress.term,
@@ -84,7 +84,7 @@ package final class SnapshotReader<View: StateView> {
       do throws(WireError) {
         position = sessions.position(of: try StateKey.client(inSuffix: suffix))
       } catch {
-        throw .misuse("a snapshot of \(group) at a cursor that makes no sense: \(error)")
+        throw .misuse("invalid cursor for a snapshot of \(group): \(error)")
       }
     }
     var row = ByteWriter()
@@ -146,7 +146,7 @@ extension StateMachines {
       // Retry if the generation was switched in the meantime. Otherwise, required rows are missing.
       let after = published.withLock { $0[group] }
       guard after?.generation != seen.generation else {
-        throw .damaged("no state of \(group), generation \(seen.generation)")
+        throw .damaged("the state of \(group), generation \(seen.generation), is missing")
       }
     }
     return nil

@@ -69,14 +69,15 @@ package struct StateImage: Hashable, Sendable {
     let theirs = at < other.rows.count ? other.rows[at] : nil
     switch (mine, theirs) {
     case (nil, nil): return nil
-    case (let mine?, nil): return "\(Self.name(mine)) is not in the other"
-    case (nil, let theirs?): return "\(Self.name(theirs)) is only in the other"
+    case (let mine?, nil): return "\(Self.name(mine)) is missing from the other state"
+    case (nil, let theirs?): return "\(Self.name(theirs)) exists only in the other state"
     case (let mine?, let theirs?):
       if mine.suffix == theirs.suffix {
-        return "\(Self.name(mine)) is \(mine.value), and \(theirs.value) in the other"
+        return "\(Self.name(mine)) is \(mine.value), but \(theirs.value) in the other state"
       }
       return mine.suffix < theirs.suffix
-        ? "\(Self.name(mine)) is not in the other" : "\(Self.name(theirs)) is only in the other"
+        ? "\(Self.name(mine)) is missing from the other state"
+        : "\(Self.name(theirs)) exists only in the other state"
     }
   }
 
@@ -87,7 +88,7 @@ package struct StateImage: Hashable, Sendable {
       case .progress: "progress"
       case .configuration: "the configuration"
       case .droppedKeyspaces: "the list of dropped keyspaces"
-      case .map: "the map"
+      case .map: "the cluster map"
       case nil: "row \(row.suffix)"
       }
     case .session:

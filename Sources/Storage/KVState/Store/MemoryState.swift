@@ -140,7 +140,7 @@ extension MemoryState {
     contents.withLock { contents in
       precondition(
         count >= 0 && count <= contents.unflushed.count,
-        "crash keeping \(count) of \(contents.unflushed.count) batches")
+        "cannot keep \(count) of \(contents.unflushed.count) unflushed batches in a crash")
       var flushed = contents.flushed
       for operations in contents.unflushed[..<count] { flushed.apply(operations) }
       return MemoryState(flushed: flushed)

@@ -80,7 +80,7 @@ package struct StateKey: Hashable, Sendable {
   package init(cpRow row: Bytes) throws(WireError) {
     var reader = ByteReader(row)
     guard try reader.read(UInt8.self) == Plane.cp.rawValue else {
-      throw .invalid("state key: not of a group")
+      throw .invalid("state key: it does not belong to a cp group")
     }
     self.init(GroupID(try reader.read(UInt32.self)), Generation(try reader.read(UInt32.self)))
   }
@@ -168,7 +168,7 @@ package struct StateKey: Hashable, Sendable {
   /// Extracts the keyspace and user key from a key of kind `record`.
   static func recordName(in key: Bytes) throws(StorageError) -> KeyName {
     let start = prefixSize + 1
-    guard key.count >= start + 4 else { throw .damaged("a record's key of \(key.count) bytes") }
+    guard key.count >= start + 4 else { throw .damaged("record key too short: \(key.count) bytes") }
     return KeyName(KeyspaceID(key.load(UInt32.self, at: start)), userKey(in: key))
   }
 
@@ -287,7 +287,7 @@ package struct StateKey: Hashable, Sendable {
       throw .unknownValue(what: "record key", value: UInt64(kind))
     }
     _ = try reader.read(UInt32.self)
-    guard reader.remaining > 0 else { throw .invalid("record key: it is empty") }
+    guard reader.remaining > 0 else { throw .invalid("record key: must not be empty") }
     guard suffix.count <= longestSuffix else {
       throw .tooLong(what: "record key", length: suffix.count, limit: longestSuffix)
     }

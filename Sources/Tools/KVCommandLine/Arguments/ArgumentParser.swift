@@ -50,7 +50,7 @@ extension CommandSpec {
     guard let value = flag.value else {
       if let attached {
         guard let isOn = Settings.boolean(attached) else {
-          throw UsageError("--\(flag.name) is there or not: '\(attached)' is no value for it")
+          throw UsageError("invalid value '\(attached)' for --\(flag.name): expected true or false")
         }
         parsed.flags[flag.name] = [isOn ? "true" : "false"]
       } else {
@@ -62,7 +62,7 @@ extension CommandSpec {
       throw UsageError("--\(flag.name) needs a value: --\(flag.name) \(value)")
     }
     if parsed.flags[flag.name] != nil, !flag.repeats {
-      throw UsageError("--\(flag.name) is given twice: give it once")
+      throw UsageError("--\(flag.name) may be given only once")
     }
     parsed.flags[flag.name, default: []].append(given)
   }
@@ -86,20 +86,20 @@ extension CommandSpec {
       meant.map { ": did you mean --\($0.name)?" }
       ?? Suggestion.sentence(for: name, among: flags.map(\.name), prefix: "--")
     let dashes =
-      positionals.isEmpty ? "" : "; write -- before an argument that begins with a dash"
+      positionals.isEmpty ? "" : "; put -- before an argument that starts with a dash"
     return UsageError(
-      "\(self.name) has no flag \(written)\(hint.isEmpty ? ";" : hint) '\(self.name) --help' lists"
-        + " its flags\(dashes)")
+      "unknown flag \(written) for \(self.name)\(hint.isEmpty ? ";" : hint) '\(self.name) --help'"
+        + " lists the flags\(dashes)")
   }
 
   private func check(_ given: [String]) throws(UsageError) {
     let required = positionals.filter { !$0.isOptional }
     if given.count < required.count {
-      throw UsageError("\(required[given.count].name) is missing: \(usageLine)")
+      throw UsageError("missing argument \(required[given.count].name); \(usageLine)")
     }
     let takesAll = positionals.last?.repeats ?? false
     if given.count > positionals.count, !takesAll {
-      throw UsageError("'\(given[positionals.count])' is one argument too many: \(usageLine)")
+      throw UsageError("unexpected argument '\(given[positionals.count])'; \(usageLine)")
     }
   }
 }

@@ -32,10 +32,10 @@ extension CommandSpec {
       lines.append("")
       let example = flags.first { $0.isSetting && $0.value != nil } ?? flags[0]
       lines += TextLayout.wrapped(
-        "A flag can also be set by the environment, --\(example.name) by"
-          + " \(Settings.variable(example.name, prefix: environmentPrefix)), or by a line"
-          + " '\(example.name) = …' of the file given with --config. The flag wins, then the"
-          + " environment, then the file.", width: 80)
+        "Flags can also be set with environment variables, such as"
+          + " \(Settings.variable(example.name, prefix: environmentPrefix)) for --\(example.name),"
+          + " or with lines such as '\(example.name) = …' in the --config file. A flag overrides"
+          + " the environment, which overrides the file.", width: 80)
     }
     for note in notes {
       lines.append("")

@@ -18,7 +18,7 @@ package enum Levels {
     let name = mode == .cp ? "cp" : "ap"
     guard let text = mode == .cp ? cp(level) : ap(level) else {
       let levels = Consistency.levels(of: mode, isWrite: false).map(\.name)
-      return ["\(name): not there; reads have \(levels.joined(separator: ", "))"]
+      return ["\(name): not supported; the read levels are \(levels.joined(separator: ", "))"]
     }
     let rows = [
       ("reads", text.reads), ("writes", text.writes), ("needs", text.needs),
@@ -40,27 +40,30 @@ package enum Levels {
     switch level {
     case .linearizable:
       Text(
-        reads: "the newest value, as if there were one copy", writes: "on a majority's disks",
+        reads: "return the newest value, as if there were a single copy",
+        writes: "are acknowledged once a majority has them on disk",
         needs: "a majority of the key's replicas",
-        costs: "reads: a round to a majority, or a lease; writes: that and a sync",
-        use: "everything, unless there is a reason: it is the default")
+        costs: "reads: a round trip to a majority, or a lease; writes: also an fsync",
+        use: "general use; this is the default")
     case .quorum:
       Text(
-        reads: "as linearizable, always by a round to a majority, never by a lease",
-        writes: "as linearizable", needs: "a majority of the key's replicas",
-        costs: "a round to a majority for all reads of a moment",
-        use: "reads that must not rely on clocks where nodes use leases")
+        reads: "are linearizable, and always contact a majority instead of a lease",
+        writes: "are the same as at linearizable", needs: "a majority of the key's replicas",
+        costs: "one round trip to a majority, shared by concurrent reads",
+        use: "reads that must not depend on clocks when nodes use leases")
     case .session:
       Text(
-        reads: "not older than what the session has written and read",
-        writes: "none: they have linearizable", needs: "one replica that has that much",
-        costs: "nothing but the answer, and a wait where the replica lags",
-        use: "a user who must see what they have just changed")
+        reads: "are at least as new as the session's earlier writes and reads",
+        writes: "not supported; use linearizable",
+        needs: "one replica that has caught up with the session",
+        costs: "no extra round trip, but a wait if the replica lags",
+        use: "users who must see their own changes")
     case .stale:
       Text(
-        reads: "whatever a replica has, by --max-age not older than that",
-        writes: "none: they have linearizable", needs: "one replica",
-        costs: "nothing but the answer", use: "what may be old, also while a majority is down")
+        reads: "return any replica's value; --max-age limits how old it may be",
+        writes: "not supported; use linearizable", needs: "one replica",
+        costs: "no extra round trip",
+        use: "reads that tolerate old values, even while a majority is down")
     case .one, .all: nil
     }
   }
@@ -69,30 +72,31 @@ package enum Levels {
     switch level {
     case .one:
       Text(
-        reads: "what one replica has, perhaps old",
-        writes: "on one replica's disk; the others follow",
-        needs: "one replica of the key", costs: "nothing but the answer, and a sync for writes",
-        use: "what must always work; of concurrent writes lww keeps the later one")
+        reads: "return one replica's value, which may be old",
+        writes: "are acknowledged once one replica has them on disk; the rest follow",
+        needs: "one replica of the key", costs: "no extra round trip; writes need an fsync",
+        use: "maximum availability; lww keeps the later of two concurrent writes")
     case .quorum:
       Text(
-        reads: "the newest of quorum and all writes; with lww as of one copy",
-        writes: "on a majority's disks, later than all that was written before",
-        needs: "a majority of the key's replicas, else nothing is done",
-        costs: "a round to a majority; for writes one more, and a sync",
-        use: "everything, unless there is a reason: it is the default")
+        reads: "see every write made at quorum or all; linearizable with lww",
+        writes: "are on disk on a majority, and ordered after all earlier writes",
+        needs: "a majority of the key's replicas; otherwise nothing is changed",
+        costs: "one round trip to a majority; writes need a second one and an fsync",
+        use: "general use; this is the default")
     case .all:
       Text(
-        reads: "the newest that any replica has", writes: "on the disks of all replicas",
-        needs: "every replica of the key: one that is down stops it",
-        costs: "as quorum, at the speed of the slowest replica",
-        use: "reading at one afterwards, or checking")
+        reads: "return the newest value that any replica has",
+        writes: "are acknowledged once all replicas have them on disk",
+        needs: "every replica of the key; fails if one is down",
+        costs: "the same as quorum, but at the speed of the slowest replica",
+        use: "writes that will be read at level one, or verifying data")
     case .session:
       Text(
-        reads: "not older than what the session has written and read of the key",
-        writes: "none: they have quorum, one or all, later than what --session saw",
-        needs: "one replica that has that much, else others are asked",
-        costs: "as one, and a round to the others where the replica lags",
-        use: "a user who must see what they have just changed")
+        reads: "are at least as new as the session's writes and reads of the key",
+        writes: "not supported; use one, quorum or all, with --session to order them",
+        needs: "one replica that has caught up; others are asked if it has not",
+        costs: "the same as one, plus a round trip to others if the replica lags",
+        use: "users who must see their own changes")
     case .linearizable, .stale: nil
     }
   }

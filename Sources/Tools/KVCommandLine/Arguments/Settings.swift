@@ -69,7 +69,7 @@ package struct Settings: Sendable {
       }
       if flag.value == nil, let value = setting.values.first, Self.boolean(value) == nil {
         throw UsageError(
-          "\(flag.name) is true or false, not '\(value)' (\(setting.origin))")
+          "invalid value '\(value)' for \(flag.name) (\(setting.origin)): expected true or false")
       }
       settings.append(setting)
     }
@@ -92,7 +92,7 @@ package struct Settings: Sendable {
       if line.isEmpty || line.hasPrefix("#") { continue }
       let source = "\(path), line \(index + 1)"
       guard let equals = line.firstIndex(of: "=") else {
-        throw UsageError("\(source): '\(line)' is not of the form 'flag = value'")
+        throw UsageError("\(source): invalid line '\(line)': expected 'flag = value'")
       }
       let name = String(trim(line[..<equals]))
       var value = trim(line[line.index(after: equals)...])
@@ -102,11 +102,11 @@ package struct Settings: Sendable {
       guard let flag = spec.flag(named: name), flag.isSetting, name != "config" else {
         let known = spec.flags.filter(\.isSetting).map(\.name)
         throw UsageError(
-          "\(source): there is no setting '\(name)'"
+          "\(source): unknown setting '\(name)'"
             + Suggestion.sentence(for: name, among: known))
       }
       if let earlier = found[name] {
-        throw UsageError("\(source): '\(name)' stands in line \(earlier.line) already")
+        throw UsageError("\(source): '\(name)' is already set on line \(earlier.line)")
       }
       found[name] = (String(value), index + 1)
     }
@@ -160,7 +160,7 @@ extension Settings {
 extension Settings {
   package func setting(_ name: String) -> Setting {
     guard let setting = all.first(where: { $0.name == name }) else {
-      preconditionFailure("\(command) has no flag '\(name)', it has \(all.map(\.name))")
+      preconditionFailure("\(command) has no flag '\(name)'; its flags are \(all.map(\.name))")
     }
     return setting
   }
@@ -190,7 +190,7 @@ extension Settings {
       let bounds =
         range.upperBound == T.max
         ? "of at least \(range.lowerBound)" : "from \(range.lowerBound) to \(range.upperBound)"
-      throw wrong(name, "a whole number \(bounds)")
+      throw wrong(name, "an integer \(bounds)")
     }
     return value
   }
@@ -199,7 +199,7 @@ extension Settings {
   package func duration(_ name: String) throws(UsageError) -> Duration? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.duration(text), value > .zero else {
-      throw wrong(name, "a length of time above 0, such as 500ms, 2s, 1m, or 2 for 2 seconds")
+      throw wrong(name, "a positive duration such as 500ms, 2s or 1m (a bare number is seconds)")
     }
     return value
   }
@@ -208,7 +208,7 @@ extension Settings {
   package func bytes(_ name: String) throws(UsageError) -> Int? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.bytes(text) else {
-      throw wrong(name, "a number of bytes such as 4096, 64KiB or 1GiB")
+      throw wrong(name, "a size in bytes such as 4096, 64KiB or 1GiB")
     }
     return value
   }
@@ -228,6 +228,7 @@ extension Settings {
   package func wrong(_ name: String, _ expected: String) -> UsageError {
     let setting = setting(name)
     let source = setting.origin == .flag ? "--\(name)" : "\(name) (\(setting.origin))"
-    return UsageError("\(source) is '\(setting.values.first ?? "")': it must be \(expected)")
+    return UsageError(
+      "invalid value '\(setting.values.first ?? "")' for \(source): expected \(expected)")
   }
 }

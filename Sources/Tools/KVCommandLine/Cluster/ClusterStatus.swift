@@ -90,7 +90,7 @@ package struct ClusterStatus: Sendable {
       }
     }
     return shortest.map {
-      " (\($0.by) lost it \(Measure.show(milliseconds: $0.milliseconds)) ago)"
+      " (\($0.by) lost contact \(Measure.show(milliseconds: $0.milliseconds)) ago)"
     } ?? ""
   }
 
@@ -102,8 +102,8 @@ package struct ClusterStatus: Sendable {
       report.peers.contains { $0.node == node && $0.link == .refused }
     }
     return refusing.map {
-      "\(node) was refused by \($0.node): it came with another data directory than the one that it "
-        + "is a member with: \(DirectoryAdvice.lostDisk)"
+      "\(node) was refused by \($0.node) because its data directory is not the one registered for "
+        + "it in the cluster: \(DirectoryAdvice.lostDisk)"
     }
   }
 
@@ -169,7 +169,7 @@ package struct ClusterStatus: Sendable {
     let keyspaces = view.map.keyspaces.count
     var text =
       "\(keyspaces) keyspace\(keyspaces == 1 ? "" : "s"), \(view.map.partitions) partitions,"
-      + " replication \(replication), map \(view.map.epoch)."
+      + " replication factor \(replication), map epoch \(view.map.epoch)."
     let shares = view.map.members.map { node in
       "\(node.node) leads \(leaders.count { $0 == node.node })"
     }

@@ -21,7 +21,7 @@ package struct EndpointStatus: Sendable {
     /// Why the node is down or still starting.
     package var reason: String {
       guard let report else { return problem }
-      return report.waitsFor.isEmpty ? "it has no map of the cluster" : report.waitsFor
+      return report.waitsFor.isEmpty ? "the node has no cluster map" : report.waitsFor
     }
   }
 
@@ -34,7 +34,7 @@ package struct EndpointStatus: Sendable {
 
   package func text(width: Int = 80) -> String {
     var table = Table([.left("ID"), .elastic("ADDRESS"), .left("STATE")])
-    var lines = ["", "No node serves: the cluster is not formed yet."]
+    var lines = ["", "No node is serving requests: the cluster has not been bootstrapped yet."]
     for row in rows {
       let id = row.report.map { "\($0.node)" } ?? "-"
       table.add([id, row.address, row.state])

@@ -27,7 +27,7 @@ package struct LeaderListing: ClusterListing {
     let without = led(by: nil).joined(separator: " ")
     return table.text()
       + (without.isEmpty
-        ? "" : "\n" + TextLayout.sentences(["No leader: \(without)"], width: width))
+        ? "" : "\n" + TextLayout.sentences(["Groups without a leader: \(without)"], width: width))
   }
 
   package func json() -> JSON {

@@ -66,12 +66,12 @@ package struct MovesListing: ClusterListing {
   /// Describes the current limits on replica moves.
   package static func limits(_ map: ClusterMap) -> String {
     "Limits: \(Measure.counted(map.movesAtOnce, "partition")) at once, "
-      + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s a node."
+      + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s per node."
   }
 
   /// The conditions that block moves and need an operator.
   package var obstacles: [String] {
-    (map.movePolicy.isPaused ? ["Paused: no move begins until 'kvctl moves resume'."] : [])
+    (map.movePolicy.isPaused ? ["Moves are paused; run 'kvctl moves resume' to continue."] : [])
       + plan.waits(for: status.silent)
   }
 
@@ -86,14 +86,14 @@ package struct MovesListing: ClusterListing {
         row.bytes == 0 ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.share)]
       table.add([row.group.label, row.from.listed, row.to.listed, row.stage] + size)
     }
-    let time = ": about \(Measure.show(milliseconds: plan.milliseconds)) at the present rate"
+    let time = "; about \(Measure.show(milliseconds: plan.milliseconds)) at the current rate"
     let sentences = [
       isSettled
-        ? "Nothing is moving: every node has its share."
+        ? "Nothing is moving: every node has its share of the partitions."
         : rows.isEmpty && queued == 0
-          ? "No replica is moving, and the change is not complete yet."
+          ? "No replica is moving, but the membership change is not complete yet."
           : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
-            + "all\(obstacles.isEmpty ? time : "").",
+            + "total\(obstacles.isEmpty ? time : "").",
       Self.limits(map),
     ]
     return (rows.isEmpty ? "" : table.text() + "\n")

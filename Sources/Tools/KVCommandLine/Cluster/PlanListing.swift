@@ -76,7 +76,7 @@ package struct PlanListing: ClusterListing {
       return "\(Measure.counted(exposed, "partition")) would no longer survive the loss of a zone"
     }
     return "each partition would have \(Measure.counted(forecast.copies, "replica")) instead of "
-      + "\(before.copies), since no node is left to take them"
+      + "\(before.copies), because too few nodes would remain"
   }
 
   /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. Draining is unsafe
@@ -104,11 +104,11 @@ package struct PlanListing: ClusterListing {
       let count = moves.count { $0.needs.contains(node) }
       guard count > 0, let member = map.member(node) else { return nil }
       let id = node.rawValue
-      let head = "\(Measure.counted(count, "move")) can't end without \(node)"
+      let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
       return member.isExpected
-        ? "\(head): start it with an empty --data-dir and --join, or \(doingWithout(node))."
-        : "\(head), which does not answer: start it. If its disk is lost: 'kvctl members replace "
-          + "\(id)', or, to go on without the node, 'kvctl members remove \(id) --lost'."
+        ? "\(head). Start it with an empty --data-dir and --join, or run \(doingWithout(node))."
+        : "\(head), which is not responding. Start it. If its disk is lost, run 'kvctl members "
+          + "replace \(id)', or 'kvctl members remove \(id) --lost' to continue without the node."
     }
   }
 
@@ -125,7 +125,9 @@ package struct PlanListing: ClusterListing {
   // MARK: Text
 
   package func text(width: Int) -> String {
-    guard !moves.isEmpty else { return "Nothing would move: every node has its share.\n" }
+    guard !moves.isEmpty else {
+      return "Nothing would move: every node has its share of the partitions.\n"
+    }
     var table = Table([
       .left("ID"), .elastic("ZONE"), .right("NOW"), .right("AFTER"), .right("GETS"),
       .right("BYTES"), .right("DROPS"), .right("BYTES"), .right("FREE"),
@@ -145,18 +147,18 @@ package struct PlanListing: ClusterListing {
         ]
           + counts + [free == 0 ? "-" : Measure.short(bytes: free)])
       if free > 0, free < bytes(gains(node)) {
-        warnings.append("Warning: \(node) has less free space than it would get.")
+        warnings.append("Warning: \(node) has too little free space for the data it would receive.")
       }
     }
     let unzoned = map.members.filter(\.zone.isEmpty).map(\.node)
     if !unzoned.isEmpty, unzoned.count < map.members.count {
-      warnings.append("Warning: without --zone, \(unzoned.listed) would count as a zone apart.")
+      warnings.append("Warning: without --zone, \(unzoned.listed) would count as a separate zone.")
     }
     if let objection { warnings.append("Warning: \(objection).") }
-    if map.movePolicy.isPaused { warnings.append("Moves are paused: 'kvctl moves resume'.") }
+    if map.movePolicy.isPaused { warnings.append("Moves are paused; run 'kvctl moves resume'.") }
     let summary =
-      "\(moves.count) of \(map.partitions) partitions move, \(Measure.show(bytes: totalBytes)): "
-      + "about \(Measure.show(milliseconds: milliseconds)) at the present rate."
+      "\(moves.count) of \(map.partitions) partitions move (\(Measure.show(bytes: totalBytes))), "
+      + "taking about \(Measure.show(milliseconds: milliseconds)) at the current rate."
     return table.text() + "\n"
       + TextLayout.sentences([summary] + risks + warnings + waits(for: down), width: width)
   }
@@ -165,9 +167,9 @@ package struct PlanListing: ClusterListing {
     let partitions = redundancy.dropFirst().map(\.failuresSurvived)
     return Set(partitions).sorted().filter { $0 >= 0 }.map { failures in
       let count = partitions.count { $0 == failures }
-      let subject = "Meanwhile \(Measure.counted(count, "partition")) can survive"
+      let subject = "During the change, \(Measure.counted(count, "partition")) can survive"
       return failures == 0
-        ? "\(subject) no further failure: one stops cp keyspaces and level quorum there."
+        ? "\(subject) no further failure; one would block cp keyspaces and ap calls at quorum."
         : "\(subject) \(Measure.counted(failures, "further failure"))."
     }
   }

@@ -14,19 +14,17 @@ extension QuorumReport {
       stableLagMilliseconds == 0
         ? "the stable time is up to date"
         : "the stable time is \(Measure.show(milliseconds: stableLagMilliseconds)) behind",
-      "\(Measure.grouped(deletions)) deletion\(deletions == 1 ? "" : "s") kept",
+      "\(Measure.grouped(deletions)) tombstone\(deletions == 1 ? "" : "s")",
     ]
     for hint in hints {
       parts.append(
-        "\(Measure.records(Int(clamping: hint.keys))) (\(Measure.show(bytes: hint.bytes))) owed to "
-          + "\(hint.node)")
+        "hints for \(hint.node): \(Measure.records(Int(clamping: hint.keys))) "
+          + "(\(Measure.show(bytes: hint.bytes)))")
     }
     if alarms > 0 {
-      parts.append(
-        "\(Measure.grouped(alarms)) alarm\(alarms == 1 ? "" : "s"), which the log of the node names"
-      )
+      parts.append("\(Measure.grouped(alarms)) alarm\(alarms == 1 ? "" : "s") (see the node's log)")
     }
-    if !quarantine.isEmpty { parts.append("it coordinates no writes: \(quarantine)") }
+    if !quarantine.isEmpty { parts.append("not coordinating writes: \(quarantine)") }
     return "ap: " + parts.joined(separator: "; ")
   }
 
@@ -64,9 +62,9 @@ package struct HintList: Sendable {
   }
 
   package func text() -> String {
-    guard !hints.isEmpty else { return "no node is owed anything\n" }
+    guard !hints.isEmpty else { return "no pending hints\n" }
     var table = Table([
-      .left("OWED TO"), .left("KEPT BY"), .right("RECORDS"), .right("BYTES"), .right("AGE"),
+      .left("TARGET"), .left("STORED ON"), .right("RECORDS"), .right("BYTES"), .right("AGE"),
     ])
     for (keeper, hint) in hints {
       table.add([

@@ -44,18 +44,18 @@ package struct RepairSummary: Sendable {
       "\(Measure.records(Int(clamping: total.compared))) compared in \(Measure.decimal(seconds)) s,"
       + " \(Measure.grouped(total.differing)) differ"
     text += isDryRun ? "" : ", \(Measure.grouped(total.repaired)) repaired"
-    if restored > 0 { text += ", \(Measure.grouped(restored)) written again" }
-    text += "; replicas sent each other \(Measure.show(bytes: total.bytes))"
+    if restored > 0 { text += ", \(Measure.grouped(restored)) restored" }
+    text += "; replicas exchanged \(Measure.show(bytes: total.bytes))"
     var lines = [text]
     if !total.absent.isEmpty {
       let nodes = total.absent.map { "\($0)" }.joined(separator: ", ")
-      lines.append("not reached, and not compared: \(nodes)")
+      lines.append("unreachable nodes that were not compared: \(nodes)")
     }
     if total.undecided > 0 {
       lines.append(
-        "\(Measure.grouped(total.undecided)) of them were lost by a replica, or are left from"
-          + " before a deletion, and no merge can tell which. Where they are to stay: 'kvctl repair"
-          + " --restore' writes them again. Where not: delete them.")
+        "\(Measure.grouped(total.undecided)) of the differing records cannot be repaired"
+          + " automatically: each was either lost by a replica or left over from before a delete."
+          + " To keep them, run 'kvctl repair --restore'. Otherwise delete them.")
     }
     return lines.flatMap { TextLayout.wrapped($0, width: 80) }.joined(separator: "\n")
   }

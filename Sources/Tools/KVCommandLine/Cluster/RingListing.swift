@@ -27,7 +27,7 @@ package struct RingListing: ClusterListing {
 
   package func text(width: Int) -> String {
     guard !listsPartitions else { return partitionTable }
-    let legend = "L leads, o holds, + arrives, - leaves, x lost, . has none"
+    let legend = "L leader, o replica, + arriving, - leaving, x lost, . no replica"
     return nodeTable + "\n" + picture + TextLayout.sentences([legend], width: width)
   }
 

@@ -94,7 +94,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
 
   init(_ what: String, _ path: String, _ number: Int32) {
     let reason = unsafe String(cString: strerror(number))
-    description = "\(path) can't be \(what): \(reason)"
+    description = "\(path) cannot be \(what): \(reason)"
   }
 
   init(tooLong description: String) {
@@ -151,7 +151,7 @@ package struct LineReader: ~Copyable {
         return line
       }
       guard buffer.count - start <= limit else {
-        throw FileError(tooLong: "\(path) has a line of more than \(limit) bytes")
+        throw FileError(tooLong: "\(path) has a line longer than \(limit) bytes")
       }
       buffer.removeSubrange(..<start)
       searched = buffer.count

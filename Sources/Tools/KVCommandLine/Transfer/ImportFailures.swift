@@ -45,7 +45,7 @@ package struct ImportFailures: Sendable {
     let at = position(of: number)
     precondition(
       at < entries.count && entries[at].number == number,
-      "line \(number) has not begun; \(entries.count - first) lines have")
+      "line \(number) was never started (\(entries.count - first) lines are pending)")
     entries[at].end = (problem == nil ? nil : line, problem)
     var said: [String] = []
     while first < entries.count, let end = entries[first].end {
@@ -86,13 +86,13 @@ package struct ImportFailures: Sendable {
     guard count > 0 else { return "" }
     let failed = ", \(Measure.grouped(count)) failed"
     guard !lines.isEmpty else { return failed }
-    guard let path else { return failed + "; give --failures FILE to keep such lines" }
+    guard let path else { return failed + "; use --failures FILE to save failed lines" }
     switch finals {
-    case 0: return failed + "; '\(command)' tries them again"
-    case count: return failed + "; correct them in \(path), then '\(command)' tries them again"
+    case 0: return failed + "; retry them with '\(command)'"
+    case count: return failed + "; correct them in \(path), then retry with '\(command)'"
     default:
-      return failed + "; \(finals) of them must be corrected in \(path); then '\(command)'"
-        + " tries all again"
+      return failed + "; \(finals) of them must be corrected in \(path); then retry all with"
+        + " '\(command)'"
     }
   }
 

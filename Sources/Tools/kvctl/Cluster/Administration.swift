@@ -7,10 +7,11 @@ internal import KVWire
 
 /// Helpers shared by the commands that inspect the cluster or change the cluster map.
 struct Administration {
-  static let nodeArgument = Positional("ID", "the node's id")
-  static let zoneFlag = Flag("zone", value: "NAME", isSetting: false, "the node's zone")
+  static let nodeArgument = Positional("ID", "node ID")
+  static let zoneFlag = Flag("zone", value: "NAME", isSetting: false, "zone of the node")
   static let lostFlag = Flag(
-    "lost", isSetting: false, "its disk is lost for good: moves do not wait for the node")
+    "lost", isSetting: false,
+    "declare the node's disk permanently lost, so that replica moves do not wait for the node")
 
   private static let pollInterval = Duration.milliseconds(250)
   /// A status query that takes longer than this has probably hit a stalled node, because a stopped
@@ -26,7 +27,7 @@ struct Administration {
   func node(at index: Int = 0) throws(UsageError) -> NodeID {
     let text = context.positional(index) ?? ""
     guard let id = UInt32(text.hasPrefix("n") ? String(text.dropFirst()) : text), id > 0 else {
-      throw UsageError("'\(text)' is no id of a node: write a number, such as 3")
+      throw UsageError("invalid node ID '\(text)': expected a positive number, such as 3")
     }
     return NodeID(id)
   }
@@ -35,7 +36,7 @@ struct Administration {
   func newMember(_ node: NodeID, address: String) throws(UsageError) -> MemberRecord {
     let zone = context.settings.text("zone") ?? ""
     guard max(zone.utf8.count, address.utf8.count) <= Limits.addressBytes else {
-      throw UsageError("an address and a zone have at most \(Limits.addressBytes) bytes each")
+      throw UsageError("address or zone too long: the limit is \(Limits.addressBytes) bytes each")
     }
     return MemberRecord(node: node, incarnation: 0, address: address, zone: zone)
   }
@@ -55,8 +56,8 @@ struct Administration {
       guard ContinuousClock.now < end else {
         throw KVError(
           .rejected, .unavailable,
-          "the node that answers has map \(view.map.epoch), and another one map \(newest): retry,"
-            + " or name another node in --endpoints")
+          "the cluster map is stale (epoch \(view.map.epoch), but another node has epoch"
+            + " \(newest)); retry, or pass a different node in --endpoints")
       }
       try await Task.sleep(for: .milliseconds(20))
       view = try await context.client.map(try context.options())

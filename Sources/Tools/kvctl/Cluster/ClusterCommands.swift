@@ -23,20 +23,21 @@ enum ClusterCommands {
   }
 
   static let status = Kvctl.command(
-    "status", "show how every node is",
+    "status", "show the status of every node",
     examples: [
-      ("kvctl status", "a table"), ("kvctl status -o json", "the same for a program"),
+      ("kvctl status", "print a table"), ("kvctl status -o json", "print JSON for scripts"),
     ],
     notes: [
-      "LEADS: groups that it leads. LAG: entries that its slowest group has yet to apply. LOG,"
-        + " DATA: bytes on its disk. A node that 'waits' has groups that know no leader; one that"
-        + " is 'starting' does not serve yet, and one that is 'refused' came without its data"
-        + " directory; the lines below the table say why, and what can be done.",
-      "Of ap keyspaces: how far the stable time is behind, up to which all replicas hold the same;"
-        + " deletions that are kept until it has passed them; and what a node keeps for others"
-        + " ('kvctl hints').",
-      "It exits with 5 where no node has a map of the cluster, else with 0, whatever the table"
-        + " says: for a script, 'kvctl health' exits with 5 where a node is not ready.",
+      "LEADS is the number of Raft groups that the node leads. LAG is the number of entries that"
+        + " its slowest group has not applied yet. LOG and DATA are sizes on disk.",
+      "STATE is 'waits' if some of the node's groups have no leader, 'starting' if the node is not"
+        + " serving requests yet, and 'refused' if it started without its registered data"
+        + " directory. The lines below the table give the cause and the remedy.",
+      "For ap keyspaces, the output shows the lag of the stable time (the time up to which all"
+        + " replicas agree), the tombstones that are kept until the stable time passes them, and"
+        + " pending hints (see 'kvctl hints').",
+      "Exits with 5 if no node returns a cluster map, and otherwise with 0, even if nodes are down."
+        + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]
   ) { context in
     let options = try asking(context)
@@ -108,8 +109,8 @@ enum ClusterCommands {
   }
 
   static let version = Kvctl.command(
-    "version", "print the version of this tool",
-    examples: [("kvctl version", "'kvctl status' shows those of the nodes")]
+    "version", "print the version of kvctl",
+    examples: [("kvctl version", "for node versions, see 'kvctl status'")]
   ) { context in
     Console.out(
       context.form == .json
@@ -121,15 +122,17 @@ enum ClusterCommands {
   // MARK: Health
 
   static let health = Kvctl.command(
-    "health", "tell whether every node is ready",
+    "health", "check whether every node is ready",
     examples: [
-      ("kvctl health", "exits with 0 only if all are"),
-      ("kvctl health --wait 30s", "waits for it up to 30 s"),
+      ("kvctl health", "exit with 0 only if all are ready"),
+      ("kvctl health --wait 30s", "wait up to 30 s until all are ready"),
     ],
-    flags: [Flag("wait", value: "TIME", isSetting: false, "ask again until all are ready")],
+    flags: [
+      Flag("wait", value: "TIME", isSetting: false, "poll for up to TIME until all nodes are ready")
+    ],
     notes: [
-      "A node is ready when every group of it knows a leader and it is not shutting down.",
-      "It exits with 5 where a node is not ready.",
+      "A node is ready if each of its Raft groups has a leader and it is not shutting down.",
+      "Exits with 5 if any node is not ready.",
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero

@@ -12,36 +12,39 @@ enum KeyspaceCommands {
   static let create = Kvctl.command(
     "keyspace create", "create a keyspace",
     examples: [
-      ("kvctl keyspace create accounts", "a linearizable one"),
-      ("kvctl keyspace create carts --mode ap --conflict siblings", "one without a leader"),
+      ("kvctl keyspace create accounts", "create a linearizable (cp) keyspace"),
+      (
+        "kvctl keyspace create carts --mode ap --conflict siblings",
+        "create a leaderless (ap) keyspace that keeps concurrent writes"
+      ),
     ],
-    positionals: [Positional("NAME", "letters, digits, '-', '_' and '.'")],
+    positionals: [Positional("NAME", "keyspace name: letters, digits, '-', '_' and '.'")],
     flags: [
       Flag(
         "mode", value: "MODE", default: "cp", isSetting: false,
-        "cp: linearizable, a minority of the nodes refuses; ap: it goes on wherever enough replicas"
-          + " for the level are reached, and they converge"),
+        "cp (linearizable; needs a majority of the replicas) or ap (available while enough replicas"
+          + " for the consistency level are reachable; replicas converge later)"),
       Flag(
         "conflict", value: "POLICY", isSetting: false,
-        "ap: what becomes of concurrent writes: lww (the default: the last one wins) or siblings"
-          + " (all are kept until one write has seen them)"),
+        "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
+          + " siblings (keep all values until a write supersedes them)"),
       Flag(
         "level", value: "LEVEL", isSetting: false,
-        "ap: replicas that take part where a request names no level: one, quorum (the default)"
-          + " or all"
+        "with --mode ap, the consistency level of requests that specify none: one, quorum (the"
+          + " default) or all"
       ),
       Flag(
         "durability", value: "WHEN", isSetting: false,
-        "ap: writes are acknowledged once synced (the default) or, with periodic, before: a loss of"
-          + " power may take the last 10 ms; with lww only"),
+        "with --mode ap, synced (the default) acknowledges writes after fsync; periodic (lww only)"
+          + " acknowledges them before, so a power failure can lose the last 10 ms"),
     ],
-    notes: ["None of it can be changed later."]
+    notes: ["These settings cannot be changed after the keyspace is created."]
   ) { context in
     let name = context.positional(0) ?? ""
     let settings = context.settings
     let mode = try settings.choice("mode", [("cp", KeyspaceMode.cp), ("ap", .ap)]) ?? .cp
     if mode == .cp, let extra = ["conflict", "level", "durability"].first(where: settings.has) {
-      throw UsageError("--\(extra) goes with --mode ap")
+      throw UsageError("--\(extra) requires --mode ap")
     }
     let outcome = await context.client.perform(
       .createKeyspace(name: name, mode: mode, quorum: try QuorumFlags.settings(settings)),
@@ -54,27 +57,28 @@ enum KeyspaceCommands {
   static let drop = Kvctl.command(
     "keyspace drop", "drop a keyspace and all its records",
     examples: [
-      ("kvctl keyspace drop accounts", "it can't be taken back"),
-      ("kvctl keyspace drop accounts --yes", "without a question"),
+      ("kvctl keyspace drop accounts", "drop it; this cannot be undone"),
+      ("kvctl keyspace drop accounts --yes", "drop it without confirmation"),
     ],
-    positionals: [Positional("NAME", "the keyspace")],
+    positionals: [Positional("NAME", "keyspace to drop")],
     flags: [
       Flag(
-        "yes", isSetting: false, "do not ask; where there is no terminal to ask at, it is needed")
+        "yes", isSetting: false,
+        "skip the confirmation; required if standard input is not a terminal")
     ]
   ) { context in
     let name = context.positional(0) ?? ""
     if !context.settings.isOn("yes") {
       guard Console.isInputTerminal else {
         throw UsageError(
-          "this deletes all records of '\(name)' on all nodes, and there is no terminal to ask at:"
-            + " give --yes")
+          "dropping '\(name)' deletes all its records on all nodes; pass --yes to confirm, because"
+            + " standard input is not a terminal")
       }
-      Console.say("this deletes all records of '\(name)' on all nodes; type its name to go on:")
+      Console.say("this deletes all records of '\(name)' on all nodes; type its name to confirm:")
       var input = try LineReader(path: "-")
       let typed = try input.next(limit: Limits.commandBytes) ?? []
       guard String(decoding: typed, as: UTF8.self) == name else {
-        Console.say("kvctl: that is not '\(name)': nothing was dropped")
+        Console.say("kvctl: the input does not match '\(name)'; nothing was dropped")
         return .other
       }
     }
@@ -84,7 +88,7 @@ enum KeyspaceCommands {
   }
 
   static let list = Kvctl.command(
-    "keyspace ls", "list the keyspaces", examples: [("kvctl keyspace ls", "names and modes")]
+    "keyspace ls", "list the keyspaces", examples: [("kvctl keyspace ls", "show names and modes")]
   ) { context in
     let view = try await context.client.map(try context.options())
     switch context.form {

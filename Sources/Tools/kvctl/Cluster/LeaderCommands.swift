@@ -11,14 +11,14 @@ enum LeaderCommands {
 
   static let waitFlag = Flag(
     "wait", value: "TIME", default: "30s", isSetting: false,
-    "how long to wait for the new leaders; exit code 6 where TIME is up first")
+    "how long to wait for the leadership transfer; exits with 6 on timeout")
 
   static let list = Kvctl.command(
-    "leader", "list which node leads which partitions",
-    examples: [("kvctl leader", "the same as 'kvctl leader ls'")],
+    "leader", "list the leader of each partition",
+    examples: [("kvctl leader", "same as 'kvctl leader ls'")],
     notes: [
-      "PREFERRED: groups that the node leads when all is well. 'meta' is the group that keeps the"
-        + " cluster map. Ap keyspaces have no leaders."
+      "PREFERRED is the number of groups for which the node is the preferred leader. 'meta' is the"
+        + " group that stores the cluster map. Only cp keyspaces use leaders."
     ]
   ) { context in
     let cluster = Administration(context)
@@ -26,13 +26,15 @@ enum LeaderCommands {
   }
 
   static let move = Kvctl.command(
-    "leader move", "have another node lead a partition",
-    examples: [("kvctl leader move 7 2", "node 2 leads partition 7")],
-    positionals: [Positional("PARTITION", "its number, or meta"), Administration.nodeArgument],
+    "leader move", "transfer the leadership of a partition to another node",
+    examples: [("kvctl leader move 7 2", "make node 2 the leader of partition 7")],
+    positionals: [
+      Positional("PARTITION", "partition number, or meta"), Administration.nodeArgument,
+    ],
     flags: [waitFlag],
     notes: [
-      "The node stays the preferred leader until leaders are balanced: by 'kvctl leader balance',"
-        + " or after replicas have moved."
+      "The node remains the preferred leader until leaders are rebalanced, either by 'kvctl leader"
+        + " balance' or automatically after replica moves."
     ]
   ) { context in
     let cluster = Administration(context)
@@ -42,40 +44,40 @@ enum LeaderCommands {
     let map = status.view.map
     guard let at = map.replicaSets.indices.first(where: { GroupID(UInt32($0)).label == name })
     else {
-      throw UsageError("'\(name)' is no partition: write 0 to \(map.partitions - 1), or meta")
+      throw UsageError("invalid partition '\(name)': expected 0 to \(map.partitions - 1), or meta")
     }
     if let state = map.member(node)?.state, state != .active || status.silent.contains(node) {
-      let why = state == .active ? "does not answer" : "is \(state)"
-      throw KVError(.rejected, .conditionFailed, "node \(node.rawValue) \(why), so it can't lead")
+      let why = state == .active ? "is not responding" : "is \(state)"
+      throw KVError(.rejected, .conditionFailed, "node \(node.rawValue) \(why), so it cannot lead")
     }
     try await cluster.change(.preferLeaders([LeaderChoice(GroupID(UInt32(at)), node)]))
     guard try await cluster.wait(wait, until: { $0.leaders[at] == node }) else {
-      return notYet("node \(node.rawValue) is the preferred leader, and does not lead yet")
+      return notYet("node \(node.rawValue) is now the preferred leader but has not taken over yet")
     }
     return cluster.done(
       "Node \(node.rawValue) leads \(at == 0 ? "the meta group" : "partition \(name)").")
   }
 
   static let balance = Kvctl.command(
-    "leader balance", "spread the leaders of partitions evenly over the nodes",
-    examples: [("kvctl leader balance", "after 'kvctl leader move'")],
-    notes: ["The cluster does this by itself after replicas have moved."]
+    "leader balance", "spread the partition leaders evenly over the nodes",
+    examples: [("kvctl leader balance", "rebalance after 'kvctl leader move'")],
+    notes: ["The cluster also rebalances leaders automatically after replica moves."]
   ) { context in
     let cluster = Administration(context)
     let choices = try await cluster.status().view.map.balancedLeaders
     guard !choices.isEmpty else {
-      return cluster.done("Preferred leaders are spread evenly already.")
+      return cluster.done("The preferred leaders are already spread evenly.")
     }
     try await cluster.change(.preferLeaders(choices))
     return cluster.done(
-      "Changed the preferred leader of \(Measure.counted(choices.count, "partition")); leadership"
-        + " follows in seconds.")
+      "Changed the preferred leader of \(Measure.counted(choices.count, "partition")). Leadership"
+        + " transfers within a few seconds.")
   }
 
   /// Reports that the cluster map was changed but leadership did not transfer in time, and returns
   /// the exit code for a timeout.
   static func notYet(_ state: String) -> ExitCode {
-    Console.complain("kvctl", "\(state): 'kvctl leader' shows who leads")
+    Console.complain("kvctl", "\(state); run 'kvctl leader' to see the current leaders")
     return .unknown
   }
 }

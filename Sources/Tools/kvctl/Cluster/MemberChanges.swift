@@ -11,49 +11,52 @@ enum MemberChanges {
   static let all: [Subcommand] = [add, remove, replace, drain, undrain]
 
   private static let forceFlag = Flag(
-    "force", isSetting: false, "do it although it is refused as unsafe")
+    "force", isSetting: false, "make the change even if a safety check fails")
 
   static let add = Kvctl.command(
-    "members add", "reserve an id for a node that is to join",
-    examples: [("kvctl members add 4 127.0.0.1:7404", "node 4 is expected there")],
+    "members add", "reserve an ID for a node that will join",
+    examples: [("kvctl members add 4 127.0.0.1:7404", "register node 4 at this address")],
     positionals: [
-      Administration.nodeArgument, Positional("HOST:PORT", "where the others reach it"),
+      Administration.nodeArgument,
+      Positional("HOST:PORT", "address at which the other nodes reach the node"),
     ],
     flags: [Administration.zoneFlag],
     notes: [
-      "This is optional: 'kvnode --join' adds its node. Nothing moves until the node has come."
+      "This step is optional, because 'kvnode --join' adds the node itself. No replicas move until"
+        + " the node has joined."
     ]
   ) { context in
     let cluster = Administration(context)
     let (node, address) = (try cluster.node(), context.positional(1) ?? "")
     guard Endpoint(address)?.address == address else {
-      throw UsageError("'\(address)' is no address: write HOST:PORT, such as 127.0.0.1:7404")
+      throw UsageError("invalid address '\(address)': expected HOST:PORT, such as 127.0.0.1:7404")
     }
     let status = try await cluster.status()
     if let other = status.view.map.members.first(where: {
       $0.address == address && $0.node != node && !$0.isLeaving
     }) {
       throw KVError(
-        .rejected, .conditionFailed, "\(address) is the address of node \(other.node.rawValue)")
+        .rejected, .conditionFailed,
+        "\(address) is already the address of node \(other.node.rawValue)")
     }
     try await cluster.change(.addMember(try cluster.newMember(node, address: address)))
     let contact = Self.contact(for: node, status)
     return cluster.done(
-      "Node \(node.rawValue) is expected. Start it with an empty --data-dir:",
+      "Node \(node.rawValue) is expected to join. Start it with an empty --data-dir:",
       "kvnode --id \(node.rawValue) --listen \(address) --join \(contact)")
   }
 
   static let remove = Kvctl.command(
-    "members remove", "move a node's replicas to the others, then remove it",
+    "members remove", "move a node's replicas to other nodes, then remove it",
     examples: [
-      ("kvctl members remove 3", "node 3 leaves"),
-      ("kvctl members remove 3 --lost", "it is down and will not come back"),
+      ("kvctl members remove 3", "remove node 3"),
+      ("kvctl members remove 3 --lost", "remove a node that is permanently down"),
     ], positionals: [Administration.nodeArgument], flags: [Administration.lostFlag, forceFlag],
     notes: [
-      "The node ends by itself when it holds nothing any more. 'kvctl plan leave' shows what would"
-        + " move, and 'kvctl members undrain' calls it off.",
-      "It is refused (exit code 4) where a group would lack a majority of live replicas, or where"
-        + " partitions would have fewer replicas, or no longer survive the loss of a zone.",
+      "The node's process exits once it holds no more replicas. Use 'kvctl plan leave' to preview"
+        + " the moves and 'kvctl members undrain' to cancel the removal.",
+      "The command fails with exit code 4 if a group would lack a majority of live replicas, or if"
+        + " partitions would have fewer replicas or no longer survive the loss of a zone.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -65,24 +68,24 @@ enum MemberChanges {
     for command in commands { try await cluster.change(command) }
     let next =
       context.settings.isOn("lost")
-      ? "its replicas are made anew on the others"
-      : "its replicas move to the others, and then it ends"
+      ? "Its replicas will be rebuilt on the other nodes"
+      : "Its replicas will move to the other nodes, and then it will exit"
     return cluster.done(
-      "Node \(node.rawValue) is leaving: \(next). 'kvctl moves' shows the progress.",
+      "Node \(node.rawValue) is leaving. \(next). Run 'kvctl moves' to see the progress.",
       plan.waits(for: status.silent).joined(separator: " "),
-      status.view.map.movePolicy.isPaused ? "Moves are paused: 'kvctl moves resume'." : "")
+      status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
   static let replace = Kvctl.command(
-    "members replace", "give up a node's lost disk, so that it can join anew",
-    examples: [("kvctl members replace 3", "node 3 gets a new disk")],
+    "members replace", "declare a node's disk lost, so that the node can rejoin",
+    examples: [("kvctl members replace 3", "let node 3 rejoin with a new disk")],
     positionals: [Administration.nodeArgument], flags: [forceFlag],
     notes: [
-      "Then start the node with an empty --data-dir and --join HOST:PORT, the address of another"
-        + " one. The old disk is never let in again. To replace it by a node with another id, have"
-        + " that one join, then 'kvctl members remove ID --lost'.",
-      "It is refused (exit code 4) while the node answers with that disk, and where a group would"
-        + " lack a majority of live replicas.",
+      "Afterwards, start the node with an empty --data-dir and with --join set to another node's"
+        + " address. The old data directory can never rejoin. To replace the node with one that has"
+        + " a different ID, let the new node join and run 'kvctl members remove ID --lost'.",
+      "The command fails with exit code 4 if the node is still running on the old disk, or if a"
+        + " group would lack a majority of live replicas.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -92,19 +95,19 @@ enum MemberChanges {
     try refuse(try Administration.plan([command], status).objection, context)
     try await cluster.change(command)
     return cluster.done(
-      "The disk of node \(node.rawValue) is given up. Start the node with --id \(node.rawValue), an"
-        + " empty --data-dir, and --join \(contact(for: node, status)).")
+      "The disk of node \(node.rawValue) is declared lost. Start the node with --id"
+        + " \(node.rawValue), an empty --data-dir, and --join \(contact(for: node, status)).")
   }
 
   static let drain = Kvctl.command(
-    "members drain", "take all leaderships from a node, before it is stopped",
-    examples: [("kvctl members drain 3", "returns when node 3 leads nothing")],
+    "members drain", "transfer leadership away from a node before stopping it",
+    examples: [("kvctl members drain 3", "wait until node 3 leads no groups")],
     positionals: [Administration.nodeArgument], flags: [LeaderCommands.waitFlag, forceFlag],
     notes: [
-      "The node keeps its replicas and its votes. It stays drained over restarts, until 'kvctl"
-        + " members undrain'.",
-      "It is refused (exit code 4) where a group would lack a majority without this node and those"
-        + " that are down or drained already.",
+      "The node keeps its replicas and continues to vote. It stays drained across restarts until"
+        + " you run 'kvctl members undrain'.",
+      "The command fails with exit code 4 if a group would lack a majority without this node and"
+        + " the nodes that are already down or drained.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -113,23 +116,24 @@ enum MemberChanges {
       PlanListing.objection(toDraining: node, try await changeableStatus(cluster)), context)
     try await cluster.change(.drainMember(node))
     guard try await cluster.wait(wait, until: { !$0.leaders.contains(node) }) else {
-      return LeaderCommands.notYet("node \(node.rawValue) is drained, and still leads groups")
+      return LeaderCommands.notYet("node \(node.rawValue) is drained but still leads some groups")
     }
     return cluster.done(
-      "Node \(node.rawValue) leads nothing. 'kvctl members undrain \(node.rawValue)'"
-        + " lets it lead again."
+      "Node \(node.rawValue) leads nothing now. Run 'kvctl members undrain \(node.rawValue)'"
+        + " to let it lead again."
     )
   }
 
   static let undrain = Kvctl.command(
     "members undrain", "make a drained or leaving node active again",
-    examples: [("kvctl members undrain 3", "node 3 gets its share back")],
+    examples: [("kvctl members undrain 3", "return node 3 to normal service")],
     positionals: [Administration.nodeArgument]
   ) { context in
     let cluster = Administration(context)
     let node = try cluster.node()
     try await cluster.change(.undrainMember(node))
-    return cluster.done("Node \(node.rawValue) is active: it holds and leads its share.")
+    return cluster.done(
+      "Node \(node.rawValue) is active and will hold and lead its share of the partitions.")
   }
 
   /// Returns the cluster status, or throws if the meta group has no majority and the cluster map
@@ -142,21 +146,22 @@ enum MemberChanges {
     else { return status }
     throw KVError(
       .rejected, .unavailable,
-      "without \(status.silent.map { "\($0)" }.joined(separator: ", ")) the meta group has no"
-        + " majority: start nodes until it has one")
+      "the meta group has no majority without"
+        + " \(status.silent.map { "\($0)" }.joined(separator: ", ")); start enough nodes to restore"
+        + " the majority")
   }
 
   private static func answers(_ node: NodeID, _ status: ClusterStatus) -> String? {
     guard let report = status.report(of: node),
       report.incarnation == status.view.map.member(node)?.incarnation
     else { return nil }
-    return "node \(node.rawValue) answers, so its disk is not lost: stop it first"
+    return "node \(node.rawValue) is responding, so its disk is not lost; stop the node first"
   }
 
   private static func refuse(_ objection: String?, _ context: Context) throws(KVError) {
     guard let objection, !context.settings.isOn("force") else { return }
     throw KVError(
-      .rejected, .conditionFailed, "\(objection). Nothing was changed; --force overrides this")
+      .rejected, .conditionFailed, "\(objection). Nothing was changed; use --force to override")
   }
 
   /// Returns the address of a responding node other than `node`, for use with `--join`.

@@ -10,20 +10,20 @@ enum MembersCommand {
   static let all: [Subcommand] = [members] + MemberChanges.all
 
   static let members = Kvctl.command(
-    "members", "list the nodes of the cluster and who is up",
+    "members", "list the cluster's nodes and whether each is up",
     examples: [
-      ("kvctl members", "the same as 'kvctl members ls'"),
-      ("kvctl members -o json", "also what each node finds by itself"),
+      ("kvctl members", "same as 'kvctl members ls'"),
+      ("kvctl members -o json", "include every node's view of the others"),
     ],
     notes: [
-      "STATE, SINCE, CLOCK and PING are what the node named below the table finds: up; suspect,"
-        + " where somebody had no answer; down, where the node has not refuted that in time;"
-        + " stopped, where it has said so; leaving, after 'kvctl members remove'; drained,"
-        + " after 'kvctl members drain'; not met yet,"
-        + " where it has never come; not heard yet, where the node that is asked has just started."
-        + " LOAD: how busy the node's event loop is. CLOCK: how far its clock is ahead. PING: the"
-        + " time until it answers.",
-      "This says nothing about who may vote or hold data: 'kvctl status' does.",
+      "STATE, SINCE, CLOCK and PING come from the failure detector of the node named below the"
+        + " table. LOAD is the utilization of the node's event loop, CLOCK is how far its clock is"
+        + " ahead, and PING is the round-trip time.",
+      "The states are: 'up'; 'suspect' (a probe got no response); 'down' (the node did not refute"
+        + " the suspicion in time); 'stopped' (the node announced its shutdown); 'leaving' (after"
+        + " 'kvctl members remove'); 'drained' (after 'kvctl members drain'); 'not met yet' (the"
+        + " node has never joined); 'not heard yet' (the observing node has just started).",
+      "Liveness does not determine which nodes vote or hold data; see 'kvctl status' for that.",
     ]
   ) { context in
     let status = try await Administration(context).status()
@@ -46,22 +46,22 @@ enum MembersCommand {
     // The observer is the first node that responded. That node's own row comes from the next one.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
-      let itself = first == second ? "" : ", and \(second) finds \(first)"
-      lines.append("As \(first) finds the others\(itself).")
+      let itself = first == second ? "" : " (\(first) as seen by \(second))"
+      lines.append("States as seen by \(first)\(itself).")
     }
     if !MovePlan.isSettled(map) {
-      lines.append("Replicas are moving or have yet to: see 'kvctl moves'.")
+      lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
     }
     let replaced = map.members.filter { !$0.replaced.isEmpty }.map(\.node)
     if map.hasHadQuorums, !replaced.isEmpty {
       lines.append(
-        "Data directories of \(replaced.listed) were given up. Where one still exists,"
-          + " 'kvnode export' prints the writes at level one that only it may have.")
+        "Data directories of \(replaced.listed) were declared lost. If one still exists, 'kvnode"
+          + " export' prints its writes at level one, which may exist nowhere else.")
     }
     for member in members {
       for (by, report) in member.findings where report.losesDatagrams {
         lines.append(
-          "\(member.node.node) answers \(by) over connections only: let UDP pass where TCP does.")
+          "\(member.node.node) responds to \(by) over TCP only; allow UDP on the same port.")
       }
     }
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))

@@ -8,21 +8,22 @@ enum MoveCommands {
   static let all: [Subcommand] = [list, pause, resume, abort, limit, ring]
 
   static let list = Kvctl.command(
-    "moves", "list the replicas that are moving, with their progress",
+    "moves", "list replica moves and their progress",
     examples: [
-      ("kvctl moves", "the same as 'kvctl moves ls'"),
-      ("kvctl moves --wait 10m", "follows them until none is left"),
+      ("kvctl moves", "same as 'kvctl moves ls'"),
+      ("kvctl moves --wait 10m", "follow the moves until all finish"),
     ],
     flags: [
       Flag(
         "wait", value: "TIME", isSetting: false,
-        "wait until nothing is left to move; exit code 6 where TIME is up first")
+        "wait up to TIME for all moves to finish; exits with 6 on timeout")
     ],
     notes: [
-      "STAGE, where there are ap keyspaces: 'announced' (all replicas learn of the move), 'ap copy'"
-        + " (the new one is filled), 'ap joint' (quorums of old and new replicas count). Then, in"
-        + " every cluster, 'cp' (the new replica catches up as a learner and becomes a voter)."
-        + " COPIED compares sizes of files, and is an estimate."
+      "If the cluster has ap keyspaces, STAGE starts with 'announced' (all replicas learn of the"
+        + " move), 'ap copy' (the new replica copies the data) and 'ap joint' (requests need"
+        + " quorums of both the old and the new replicas). Every move ends with 'cp' (the new"
+        + " replica catches up as a Raft learner and becomes a voter).",
+      "COPIED is an estimate based on file sizes.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -46,25 +47,26 @@ enum MoveCommands {
   }
 
   static let pause = control(
-    "pause", "let no further move begin", .pauseMoves(true),
-    "Moves that are under way go on to their end, and a replaced disk is still filled. No other"
-      + " move begins until 'kvctl moves resume'.")
+    "pause", "stop new replica moves from starting", .pauseMoves(true),
+    "Moves in progress will finish, and replicas on a replaced disk are still rebuilt. No other"
+      + " move starts until you run 'kvctl moves resume'.")
 
   static let resume = control(
-    "resume", "let moves begin again", .pauseMoves(false),
-    "Replicas move until every node has its share: 'kvctl moves' shows them.")
+    "resume", "allow replica moves to start again", .pauseMoves(false),
+    "Replicas move until every node has its share of the partitions. Run 'kvctl moves' to see the"
+      + " progress.")
 
   static let abort = control(
-    "abort", "undo the moves that are under way, and pause", .abortMoves,
-    "Moves under way are undone, except those that replace a lost replica; finished ones stay."
-      + " Moves are paused. To call off a join, 'kvctl members remove ID'; to call off a removal,"
-      + " 'kvctl members undrain ID'. Then 'kvctl moves resume'.")
+    "abort", "roll back the moves in progress and pause further moves", .abortMoves,
+    "Moves are paused, and moves in progress are rolled back unless they replace a lost replica."
+      + " Finished moves are kept. To cancel a join, run 'kvctl members remove ID'. To cancel a"
+      + " removal, run 'kvctl members undrain ID'. Then run 'kvctl moves resume'.")
 
   private static func control(
     _ name: String, _ summary: String, _ command: MetaCommand, _ effect: String
   ) -> Subcommand {
     Kvctl.command(
-      "moves \(name)", summary, examples: [("kvctl moves \(name)", "in the whole cluster")],
+      "moves \(name)", summary, examples: [("kvctl moves \(name)", "applies to the whole cluster")],
       notes: [effect]
     ) { context in
       let cluster = Administration(context)
@@ -76,19 +78,21 @@ enum MoveCommands {
   static let limit = Kvctl.command(
     "moves limit", "set how many partitions move at once, and how fast",
     examples: [
-      ("kvctl moves limit --at-once 2 --rate 10MiB", "gently"),
-      ("kvctl moves limit --at-once 0 --rate 0", "the defaults again"),
+      ("kvctl moves limit --at-once 2 --rate 10MiB", "reduce the impact of moves on clients"),
+      ("kvctl moves limit --at-once 0 --rate 0", "restore the defaults"),
     ],
     flags: [
       Flag(
-        "at-once", value: "N", isSetting: false, "partitions; a replaced disk is not held to it"),
+        "at-once", value: "N", isSetting: false,
+        "maximum number of partitions moving at once, except when rebuilding a replaced disk"),
       Flag(
         "rate", value: "BYTES", isSetting: false,
-        "a second, of snapshots and ap copies that a node receives, and snapshots that it sends"),
+        "maximum bytes per second per node, for snapshots and ap copies received and for snapshots"
+          + " sent"),
     ],
     notes: [
-      "The defaults are 4 partitions, 12 where there are ap keyspaces, and 50MiB; the least rate is"
-        + " 1MiB. A node that is busy goes below the rate by itself."
+      "The defaults are 4 partitions (12 if the cluster has ap keyspaces) and 50MiB per second. The"
+        + " minimum rate is 1MiB. A busy node lowers its rate automatically."
     ]
   ) { context in
     let cluster = Administration(context)
@@ -98,7 +102,7 @@ enum MoveCommands {
       throw context.settings.wrong("rate", "1MiB to 4GiB, or 0 for the default")
     }
     guard atOnce != nil || rate != nil else {
-      throw UsageError("give --at-once, --rate or both; 'kvctl moves' shows the present limits")
+      throw UsageError("specify --at-once, --rate or both; 'kvctl moves' shows the current limits")
     }
     var map = try await cluster.status().view.map
     let command = MetaCommand.limitMoves(
@@ -112,10 +116,13 @@ enum MoveCommands {
   static let ring = Kvctl.command(
     "ring", "show which nodes hold which partitions",
     examples: [
-      ("kvctl ring", "a picture, with a row for each node"),
-      ("kvctl ring -o table", "a row for each partition"),
+      ("kvctl ring", "draw a diagram with one row per node"),
+      ("kvctl ring -o table", "print one row per partition"),
     ],
-    notes: ["Partitions are equal ranges of the ring, in order: 'kvctl where' gives that of a key."]
+    notes: [
+      "Partitions are equal ranges of the hash ring, numbered in order. Use 'kvctl where' to find"
+        + " the partition of a key."
+    ]
   ) { context in
     let cluster = Administration(context)
     return cluster.show(

@@ -9,7 +9,7 @@ enum PlanCommands {
   static let all: [Subcommand] = [join, removal, replace, rebalance]
 
   static let join = plan(
-    "join", "show what would move to a new node", example: "4 --zone east",
+    "join", "preview the moves caused by adding a node", example: "4 --zone east",
     flags: [Administration.zoneFlag]
   ) { cluster, status in
     let node = try cluster.node()
@@ -19,22 +19,23 @@ enum PlanCommands {
   }
 
   static let removal = plan(
-    "leave", "show what 'members remove' would move", example: "3", flags: [Administration.lostFlag]
+    "leave", "preview the moves caused by 'members remove'", example: "3",
+    flags: [Administration.lostFlag]
   ) { cluster, status in cluster.removing(try cluster.node(), status) }
 
-  static let replace = plan("replace", "show what 'members replace' would copy", example: "3") {
-    cluster, status in [Administration.givingUpDisk(of: try cluster.node(), status)]
-  }
+  static let replace = plan(
+    "replace", "preview the copying caused by 'members replace'", example: "3"
+  ) { cluster, status in [Administration.givingUpDisk(of: try cluster.node(), status)] }
 
   static let rebalance = plan(
-    "rebalance", "show what must move for every node to have its share", example: "-o json",
-    positionals: [], note: "The cluster does that by itself, unless moves are paused."
+    "rebalance", "preview the moves needed to balance the nodes", example: "-o json",
+    positionals: [], note: "The cluster rebalances automatically unless moves are paused."
   ) { _, _ in [] }
 
   private static func plan(
     _ name: String, _ summary: String, example: String,
     positionals: [Positional] = [Administration.nodeArgument], flags: [Flag] = [],
-    note: String = "Moves that are under way or queued are included.",
+    note: String = "The plan includes moves that are already in progress or queued.",
     _ commands: @escaping @Sendable (Administration, ClusterStatus) throws -> [MetaCommand]
   ) -> Subcommand {
     Kvctl.command(
@@ -42,10 +43,11 @@ enum PlanCommands {
       positionals: positionals, flags: flags,
       notes: [
         note,
-        "NOW, AFTER: partitions that the node holds. GETS, DROPS: replicas that it would"
-          + " receive and delete, with their BYTES. FREE: space on its disk. Sizes are those of"
-          + " compressed files: the last megabytes written are not in them, and data that"
-          + " compresses well takes longer than is said.",
+        "NOW and AFTER are the numbers of partitions that the node holds. GETS and DROPS are the"
+          + " replicas that it would receive and delete, each with their size in BYTES. FREE is its"
+          + " free disk space.",
+        "Sizes are those of the compressed files and exclude the last few megabytes written. Data"
+          + " that compresses well takes longer to move than estimated.",
       ]
     ) { context in
       let cluster = Administration(context)

@@ -12,12 +12,12 @@ enum RepairCommands {
   static let all: [Subcommand] = [hints, repair]
 
   static let hints = Kvctl.command(
-    "hints", "show what nodes keep for others that were away",
-    examples: [("kvctl hints", "records, bytes and age, by node")],
+    "hints", "show the hints stored for unreachable nodes",
+    examples: [("kvctl hints", "show records, bytes and age per node")],
     notes: [
-      "Only ap keyspaces have hints. A node that is back gets its own at once. What is owed for"
-        + " more than 3 hours, or is more than 'kvnode --hint-keep', is forgotten: it comes by a"
-        + " comparison of all replicas, which needs no command."
+      "A hint records a write to an ap keyspace that a replica missed. Hints are delivered as soon"
+        + " as the node returns. They are dropped after 3 hours or when they exceed 'kvnode"
+        + " --hint-keep'; anti-entropy then repairs the replica automatically."
     ]
   ) { context in
     let options = try ClusterCommands.asking(context)
@@ -30,36 +30,37 @@ enum RepairCommands {
       Console.out(list.text())
     }
     for row in rows where row.report == nil {
-      Console.say("what \(row.node.node) keeps for others is not listed: \(row.problem)")
+      Console.say("the hints stored on \(row.node.node) are not listed: \(row.problem)")
     }
     return .ok
   }
 
   static let repair = Kvctl.command(
-    "repair", "compare all records of ap keyspaces, and make replicas equal",
+    "repair", "compare and repair the replicas of ap keyspaces",
     examples: [
-      ("kvctl repair --dry-run", "what differs; nothing is changed"),
-      ("kvctl repair -k carts", "one keyspace"),
+      ("kvctl repair --dry-run", "report differences without repairing"),
+      ("kvctl repair -k carts", "repair one keyspace"),
     ],
     flags: [
-      Flag("keyspace", short: "k", value: "NAME", isSetting: false, "only this one"),
-      Flag("dry-run", isSetting: false, "compare only"),
+      Flag("keyspace", short: "k", value: "NAME", isSetting: false, "repair only this keyspace"),
+      Flag("dry-run", isSetting: false, "compare the replicas without changing them"),
       Flag(
         "restore", isSetting: false,
-        "write again what some replicas hold and others have lost, as of now"),
+        "rewrite old records that some replicas have lost, as new writes"),
     ],
     notes: [
-      "Replicas become equal by themselves. This also looks at old records, which they compare no"
-        + " more: what a damaged disk or a hand has removed. It never deletes. Where one replica"
-        + " lacks an old record it is listed and left as it is: it was lost there, or deleted"
-        + " everywhere else but here, and only you can tell.",
-      "It exits with 5 where a node was not reached, and so not compared, else with 1 where such"
-        + " records are left.",
+      "Replicas converge automatically, but anti-entropy does not compare old records. This command"
+        + " compares all records, so it also finds those lost to disk damage or manual changes. It"
+        + " never deletes data.",
+      "If a replica lacks an old record, the record is listed and left unchanged. Either that"
+        + " replica lost it, or it was deleted and survived on the others; you must decide which.",
+      "Exits with 5 if a node was unreachable and was not compared. Otherwise exits with 1 if such"
+        + " undecided records remain.",
     ]
   ) { context in
     let isDryRun = context.settings.isOn("dry-run")
     let restores = context.settings.isOn("restore")
-    if isDryRun, restores { throw UsageError("--restore writes, and --dry-run does not: give one") }
+    if isDryRun, restores { throw UsageError("--restore and --dry-run cannot be used together") }
     let view = try await context.client.map(CallOptions(timeout: TimeAmount(context.timeout)))
     let run = Run(
       context: context, isDryRun: isDryRun, restores: restores, partitions: view.map.partitions)
@@ -71,7 +72,7 @@ enum RepairCommands {
   ) throws(UsageError) -> [String] {
     if let name { return [name] }
     let names = view.map.keyspaces.filter { $0.mode == .ap }.map(\.name)
-    if names.isEmpty { throw UsageError("there is no ap keyspace: others need no repair") }
+    if names.isEmpty { throw UsageError("no ap keyspace exists, and cp keyspaces need no repair") }
     return names
   }
 

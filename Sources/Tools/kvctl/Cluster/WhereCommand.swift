@@ -10,22 +10,22 @@ internal import KVWire
 /// ap keyspaces.
 enum WhereCommand {
   static let command = Kvctl.command(
-    "where", "show where a key lives",
-    examples: [("kvctl where greeting", "its partition, replicas and leader")],
-    positionals: [Positional("KEY", "the key")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
+    "where", "show the partition and replicas of a key",
+    examples: [("kvctl where greeting", "show its partition, replicas and leader")],
+    positionals: [Positional("KEY", "key to locate")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
-      "A key lives on the same nodes in all keyspaces. The lines 'cp' and 'ap' say who serves it in"
-        + " keyspaces of each mode; they differ while its partition moves."
+      "A key maps to the same nodes in every keyspace. The 'cp' and 'ap' lines show which nodes"
+        + " serve it in each mode. They differ only while its partition is moving."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
-    if key.isEmpty { throw UsageError("the key is empty: a key has 1 to 4,096 bytes") }
+    if key.isEmpty { throw UsageError("the key is empty; a key must have 1 to 4,096 bytes") }
     let name = try context.options().keyspace
     // Query all nodes, because each node knows only the leaders of its own groups.
     let status = try await Administration(context).status()
     let map = status.view.map
     guard let keyspace = map.keyspace(named: name) else {
-      throw KVError(.rejected, .notFound, "there is no keyspace '\(name)'")
+      throw KVError(.rejected, .notFound, "keyspace '\(name)' does not exist")
     }
     let partition = Ring.partition(of: key, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)

@@ -10,26 +10,26 @@ enum ReadCommands {
   static let all: [Subcommand] = [get]
 
   static let get = Kvctl.command(
-    "get", "print the value of a key, or of several",
+    "get", "print the values of one or more keys",
     examples: [
-      ("kvctl get greeting", "print its value"),
+      ("kvctl get greeting", "print one value"),
       ("kvctl get a b c", "print keys and values"),
-      ("kvctl get greeting --consistency stale", "from any replica, perhaps old"),
-      ("kvctl get greeting --meta -o json", "with version, node and term"),
-      ("kvctl get cart -k carts --context", "with what a 'put --context' needs"),
+      ("kvctl get greeting --consistency stale", "read from any replica; the value may be old"),
+      ("kvctl get greeting --meta -o json", "include the version, node and term"),
+      ("kvctl get cart -k carts --context", "also print the token for 'put --context'"),
     ],
-    positionals: [Positional("KEY", repeats: true, "what to read")],
+    positionals: [Positional("KEY", repeats: true, "keys to read")],
     flags: [
       Kvctl.keyspaceFlag,
       Flag(
         "context", isSetting: false,
-        "of one key in an ap keyspace: also say the token that makes a 'put --context' supersede"
-          + " what was read"),
+        "for one key in an ap keyspace with siblings, also print the token that lets 'put"
+          + " --context' supersede the values read"),
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
-      "It exits with 3 where a key is not there.",
-      "In an ap keyspace a key may have siblings, written by clients that had not seen each other's"
-        + " value: each is printed with its version.",
+      "Exits with 3 if a key does not exist.",
+      "In an ap keyspace, concurrent writes can leave a key with several values (siblings). Each"
+        + " sibling is printed with its version.",
     ]
   ) { context in
     var keys: [Bytes] = []
@@ -42,8 +42,8 @@ enum ReadCommands {
     case .record(let record, let receipt):
       if context.settings.isOn("context") {
         throw UsageError(
-          "'\(options.keyspace)' is a cp keyspace, which has no contexts: --meta shows the version"
-            + " that 'put --if-version' takes")
+          "--context is not supported in cp keyspace '\(options.keyspace)'; use --meta to get the"
+            + " version for 'put --if-version'")
       }
       context.say(receipt, version: record?.version)
       try context.remember(receipt)
@@ -56,7 +56,7 @@ enum ReadCommands {
       if context.settings.isOn("context") {
         guard !found.context.isEmpty else {
           throw UsageError(
-            "'\(options.keyspace)' keeps no siblings, so it has no contexts: the last write wins")
+            "--context is not supported in keyspace '\(options.keyspace)', which keeps no siblings")
         }
         let token = Encodings.base64(found.context.array)
         members.append(.init("context", .text(token)))
@@ -77,7 +77,7 @@ enum ReadCommands {
         let members = context.members("key", key) + [.init("value", .null)]
         Console.out(JSON.object(members + more).line + "\n")
       }
-      Console.say("kvctl: there is no record '\(context.cell(key))'")
+      Console.say("kvctl: key '\(context.cell(key))' not found")
       return .notFound
     }
     switch context.form {
@@ -106,13 +106,13 @@ enum ReadCommands {
     case .table: Console.out(ShownRecord.table(records, context))
     }
     Console.say(
-      "\(records.count) siblings, since no write named the others by --context: 'kvctl resolve'"
-        + " makes them one")
+      "\(records.count) siblings, because no write superseded the others with --context; use 'kvctl"
+        + " resolve' to replace them with one value")
     return .ok
   }
 
   private static func getSeveral(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
-    if context.settings.isOn("context") { throw UsageError("--context goes with one key") }
+    if context.settings.isOn("context") { throw UsageError("--context requires a single key") }
     let options = try context.options()
     let outcome = await context.client.perform(.multiGet(keys: keys), options)
     let found: [[ShownRecord]]
@@ -138,7 +138,7 @@ enum ReadCommands {
     }
     if context.form == .table { Console.out(ShownRecord.table(found.flatMap { $0 }, context)) }
     guard !missing.isEmpty else { return .ok }
-    Console.say("kvctl: there is no record \(missing.joined(separator: ", "))")
+    Console.say("kvctl: keys not found: \(missing.joined(separator: ", "))")
     return .notFound
   }
 }

@@ -10,8 +10,8 @@ enum RecordCommands {
   static let all: [Subcommand] = [put, delete, compareAndSet, increment, append]
 
   private static let conditionFlags: [Flag] = [
-    Flag("if-absent", isSetting: false, "only where there is no record"),
-    Flag("if-version", value: "N", isSetting: false, "only where the record has this version"),
+    Flag("if-absent", isSetting: false, "write only if the key does not exist"),
+    Flag("if-version", value: "N", isSetting: false, "write only if the record has version N"),
   ]
   private static let writeFlags = flags(Kvctl.writeLevelFlag)
   private static let cpWriteFlags = flags(Kvctl.cpWriteLevelFlag)
@@ -20,26 +20,26 @@ enum RecordCommands {
   }
   private static let contextFlag = Flag(
     "context", value: "CONTEXT", isSetting: false,
-    "in ap keyspaces: supersede what a 'get --context' saw that printed this")
+    "in an ap keyspace, supersede the values read by the 'get --context' that printed CONTEXT")
 
   static let put = Kvctl.command(
     "put", "set a key to a value",
     examples: [
-      ("kvctl put greeting hello", "set it"),
-      ("kvctl put picture < cat.png", "the value from standard input"),
-      ("kvctl put lock me --if-absent", "only if nobody has it"),
-      ("kvctl put code 1234 --ttl 10m -k codes", "in an ap keyspace: gone after 10 minutes"),
+      ("kvctl put greeting hello", "set a key"),
+      ("kvctl put picture < cat.png", "read the value from standard input"),
+      ("kvctl put lock me --if-absent", "set it only if it does not exist"),
+      ("kvctl put code 1234 --ttl 10m -k codes", "expire after 10 minutes (ap only)"),
     ],
     positionals: [
-      Positional("KEY", "1 to 4,096 bytes"),
+      Positional("KEY", "key, 1 to 4,096 bytes"),
       Positional(
-        "VALUE", optional: true, "up to 1 MiB; without it, standard input up to its end"),
+        "VALUE", optional: true, "value, up to 1 MiB; read from standard input if omitted"),
     ],
     flags: conditionFlags + [
       contextFlag,
       Flag(
         "ttl", value: "TIME", isSetting: false,
-        "in ap keyspaces: how long the value lives: 30s, 10m, 1h"),
+        "in an ap keyspace, the value's time to live, such as 30s, 10m or 1h"),
     ] + writeFlags
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
@@ -55,24 +55,24 @@ enum RecordCommands {
   static let delete = Kvctl.command(
     "del", "delete keys",
     examples: [
-      ("kvctl del greeting", "delete one"),
-      ("kvctl del a b c", "delete three, one after the other"),
+      ("kvctl del greeting", "delete one key"),
+      ("kvctl del a b c", "delete three keys, one at a time"),
     ],
-    positionals: [Positional("KEY", repeats: true, "what to delete")],
+    positionals: [Positional("KEY", repeats: true, "keys to delete")],
     flags: [
-      Flag("if-version", value: "N", isSetting: false, "only where the record has this version"),
+      Flag("if-version", value: "N", isSetting: false, "delete only if the record has version N"),
       contextFlag,
     ] + writeFlags,
     notes: [
-      "Where an ap keyspace keeps siblings it reads the key first, and deletes what it has read: a"
-        + " value that somebody writes meanwhile stays."
+      "In an ap keyspace with siblings, the command reads the key first (unless --context is given)"
+        + " and deletes the values it read. A value written concurrently is kept."
     ]
   ) { context in
     var code = ExitCode.ok
     var options = try context.options()
     options.context = try versionContext(context)
     if options.context != nil, context.settings.positionals.count > 1 {
-      throw UsageError("--context goes with one key")
+      throw UsageError("--context requires a single key")
     }
     let readsFirst = options.context == nil ? try await context.keepsSiblings() : false
     for typed in context.settings.positionals {
@@ -83,7 +83,7 @@ enum RecordCommands {
       }
       if readsFirst {
         let found = try await SiblingCommands.read(key, options, context)
-        if found.values.isEmpty { Console.say("there was no record '\(context.cell(key))'") }
+        if found.values.isEmpty { Console.say("key '\(context.cell(key))' did not exist") }
         options.context = found.context
       }
       let result = try await write(
@@ -94,31 +94,31 @@ enum RecordCommands {
   }
 
   static let compareAndSet = Kvctl.command(
-    "cas", "set a key if it is as expected",
+    "cas", "set a key if it has the expected value (compare-and-set)",
     examples: [
-      ("kvctl cas state open closed", "only if it is 'open'"),
-      ("kvctl cas state closed --if-version 7", "only if it has version 7"),
-      ("kvctl cas state open --if-absent", "only if there is none"),
+      ("kvctl cas state open closed", "set it only if its value is 'open'"),
+      ("kvctl cas state closed --if-version 7", "set it only if it has version 7"),
+      ("kvctl cas state open --if-absent", "set it only if it does not exist"),
     ],
     positionals: [
-      Positional("KEY", "the key"),
-      Positional("EXPECTED", "the value that it must have; left out with --if-…"),
-      Positional("NEW", optional: true, "the new value"),
+      Positional("KEY", "key, 1 to 4,096 bytes"),
+      Positional("EXPECTED", "expected current value; omit with --if-absent or --if-version"),
+      Positional("NEW", optional: true, "new value"),
     ], flags: conditionFlags + cpWriteFlags,
-    notes: ["It exits with 4 and changes nothing where the key is not as expected."]
+    notes: ["If the condition does not hold, nothing is changed and the exit code is 4."]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let given = context.settings.positionals.count
     if let condition = try condition(context) {
       guard given == 2, let new = context.positional(1) else {
-        throw UsageError("with --if-absent or --if-version it is: kvctl cas KEY NEW")
+        throw UsageError("with --if-absent or --if-version, the usage is: kvctl cas KEY NEW")
       }
       let value = try context.bytes(new, "the value")
       return try await write(
         .mutate(key: key, .put(value: value, condition: condition)), key, context)
     }
     guard given == 3, let expected = context.positional(1), let new = context.positional(2) else {
-      throw UsageError("NEW is missing: kvctl cas KEY EXPECTED NEW")
+      throw UsageError("missing argument NEW; usage: kvctl cas KEY EXPECTED NEW")
     }
     let condition = KVCommand.Condition.ifValue(try context.bytes(expected, "the expected value"))
     let value = try context.bytes(new, "the value")
@@ -127,27 +127,27 @@ enum RecordCommands {
   }
 
   static let increment = Kvctl.command(
-    "incr", "add to a counter and print the sum",
+    "incr", "add to a counter and print its new value",
     examples: [
       ("kvctl incr visits", "add 1"),
       ("kvctl incr stock -3 --min 0", "subtract 3, but not below 0"),
     ],
     positionals: [
-      Positional("KEY", "the counter: decimal text; begins at 0"),
-      Positional("DELTA", optional: true, "what to add; 1 where left out"),
+      Positional("KEY", "key of the counter, which is stored as decimal text and starts at 0"),
+      Positional("DELTA", optional: true, "amount to add; 1 if omitted"),
     ],
     flags: [
-      Flag("min", value: "N", isSetting: false, "refuse what would go below"),
-      Flag("max", value: "N", isSetting: false, "refuse what would go above"),
+      Flag("min", value: "N", isSetting: false, "fail if the result would be less than N"),
+      Flag("max", value: "N", isSetting: false, "fail if the result would be greater than N"),
     ] + cpWriteFlags,
     notes: [
-      "It exits with 4 and changes nothing where the sum would leave the bounds.",
+      "If the result would be out of bounds, nothing is changed and the exit code is 4.",
       Kvctl.unknownNote,
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     guard let delta = Int64(context.positional(1) ?? "1") else {
-      throw UsageError("DELTA is '\(context.positional(1) ?? "")': it must be a whole number")
+      throw UsageError("invalid DELTA '\(context.positional(1) ?? "")': expected an integer")
     }
     let everything = Int64.min...Int64.max
     return try await write(
@@ -159,20 +159,20 @@ enum RecordCommands {
   }
 
   static let append = Kvctl.command(
-    "append", "put bytes after the end of a value and print its new length",
+    "append", "append to a value and print its new length",
     examples: [
-      ("kvctl append visitors 'ann;'", "the value begins empty"),
-      ("kvctl append notes < line.txt", "the bytes from standard input"),
+      ("kvctl append visitors 'ann;'", "append; a missing key starts empty"),
+      ("kvctl append notes < line.txt", "append the bytes from standard input"),
     ],
     positionals: [
-      Positional("KEY", "1 to 4,096 bytes"),
+      Positional("KEY", "key, 1 to 4,096 bytes"),
       Positional(
         "VALUE", optional: true,
-        "what to append, up to 1 MiB; without it, standard input up to its end"),
+        "bytes to append, up to 1 MiB; read from standard input if omitted"),
     ], flags: cpWriteFlags,
     notes: [
-      "For small values: each append writes the whole value again. It exits with 4 and changes"
-        + " nothing where the value would grow longer than 1 MiB.", Kvctl.unknownNote,
+      "Use this for small values, because each append rewrites the whole value. If the value would"
+        + " exceed 1 MiB, nothing is changed and the exit code is 4.", Kvctl.unknownNote,
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
@@ -183,7 +183,7 @@ enum RecordCommands {
   /// Returns the VALUE argument, or all of standard input if the argument is omitted.
   private static func value(_ context: Context) throws -> Bytes {
     if let typed = context.positional(1) { return try context.bytes(typed, "the value") }
-    if Console.isInputTerminal { Console.say("type the value; Ctrl-D ends it") }
+    if Console.isInputTerminal { Console.say("type the value, then press Ctrl-D") }
     var input = try LineReader(path: "-")
     do throws(FileError) {
       return Bytes(try input.readAll(limit: Limits.valueBytes))
@@ -192,7 +192,7 @@ enum RecordCommands {
       // value.
       guard error.isTooLong else { throw error }
       let limit = Measure.grouped(Limits.valueBytes)
-      throw UsageError("standard input is longer than \(limit) bytes, the limit of a value")
+      throw UsageError("value too large: standard input exceeds the limit of \(limit) bytes")
     }
   }
 
@@ -200,7 +200,7 @@ enum RecordCommands {
   private static func versionContext(_ context: Context) throws(UsageError) -> Bytes? {
     guard let token = context.settings.text("context") else { return nil }
     guard let bytes = Encodings.bytes(base64: token), !bytes.isEmpty else {
-      throw context.settings.wrong("context", "what 'kvctl get --context' printed")
+      throw context.settings.wrong("context", "a token printed by 'kvctl get --context'")
     }
     return Bytes(bytes)
   }
@@ -211,7 +211,7 @@ enum RecordCommands {
     let version = try context.settings.integer("if-version", in: 0...UInt64.max)
     if context.settings.isOn("if-absent") {
       guard version == nil else {
-        throw UsageError("--if-absent and --if-version exclude each other: give one")
+        throw UsageError("--if-absent and --if-version cannot be used together")
       }
       return .ifAbsent
     }
@@ -241,7 +241,7 @@ enum RecordCommands {
     case .deleted(let existed, let deleted):
       version = deleted
       members.append(.init("existed", .bool(existed)))
-      if !existed { Console.say("there was no record '\(context.cell(key))'") }
+      if !existed { Console.say("key '\(context.cell(key))' did not exist") }
     case .added(let sum, let added):
       version = added
       members.append(.init("value", .integer(sum)))

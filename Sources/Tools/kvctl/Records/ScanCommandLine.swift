@@ -6,25 +6,25 @@ internal import KVCommandLine
 /// The `kvctl scan` command.
 enum ScanCommandLine {
   static let scan = Kvctl.command(
-    "scan", "print records in the order of their keys",
+    "scan", "print records in key order",
     examples: [
-      ("kvctl scan user/", "all that begin with user/"),
-      ("kvctl scan --from a --to n --limit 10", "ten of a range"),
-      ("kvctl scan --desc --keys-only", "all keys, the last first"),
+      ("kvctl scan user/", "print keys that start with user/"),
+      ("kvctl scan --from a --to n --limit 10", "print the first ten records of a range"),
+      ("kvctl scan --desc --keys-only", "print all keys in descending order"),
     ],
-    positionals: [Positional("PREFIX", optional: true, "keys that begin with it")],
+    positionals: [Positional("PREFIX", optional: true, "scan only keys that start with PREFIX")],
     flags: [
-      Flag("from", value: "KEY", isSetting: false, "the first key, itself included"),
-      Flag("to", value: "KEY", isSetting: false, "the end, itself not included"),
-      Flag("limit", value: "N", isSetting: false, "print no more than N records"),
+      Flag("from", value: "KEY", isSetting: false, "start of the key range (inclusive)"),
+      Flag("to", value: "KEY", isSetting: false, "end of the key range (exclusive)"),
+      Flag("limit", value: "N", isSetting: false, "print at most N records"),
       Flag("page-size", value: "N", default: "256", "records to fetch at a time, 1 to 1024"),
-      Flag("token", value: "TOKEN", isSetting: false, "go on where an earlier scan stopped"),
-      Flag("desc", isSetting: false, "from the last to the first"),
-      Flag("keys-only", isSetting: false, "without values"), Kvctl.keyspaceFlag,
+      Flag("token", value: "TOKEN", isSetting: false, "continue an earlier scan from its token"),
+      Flag("desc", isSetting: false, "scan in descending key order"),
+      Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
     notes: [
-      "Every page is read when it is reached; there is no one moment that the whole is of. Each"
-        + " sibling of an ap keyspace is a record."
+      "A scan is not a snapshot, because each page is read at a different time. In an ap keyspace,"
+        + " each sibling is printed as a separate record."
     ]
   ) { context in
     var query = try query(context)
@@ -53,7 +53,7 @@ enum ScanCommandLine {
       Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
     }
     if let token = query.token {
-      Console.say("there is more: go on with --token \(Encodings.base64(token.array))")
+      Console.say("more records remain; continue with --token \(Encodings.base64(token.array))")
     }
     return .ok
   }
@@ -67,7 +67,7 @@ enum ScanCommandLine {
     var query: ScanQuery
     if let prefix = context.positional(0) {
       if settings.has("from") || settings.has("to") {
-        throw UsageError("PREFIX and --from or --to exclude each other: give one")
+        throw UsageError("PREFIX cannot be used together with --from or --to")
       }
       query = ScanQuery(prefix: try context.bytes(prefix, "the prefix"))
     } else {
@@ -80,7 +80,7 @@ enum ScanCommandLine {
     query.limit = try settings.integer("page-size", in: 1...Limits.pageRecords) ?? 256
     if let token = settings.text("token") {
       guard let bytes = Encodings.bytes(base64: token) else {
-        throw settings.wrong("token", "what an earlier scan printed")
+        throw settings.wrong("token", "a token printed by an earlier scan")
       }
       query.token = Bytes(bytes)
     }

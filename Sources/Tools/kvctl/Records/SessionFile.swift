@@ -13,7 +13,7 @@ struct SessionFile: Sendable {
     guard let bytes = Encodings.bytes(base64: text),
       let memory = try? SessionMemory(decoding: Bytes(bytes))
     else {
-      throw UsageError("\(path) holds no session token: name a new file, or remove it")
+      throw UsageError("\(path) is not a valid session file; remove it or choose another file")
     }
     return memory
   }

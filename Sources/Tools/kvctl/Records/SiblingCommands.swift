@@ -15,11 +15,11 @@ enum SiblingCommands {
   static let siblings = Kvctl.command(
     "siblings", "list all values of a key in an ap keyspace, with their versions",
     examples: [
-      ("kvctl siblings cart -k carts", "versions and values, the latest last")
+      ("kvctl siblings cart -k carts", "list versions and values, oldest first")
     ],
-    positionals: [Positional("KEY", "the key")],
+    positionals: [Positional("KEY", "key to read")],
     flags: [Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag],
-    notes: ["It exits with 3 where the key is not there."]
+    notes: ["Exits with 3 if the key does not exist."]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let found = try await readValues(key, try context.options(), context)
@@ -33,37 +33,37 @@ enum SiblingCommands {
   }
 
   static let resolve = Kvctl.command(
-    "resolve", "make one value of the siblings of a key",
+    "resolve", "replace the siblings of a key with a single value",
     examples: [
-      ("kvctl resolve cart 'tea,milk' -k carts", "this one instead of all"),
-      ("kvctl resolve cart --pick 1760000000000.0@r2 -k carts", "the one of that version"),
+      ("kvctl resolve cart 'tea,milk' -k carts", "replace all siblings with this value"),
+      ("kvctl resolve cart --pick 1760000000000.0@r2 -k carts", "keep only this version's value"),
     ],
     positionals: [
-      Positional("KEY", "the key"), Positional("VALUE", optional: true, "the value from now on"),
+      Positional("KEY", "key to resolve"), Positional("VALUE", optional: true, "new value"),
     ],
     flags: [
       Flag(
         "pick", value: "VERSION", isSetting: false,
-        "keep the value of this version, as 'kvctl siblings' prints it"),
+        "keep the sibling with this version, as printed by 'kvctl siblings'"),
       Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag, Kvctl.metaFlag,
     ],
     notes: [
-      "It reads the key and supersedes what it has read: a value that somebody writes meanwhile"
-        + " stays, as a sibling. It exits with 3 where the key is not there."
+      "The command reads the key and supersedes the values it read. A value written concurrently is"
+        + " kept as a sibling. Exits with 3 if the key does not exist."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     var options = try context.options()
     let picked = context.settings.text("pick")
     guard (picked == nil) != (context.positional(1) == nil) else {
-      throw UsageError("give either VALUE or --pick VERSION")
+      throw UsageError("specify either VALUE or --pick VERSION")
     }
     let found = try await readValues(key, options, context)
     let value: Bytes
     if let picked {
       guard let match = found.values.first(where: { "\($0.version)" == picked }) else {
         throw UsageError(
-          "'\(context.cell(key))' has no version \(picked): it has "
+          "key '\(context.cell(key))' has no version \(picked); its versions are "
             + found.values.map { "\($0.version)" }.joined(separator: ", "))
       }
       value = match.value ?? Bytes()
@@ -82,7 +82,7 @@ enum SiblingCommands {
   ) async throws -> FoundValues {
     let found = try await read(key, options, context)
     guard !found.values.isEmpty else {
-      throw KVError(.rejected, .notFound, "there is no record '\(context.cell(key))'")
+      throw KVError(.rejected, .notFound, "key '\(context.cell(key))' not found")
     }
     return found
   }
@@ -98,7 +98,7 @@ enum SiblingCommands {
     case .values(let found, _): return found
     case .record:
       throw UsageError(
-        "'\(options.keyspace)' is a cp keyspace, which has no siblings: name another with -k")
+        "'\(options.keyspace)' is a cp keyspace and has no siblings; choose an ap keyspace with -k")
     case let outcome: throw KVError(outcome)
     }
   }

@@ -24,29 +24,29 @@ enum TransferCommands {
   }
 
   static let importRecords = Kvctl.command(
-    "import", "put all records of a file",
+    "import", "import records from a JSON Lines file",
     examples: [
-      ("kvctl import data.jsonl", "from a file, as 'export' writes it"),
-      ("zcat data.gz | kvctl import -", "from standard input"),
-      ("kvctl import data.jsonl.failed", "what failed before, again"),
+      ("kvctl import data.jsonl", "import a file written by 'export'"),
+      ("zcat data.gz | kvctl import -", "import from standard input"),
+      ("kvctl import data.jsonl.failed", "retry the lines that failed earlier"),
     ],
     positionals: [
-      Positional("FILE", optional: true, "a file, or - for standard input, the default")
+      Positional("FILE", optional: true, "input file, or - for standard input (the default)")
     ],
     flags: [
-      Flag("parallel", value: "N", default: "128", "requests in flight, 1 to 1000"),
+      Flag("parallel", value: "N", default: "128", "number of requests in flight, 1 to 1000"),
       Flag(
         "failures", value: "FILE", isSetting: false,
-        "where lines that failed are kept, to be imported again: it is replaced; where left out,"
-          + " FILE.failed, or FILE.failed-2 and so on where there is one"),
+        "file in which to save failed lines for a retry, overwriting it; by default the input file"
+          + " name plus .failed, or .failed-2 and so on if that file exists"),
       Kvctl.keyspaceFlag, Kvctl.writeLevelFlag,
     ],
     notes: [
-      "A line is {\"key\":\"…\",\"value\":\"…\"}; with \"key_base64\":true or"
-        + " \"value_base64\":true that text is base64. In ap keyspaces it may have"
-        + " \"expires_at_ms\", when the value's time to live ends, in milliseconds since 1970: a"
-        + " value whose time is over is left out, and counted.",
-      "It exits with 1 where a line failed.",
+      "Each line has the form {\"key\":\"…\",\"value\":\"…\"}. Add \"key_base64\":true or"
+        + " \"value_base64\":true if that field is base64. For an ap keyspace, \"expires_at_ms\""
+        + " sets the expiry time in milliseconds since 1970. Values that have already expired are"
+        + " skipped and counted.",
+      "Exits with 1 if any line failed.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"
@@ -108,7 +108,7 @@ enum TransferCommands {
     let given = settings.text("failures")
     guard !lines.isEmpty else {
       if let name = given ?? standard, Console.isFile(name) {
-        Console.say("\(name) is of an earlier import: remove it when it is not needed any more")
+        Console.say("\(name) is left over from an earlier import; remove it if it is not needed")
       }
       return nil
     }
@@ -144,7 +144,7 @@ enum TransferCommands {
     func sentence(seconds: Double) -> String {
       let text = "\(Measure.records(imported)) imported in \(Measure.decimal(seconds)) s"
       guard expired > 0 else { return text }
-      return text + ", \(Measure.grouped(expired)) left out, since their time is over"
+      return text + ", \(Measure.grouped(expired)) left out as already expired"
     }
   }
 
@@ -171,24 +171,25 @@ enum TransferCommands {
   }
 
   static let exportRecords = Kvctl.command(
-    "export", "write all records to a file",
+    "export", "export records to a JSON Lines file",
     examples: [
-      ("kvctl export data.jsonl", "to a file"),
-      ("kvctl export - | gzip > data.gz", "to standard output"),
+      ("kvctl export data.jsonl", "export to a file"),
+      ("kvctl export - | gzip > data.gz", "export to standard output"),
     ],
     positionals: [
-      Positional("FILE", optional: true, "a file, or - for standard output, the default")
+      Positional("FILE", optional: true, "output file, or - for standard output (the default)")
     ],
     flags: [
-      Flag("prefix", value: "PREFIX", isSetting: false, "only keys that begin with it"),
+      Flag("prefix", value: "PREFIX", isSetting: false, "export only keys that start with PREFIX"),
       Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags,
     notes: [
-      "Records that change meanwhile are written as they were before or after. FILE is replaced"
-        + " once all is written; an export that fails leaves it as it was. Each sibling of an ap"
-        + " keyspace is a line: import them into a keyspace that keeps siblings, since elsewhere"
-        + " only one of them stays. A value with a time to live has \"expires_at_ms\", when"
-        + " that ends, in milliseconds since 1970."
+      "An export is not a snapshot: a record that changes during the export has its old or its new"
+        + " value. FILE is replaced only after all records are written, so a failed export leaves"
+        + " it unchanged.",
+      "Each sibling in an ap keyspace is a separate line. Import such a file into a keyspace that"
+        + " keeps siblings; any other keyspace keeps only one value per key. A value with a time to"
+        + " live has the field \"expires_at_ms\", its expiry time in milliseconds since 1970.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"

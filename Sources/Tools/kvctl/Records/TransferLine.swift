@@ -14,8 +14,8 @@ struct ImportedSiblings: Hashable, Sendable {
 
   /// Returns the warning to print if the target keyspace does not keep siblings.
   func sentence(in keyspace: String) -> String {
-    "\(Measure.grouped(count)) line\(count == 1 ? " has" : "s have") the key of the line before:"
-      + " '\(keyspace)' keeps no siblings, so one value of each such key has stayed"
+    "\(Measure.grouped(count)) line\(count == 1 ? " repeats" : "s repeat") the previous line's key;"
+      + " keyspace '\(keyspace)' does not keep siblings, so only one value per key was kept"
   }
 }
 
@@ -49,7 +49,7 @@ struct TransferLine: Hashable, Sendable {
     let json: JSON
     do throws(JSONError) { json = try JSON(parsing: line) } catch {
       let place = error.offset.map { "column \($0 + 1): " } ?? ""
-      throw UsageError("not a JSON object (\(place)\(error.text))")
+      throw UsageError("invalid JSON (\(place)\(error.text))")
     }
     key = try Self.bytes("key", json)
     value = try Self.bytes("value", json)
@@ -58,12 +58,12 @@ struct TransferLine: Hashable, Sendable {
 
   private static func bytes(_ name: String, _ json: JSON) throws(UsageError) -> Bytes {
     guard case .text(let text) = json[name] else {
-      throw UsageError("there is no text \"\(name)\" in it")
+      throw UsageError("the field \"\(name)\" is missing or is not a string")
     }
     let isBase64 = json["\(name)_base64"] == .bool(true) || json["base64"] == .bool(true)
     guard isBase64 else { return Bytes(text) }
     guard let bytes = Encodings.bytes(base64: text) else {
-      throw UsageError("its \"\(name)\" is not base64")
+      throw UsageError("the field \"\(name)\" is not valid base64")
     }
     return Bytes(bytes)
   }
@@ -76,7 +76,7 @@ struct TransferLine: Hashable, Sendable {
     case .unsigned(let milliseconds) where milliseconds > 0:
       return Expiry(milliseconds: milliseconds)
     default:
-      throw UsageError("its \"\(expiryName)\" is not a time in milliseconds since 1970")
+      throw UsageError("the field \"\(expiryName)\" is not a time in milliseconds since 1970")
     }
   }
 }

@@ -10,32 +10,32 @@ internal import KVWire
 enum SagaCommands {
   static let all: [Subcommand] = [
     run, start, get, history, watch, list, validate, plan,
-    order("abort", "undo what a saga has done, unless it is past its pivot"),
-    order("retry", "try once more what a stuck saga was refused"),
-    order("skip", "let a stuck saga go on without the step"),
-    order("resolve", "end a stuck saga as it is"),
+    order("abort", "abort and compensate a saga that has not passed its pivot"),
+    order("retry", "retry the failed step or compensation of a stuck saga"),
+    order("skip", "skip the failed step or compensation of a stuck saga"),
+    order("resolve", "end a stuck saga and keep its effects so far"),
   ]
 
   private static let inputs = [
-    Positional("FILE", "the definition, in JSON; - for standard input"),
-    Positional("NAME=VALUE", optional: true, repeats: true, "its inputs"),
+    Positional("FILE", "saga definition in JSON, or - for standard input"),
+    Positional("NAME=VALUE", optional: true, repeats: true, "values of the saga's inputs"),
   ]
   private static let idFlag = Flag(
     "id", value: "ID", isSetting: false,
-    "to give the same id again starts nothing new; without it each saga has one of its own")
+    "saga ID; repeating an ID does not start a second saga. If omitted, a new ID is generated")
 
   static let run = Kvctl.command(
-    "saga run", "carry out a saga, and wait for its end",
+    "saga run", "run a saga and wait for it to end",
     examples: [
       (
         "kvctl saga run transfer.json from=alice to=bob amount=30",
-        "both accounts are changed, or neither"
+        "change both accounts or neither"
       )
     ],
     positionals: inputs, flags: [idFlag],
     notes: [
-      "It exits with 0 where all steps have taken effect, with 8 where they were undone, and with 9"
-        + " where a person has to decide. To end kvctl does not end the saga: 'kvctl saga get ID'."
+      "Exits with 0 if all steps took effect, 8 if the saga was compensated, and 9 if it needs an"
+        + " operator. Interrupting kvctl does not stop the saga; check it with 'kvctl saga get ID'."
     ]
   ) { context in
     let id = try await begin(context)
@@ -44,8 +44,10 @@ enum SagaCommands {
   }
 
   static let start = Kvctl.command(
-    "saga start", "start a saga, and print its id",
-    examples: [("kvctl saga start transfer.json from=alice to=bob amount=30", "it goes on alone")],
+    "saga start", "start a saga and print its ID",
+    examples: [
+      ("kvctl saga start transfer.json from=alice to=bob amount=30", "start it without waiting")
+    ],
     positionals: inputs, flags: [idFlag]
   ) { context in
     let id = try await begin(context)
@@ -53,11 +55,11 @@ enum SagaCommands {
     return .ok
   }
 
-  private static let id = Positional("ID", "as 'kvctl saga start' printed it")
+  private static let id = Positional("ID", "saga ID, as printed by 'kvctl saga start'")
 
   static let get = Kvctl.command(
-    "saga get", "show where a saga stands",
-    examples: [("kvctl saga get transfer-1a2b-3c4d", "its steps, and why it was undone")],
+    "saga get", "show the state of a saga",
+    examples: [("kvctl saga get transfer-1a2b-3c4d", "show its steps and any failure reason")],
     positionals: [id]
   ) { context in
     let saga = try await find(context.positional(0) ?? "", context)
@@ -72,8 +74,8 @@ enum SagaCommands {
   }
 
   static let history = Kvctl.command(
-    "saga history", "show what has happened to a saga, and when",
-    examples: [("kvctl saga history transfer-1a2b-3c4d", "each step, each further try, each undo")],
+    "saga history", "show the timeline of a saga's events",
+    examples: [("kvctl saga history transfer-1a2b-3c4d", "list steps, retries and compensations")],
     positionals: [id]
   ) { context in
     let saga = try await find(context.positional(0) ?? "", context)
@@ -86,23 +88,23 @@ enum SagaCommands {
   }
 
   static let watch = Kvctl.command(
-    "saga watch", "follow a saga until it has ended",
-    examples: [("kvctl saga watch transfer-1a2b-3c4d", "what happens, as it happens")],
+    "saga watch", "follow a saga until it ends or is stuck",
+    examples: [("kvctl saga watch transfer-1a2b-3c4d", "print events as they happen")],
     positionals: [id],
     notes: [
-      "It exits as 'kvctl saga run' does: 0 done, 8 undone, 9 a person has to decide, or has"
-        + " decided."
+      "Exits like 'kvctl saga run': with 0 if the saga completed, 8 if it was compensated, and 9 if"
+        + " it needs an operator or was resolved by one."
     ]
   ) { context in
     try await follow(context.positional(0) ?? "", context)
   }
 
   static let list = Kvctl.command(
-    "saga ls", "list sagas, the latest first",
-    examples: [("kvctl saga ls --stuck", "those that need a person")],
+    "saga ls", "list sagas, newest first",
+    examples: [("kvctl saga ls --stuck", "list sagas that need an operator")],
     flags: [
-      Flag("stuck", isSetting: false, "only those that need a person"),
-      Flag("limit", value: "N", default: "1000", "list no more than N sagas"),
+      Flag("stuck", isSetting: false, "list only sagas that need an operator"),
+      Flag("limit", value: "N", default: "1000", "list at most N sagas"),
     ]
   ) { context in
     let isStuck = context.settings.isOn("stuck")
@@ -124,7 +126,7 @@ enum SagaCommands {
     sagas.sort { $0.startedMilliseconds > $1.startedMilliseconds }
     left += max(0, sagas.count - limit)
     sagas = Array(sagas.prefix(limit))
-    if left > 0 { Console.say("\(left) earlier ones are left out: see --limit") }
+    if left > 0 { Console.say("\(left) older sagas are not shown; raise --limit to see them") }
     if context.form == .json {
       for saga in sagas { Console.out(json(saga).line + "\n") }
       return .ok
@@ -139,15 +141,15 @@ enum SagaCommands {
   }
 
   static let validate = Kvctl.command(
-    "saga validate", "look for mistakes in a definition",
-    examples: [("kvctl saga validate transfer.json", "without a cluster")],
-    positionals: [Positional("FILE", "the definition, in JSON; - for standard input")]
+    "saga validate", "check a saga definition for errors",
+    examples: [("kvctl saga validate transfer.json", "check it without contacting a cluster")],
+    positionals: [Positional("FILE", "saga definition in JSON, or - for standard input")]
   ) { context in
     let text = try Console.readText(context.positional(0) ?? "-")
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
       Console.out("OK: '\(saga.name)' has \(saga.steps.count) steps\n")
-      Console.say("Whether its keyspaces are there, and fit, 'kvctl saga plan' says.")
+      Console.say("Run 'kvctl saga plan' to check that its keyspaces exist and are suitable.")
       return .ok
     } catch {
       throw UsageError("\(error)")
@@ -155,8 +157,8 @@ enum SagaCommands {
   }
 
   static let plan = Kvctl.command(
-    "saga plan", "show what a saga would do, and how it would be undone",
-    examples: [("kvctl saga plan transfer.json from=alice to=bob amount=30", "nothing is done")],
+    "saga plan", "preview a saga's steps and their compensations",
+    examples: [("kvctl saga plan transfer.json from=alice to=bob amount=30", "changes nothing")],
     positionals: inputs
   ) { context in
     let (text, inputs) = try definition(context)
@@ -164,8 +166,8 @@ enum SagaCommands {
     let plan = try await context.client.sagaPlan(text, inputs: inputs, options: options)
     let map = try await context.client.map(try context.options()).map
     var table = Table([
-      .elastic("STEP"), .left("DOES"), .elastic("KEYSPACE"), .elastic("KEY"), .right("PARTITION"),
-      .left("LOCK"), .left("UNDONE BY"),
+      .elastic("STEP"), .left("ACTION"), .elastic("KEYSPACE"), .elastic("KEY"), .right("PARTITION"),
+      .left("LOCK"), .left("COMPENSATION"),
     ])
     for step in plan.steps {
       table.add([
@@ -181,18 +183,18 @@ enum SagaCommands {
 
   private static func undo(_ step: SagaOperation) -> String {
     switch (step.role, step.compensation) {
-    case (.pivot, _): "no way back"
-    case (.retriable, _): "no way back"
-    case (_, .mutation(let mutation)): "its own \(mutation.name)"
+    case (.pivot, _): "none"
+    case (.retriable, _): "none"
+    case (_, .mutation(let mutation)): "custom \(mutation.name)"
     case (_, .inverse):
-      if case .add = step.mutation { "adding it back" } else { "the value before" }
+      if case .add = step.mutation { "inverse add" } else { "restore value" }
     }
   }
 
   private static func order(_ name: String, _ summary: String) -> Subcommand {
     Kvctl.command(
       "saga \(name)", summary,
-      examples: [("kvctl saga \(name) transfer-1a2b-3c4d", "'kvctl saga ls' lists their ids")],
+      examples: [("kvctl saga \(name) transfer-1a2b-3c4d", "find IDs with 'kvctl saga ls'")],
       positionals: [id]
     ) { context in
       let id = context.positional(0) ?? ""
@@ -216,7 +218,7 @@ enum SagaCommands {
     var inputs: [String: String] = [:]
     for word in context.settings.positionals.dropFirst() {
       guard let equals = word.firstIndex(of: "=") else {
-        throw UsageError("'\(word)' is no input: give NAME=VALUE")
+        throw UsageError("invalid input '\(word)': expected NAME=VALUE")
       }
       inputs[String(word[..<equals])] = String(word[word.index(after: equals)...])
     }
@@ -249,7 +251,7 @@ enum SagaCommands {
   private static func find(_ id: String, _ context: Context) async throws -> Saga {
     let saga = try await context.client.saga(id, options: Options(timeout: context.timeout))
     guard let saga else {
-      throw KVError(.rejected, .notFound, "there is no saga '\(id)', or it is forgotten")
+      throw KVError(.rejected, .notFound, "saga '\(id)' does not exist or is no longer retained")
     }
     return saga
   }
@@ -271,10 +273,10 @@ enum SagaCommands {
     let lines = TextLayout.wrapped(line, width: Console.outputWidth)
     Console.out(lines.joined(separator: "\n") + "\n")
     guard saga.state == .stuck else { return }
-    Console.say("It needs a person:")
-    Console.say("  kvctl saga retry \(saga.id)    the reason is gone: try once more")
-    Console.say("  kvctl saga skip \(saga.id)     go on without the step, or without undoing it")
-    Console.say("  kvctl saga resolve \(saga.id)  end the saga as it is")
+    Console.say("The saga needs an operator. Run one of:")
+    Console.say("  kvctl saga retry \(saga.id)    retry after fixing the cause")
+    Console.say("  kvctl saga skip \(saga.id)     skip the step or its compensation")
+    Console.say("  kvctl saga resolve \(saga.id)  end the saga and keep its effects")
   }
 
   private static func json(_ saga: Saga) -> JSON {

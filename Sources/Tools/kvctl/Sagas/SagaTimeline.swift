@@ -23,7 +23,7 @@ struct SagaTimeline {
   }
 
   static func table(_ saga: Saga) -> String {
-    var table = Table([.right("TIME"), .elastic("STEP"), .elastic("WHAT")])
+    var table = Table([.right("TIME"), .elastic("STEP"), .elastic("EVENT")])
     table.add([time(saga.startedMilliseconds, in: saga), "", "started"])
     for event in saga.events {
       table.add([time(event.milliseconds, in: saga), event.step ?? "", words(event, saga)])
@@ -55,16 +55,16 @@ struct SagaTimeline {
     switch event.kind {
     case .done: "done"
     case .refused: "refused"
-    case .displaced: "another saga has the record: this one begins anew"
-    case .timedOut: "not answered in time"
-    case .aborted: "given up by 'kvctl saga abort'"
-    case .undone: "undone"
-    case .stuck: "refused, and that needs a person"
-    case .retried: "refused: tried again"
-    case .ordered: "tried once more by 'kvctl saga retry'"
-    case .skipped: "left as it is by 'kvctl saga skip'"
+    case .displaced: "conflict with another saga; restarting"
+    case .timedOut: "timed out"
+    case .aborted: "aborted by 'kvctl saga abort'"
+    case .undone: "compensated"
+    case .stuck: "refused; needs an operator"
+    case .retried: "refused; retrying"
+    case .ordered: "retried by 'kvctl saga retry'"
+    case .skipped: "skipped by 'kvctl saga skip'"
     case .resolved: "ended by 'kvctl saga resolve'"
-    case .begunAnew: "begun anew, the \(saga.runs - 1). time"
+    case .begunAnew: "restarted (attempt \(saga.runs))"
     }
   }
 }

@@ -28,9 +28,9 @@ struct LongRecords: Sendable {
     events.append(
       .note(
         .error,
-        "\(partition): the siblings of \(key) are more than a message may have, so no other "
-          + "replica is sent them: read the key at level one and write it with the context of "
-          + "that read, until no read finds more than one value"))
+        "\(partition): cannot replicate \(key): its siblings exceed the message size limit; read "
+          + "the key at level one and write it with the returned context, and repeat until reads "
+          + "return only one value"))
     return 1
   }
 }

@@ -29,9 +29,10 @@ struct LostRecords: Sendable {
     events.append(
       .note(
         .error,
-        "\(partition): \(list) lacks a record from before the stable time that another replica "
-          + "holds: reads at quorum answer with it, and no replica is changed; 'kvctl repair' "
-          + "lists such records, and 'kvctl repair --restore' writes them again"))
+        "\(partition): possible data loss on \(list): a record older than the stable time is "
+          + "missing, but another replica has it. Quorum reads return the record, and no replica "
+          + "is modified. Run 'kvctl repair' to list such records, or 'kvctl repair --restore' to "
+          + "rewrite them"))
     return 1
   }
 }

@@ -48,7 +48,7 @@ struct ScrubMember: Sendable {
       return orders.append(.reply(caller, .failed(failure)))
     }
     guard isIdle, node.beginScrub(of: partition, now: now.instant) else {
-      let failure = context.overloaded("the comparison of records")
+      let failure = context.overloaded("the replica repair")
       return orders.append(.reply(caller, .failed(failure)))
     }
     let absent = set.replicas.filter { !reached.contains($0) }.map(\.node)
@@ -187,9 +187,10 @@ struct ScrubMember: Sendable {
     alarmed = nodes
     alarmedAt = now
     func list(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
-    return "\(partition): \(list(nodes)) lacks records from before the stable time that other "
-      + "replicas hold, \(step.undecided) in one step, the first of them on "
-      + "\(list(first.holders)): they are left as they are; 'kvctl repair --dry-run' lists them"
+    return "\(partition): possible data loss on \(list(nodes)): records older than the stable time "
+      + "are missing, but other replicas have them (\(step.undecided) in one scrub step; the first "
+      + "is on \(list(first.holders))). They were left unchanged; run 'kvctl repair --dry-run' to "
+      + "list them"
   }
 }
 

@@ -13,8 +13,9 @@ struct HintBounds: Sendable {
     fileprivate var cost: Int { backlog.bytes + backlog.keys * 128 }
 
     var sentence: String {
-      "\(partition): what \(backlog.replica.node) is owed has become too much or too old "
-        + "(\(backlog.keys) records, \(backlog.bytes) bytes): it is left to a round"
+      "\(partition): dropped hints for \(backlog.replica.node) (\(backlog.keys) records, "
+        + "\(backlog.bytes) bytes): size or age limit exceeded; anti-entropy will repair the "
+        + "replica"
     }
   }
 
