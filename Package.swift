@@ -92,14 +92,14 @@ let package = Package(
     library("KVRaft", in: .algorithms, ["KVBase"]),
     library("KVPlacement", in: .algorithms, ["KVBase"]),
     library("KVGossip", in: .algorithms, ["KVBase"]),
-    library("KVQuorum", in: .algorithms, ["KVBase"]),
+    library("KVLeaderless", in: .algorithms, ["KVBase"]),
     library("KVSaga", in: .algorithms, ["KVCommand"]),
     // Layer 3.
     library("KVMoves", in: .algorithms, ["KVCommand", "KVPlacement"]),
-    library("KVWire", in: .network, ["KVCommand", "KVQuorum"]),
+    library("KVWire", in: .network, ["KVCommand", "KVLeaderless"]),
     library("KVLink", in: .network, ["KVWire"]),
     library("KVLog", in: .storage, ["KVBase"]),
-    library("KVState", in: .storage, ["KVCommand", "KVQuorum", "KVSaga"]),
+    library("KVState", in: .storage, ["KVCommand", "KVLeaderless", "KVSaga"]),
     // Layer 4.
     library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
     library(
@@ -161,7 +161,7 @@ let package = Package(
     tests("KVPlacementTests", in: .algorithms, ["KVPlacement"]),
     tests("KVMovesTests", in: .algorithms, ["KVMoves"]),
     tests("KVGossipTests", in: .algorithms, ["KVGossip", "GoldenBytes"]),
-    tests("KVQuorumTests", in: .algorithms, ["KVQuorum", "GoldenBytes"]),
+    tests("KVLeaderlessTests", in: .algorithms, ["KVLeaderless", "GoldenBytes"]),
     tests("KVWireTests", in: .network, ["KVWire", "GoldenBytes"]),
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),

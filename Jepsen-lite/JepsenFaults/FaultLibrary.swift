@@ -24,7 +24,7 @@ package enum FaultLibrary {
 
   /// Returns the reason why disk and clock faults cannot be injected into `program`, or `nil` if
   /// the program is dynamically linked and can load the library.
-  package static func trouble(with program: String) -> String? {
+  package static func incompatibility(with program: String) -> String? {
     guard let head = Folder.head(of: program, count: 1 << 16) else {
       return "\(program) can't be read"
     }

@@ -14,7 +14,7 @@ struct FileRollback {
 
   /// The effect of the power loss on one change.
   private enum Fate: Equatable {
-    case stays
+    case survives
     case lost
     case torn
     case scattered
@@ -42,7 +42,7 @@ struct FileRollback {
           dropped.bytes += piece.bytes.count - kept
         }
       case .resize(let size, _, _):
-        if fates[index] == .stays {
+        if fates[index] == .survives {
           try file.resize(to: size)
         } else {
           dropped.writes += 1
@@ -63,15 +63,15 @@ struct FileRollback {
     let pending = records.indices.filter { records[$0].state == .pending }
     // In `tornTail` mode, the number of pending changes that survive intact.
     let stay = mode == .tornTail ? Int(random.below(UInt64(pending.count + 1))) : 0
-    var fates = records.map { $0.state == .durable ? Fate.stays : .lost }
+    var fates = records.map { $0.state == .durable ? Fate.survives : .lost }
     for (position, index) in pending.enumerated() {
       switch mode {
       case .loseAll: break
-      case .tornTail: if position <= stay { fates[index] = position < stay ? .stays : .torn }
+      case .tornTail: if position <= stay { fates[index] = position < stay ? .survives : .torn }
       case .reordered: fates[index] = .scattered
       }
       if case .resize = records[index].change, fates[index] == .torn || fates[index] == .scattered {
-        fates[index] = random.chance(1, in: 2) ? .stays : .lost
+        fates[index] = random.chance(1, in: 2) ? .survives : .lost
       }
     }
     return fates
@@ -106,7 +106,7 @@ struct FileRollback {
     var kept = 0
     switch fate {
     case .lost: return 0
-    case .stays:
+    case .survives:
       try file.write(piece.bytes, at: piece.offset)
       return piece.bytes.count
     case .torn:

@@ -43,7 +43,7 @@ package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// Whether any data was lost.
-  package var didBite: Bool { writesDropped > 0 || namesDropped > 0 }
+  package var tookEffect: Bool { writesDropped > 0 || namesDropped > 0 }
 
   package var description: String {
     var text =

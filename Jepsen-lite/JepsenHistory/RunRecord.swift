@@ -27,7 +27,7 @@ package struct RunRecord: Sendable {
   /// The verdicts, in display order.
   package var verdicts: [Verdict]
   /// The subset of `verdicts` that cannot be recomputed from the history alone.
-  package var asked: [Verdict] = []
+  package var liveVerdicts: [Verdict] = []
 
   package init(
     system: String, workload: String, nemeses: [String], seed: UInt64, seconds: Double, rate: Int,
@@ -59,7 +59,7 @@ extension Verdict.Status {
   /// Picks the worst status among `verdicts`. From worst to best: violated, invalid, unknown,
   /// passed. Verdicts on properties that the system does not guarantee are ignored.
   package init(of verdicts: [Verdict]) {
-    let all = verdicts.filter(\.isPromised).map(\.status)
+    let all = verdicts.filter(\.isGuaranteed).map(\.status)
     let worst = [Verdict.Status.violated, .invalid, .unknown].first { all.contains($0) }
     self = worst ?? (all.isEmpty ? .invalid : .passed)
   }
@@ -70,7 +70,7 @@ package struct FaultRecord: Hashable, Sendable {
   /// The nemesis name as given on the command line, such as `isolate-leader`.
   package var nemesis: String
   /// Description of the fault and its targets, such as `n2 cut off from n1, n3`.
-  package var what: String
+  package var summary: String
   /// The target nodes.
   package var nodes: [Int]
   /// Why these nodes were chosen.
@@ -80,25 +80,25 @@ package struct FaultRecord: Hashable, Sendable {
   /// The measured effect, such as `12,345 bytes blocked on n1→n2` or `clock read back: +5.0 s`.
   package var proof: String
   /// Whether `proof` shows that the fault took effect.
-  package var didBite: Bool
+  package var tookEffect: Bool
   /// The fault as a line of a schedule, with its targets named explicitly. Empty if nothing was
   /// injected.
-  package var order = ""
+  package var scheduleLine = ""
   /// Whether the fault is a membership change: a node joined, left or was replaced.
   package var changesMembers = false
 
   package init(
-    nemesis: String, what: String, nodes: [Int], reason: String = "", startNanoseconds: UInt64,
-    endNanoseconds: UInt64, proof: String, didBite: Bool
+    nemesis: String, summary: String, nodes: [Int], reason: String = "", startNanoseconds: UInt64,
+    endNanoseconds: UInt64, proof: String, tookEffect: Bool
   ) {
     self.nemesis = nemesis
-    self.what = what
+    self.summary = summary
     self.nodes = nodes
     self.reason = reason
     self.startNanoseconds = startNanoseconds
     self.endNanoseconds = endNanoseconds
     self.proof = proof
-    self.didBite = didBite
+    self.tookEffect = tookEffect
   }
 }
 

@@ -21,7 +21,7 @@ package struct Verdict: Hashable, Sendable {
   /// A minimal set of operations that no linearization explains.
   package var witness: Witness?
   /// False if the system does not guarantee this property. The verdict is then informational.
-  package var isPromised = true
+  package var isGuaranteed = true
 
   package init(
     _ name: String, _ status: Status, method: String, text: String, witness: Witness? = nil
@@ -34,8 +34,8 @@ package struct Verdict: Hashable, Sendable {
   }
 
   /// The status for display. A violation of a property that is not guaranteed reads `allowed`.
-  package var word: String {
-    status == .violated && !isPromised ? "allowed" : status.rawValue
+  package var statusLabel: String {
+    status == .violated && !isGuaranteed ? "allowed" : status.rawValue
   }
 }
 

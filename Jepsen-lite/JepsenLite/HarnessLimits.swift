@@ -5,7 +5,7 @@ internal import KVBase
 enum HarnessLimits {
   /// Time that a process has to exit before it is killed. If the process was expected to exit on
   /// its own, the timeout is reported as a finding.
-  static let processEnd: Duration = .seconds(10)
+  static let processExit: Duration = .seconds(10)
   /// Interval between checks of whether a process has exited.
   static let processPoll: Duration = .milliseconds(1)
   /// A node that does not return its status within this time counts as unresponsive.

@@ -36,7 +36,7 @@ struct DatagramRelay {
   /// that is delayed.
   mutating func receive(at slot: Int, now: UInt64, _ alarms: inout AlarmQueue) {
     let port = ports[slot]
-    for _ in 0..<NetworkLimits.readyPerTurn {
+    for _ in 0..<NetworkLimits.readyPerIteration {
       let transfer = unsafe buffer.withUnsafeMutableBytes {
         unsafe Descriptor.receive(port.descriptor, into: $0)
       }
@@ -68,12 +68,12 @@ struct DatagramRelay {
       return
     }
     link.bucket.consume(bytes.count)
-    if draws(link.rule.flipPerThousand) {
+    if chance(link.rule.flipPerThousand) {
       bytes[Int(random.below(UInt64(bytes.count)))] ^= 1 << UInt8(random.below(8))
     }
-    for _ in 0..<(draws(link.rule.duplicatePerThousand) ? 2 : 1) {
+    for _ in 0..<(chance(link.rule.duplicatePerThousand) ? 2 : 1) {
       var due = link.release(of: now, after: 0, &random)
-      if draws(link.rule.reorderPerThousand) { due += NetworkLimits.reorderTimeoutNanoseconds }
+      if chance(link.rule.reorderPerThousand) { due += NetworkLimits.reorderTimeoutNanoseconds }
       if due == now {
         forward(bytes, port)
       } else if delayed.count < NetworkLimits.delayedDatagrams {
@@ -86,7 +86,7 @@ struct DatagramRelay {
     }
   }
 
-  private mutating func draws(_ perThousand: Int) -> Bool { random.below(1000) < perThousand }
+  private mutating func chance(_ perThousand: Int) -> Bool { random.below(1000) < perThousand }
 
   /// Sends a datagram unless its link is cut. The link may have been cut while the datagram was
   /// delayed.

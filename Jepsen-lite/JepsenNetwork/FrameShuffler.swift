@@ -27,10 +27,12 @@ struct FrameShuffler {
     var out: [UInt8] = []
     out.reserveCapacity(bytes.count + count)
     let moves = link.rule.movesFrames
-    if !moves { surrender(into: &out) }
+    if !moves { flush(into: &out) }
     var at = 0
     while at < bytes.count {
-      if moves, tracker.isAtBoundary, tracker.completed > 0, !tracker.isLost { isGathering = true }
+      if moves, tracker.isAtBoundary, tracker.completed > 0, !tracker.isDesynchronized {
+        isGathering = true
+      }
       let step = unsafe tracker.step(bytes, from: at)
       let part = unsafe UnsafeRawBufferPointer(rebasing: bytes[at..<at + step.count])
       at += step.count
@@ -42,8 +44,10 @@ struct FrameShuffler {
       if step.ends {
         isGathering = false
         schedule(link, now: now, &random, into: &out)
-      } else if tracker.isLost || (tracker.frameLength ?? 0) > NetworkLimits.movedFrameBytes {
-        surrender(into: &out)
+      } else if tracker.isDesynchronized
+        || (tracker.frameLength ?? 0) > NetworkLimits.movedFrameBytes
+      {
+        flush(into: &out)
       }
     }
     return out
@@ -74,7 +78,7 @@ struct FrameShuffler {
   }
 
   /// Moves all held bytes to `out`, in their original order.
-  mutating func surrender(into out: inout [UInt8]) {
+  mutating func flush(into out: inout [UInt8]) {
     out += late
     out += frame
     late.removeAll()

@@ -9,7 +9,7 @@ struct FrameTracker {
   /// Number of complete frames seen.
   private(set) var completed = 0
   /// True if the stream is not framed or the tracker has lost synchronization. Tracking then stops.
-  private(set) var isLost = false
+  private(set) var isDesynchronized = false
 
   /// Whether the stream is between two frames.
   var isAtBoundary: Bool { headerBytes == 0 }
@@ -20,7 +20,7 @@ struct FrameTracker {
   /// - Returns: The number of bytes consumed, and whether they completed the frame.
   mutating func step(_ bytes: UnsafeRawBufferPointer, from start: Int) -> (count: Int, ends: Bool) {
     precondition(start < bytes.count, "offset \(start) is outside the \(bytes.count)-byte buffer")
-    guard !isLost else { return (bytes.count - start, false) }
+    guard !isDesynchronized else { return (bytes.count - start, false) }
     var at = start
     while headerBytes < 4 {
       guard at < bytes.count else { return (at - start, false) }
@@ -29,7 +29,7 @@ struct FrameTracker {
       at += 1
       if headerBytes == 4 {
         guard Int(header) + 4 <= Limits.frameBytes else {
-          isLost = true
+          isDesynchronized = true
           return (bytes.count - start, false)
         }
         left = Int(header)

@@ -6,14 +6,14 @@ internal import Synchronization
 final class NetworkCore: Sendable {
   let poller: Poller
   let board: Locked<Switchboard>
-  let finderBell: Bell
+  let finderBell: WakeupEvent
   private let isStopping = Atomic<Bool>(false)
 
   init(isFramed: Bool, seed: UInt64) throws(NetworkError) {
     let poller = try Poller()
     self.poller = poller
     do {
-      finderBell = try Bell()
+      finderBell = try WakeupEvent()
     } catch {
       poller.close()
       throw error
@@ -25,10 +25,10 @@ final class NetworkCore: Sendable {
   /// The event loop of the proxy thread.
   func run() {
     var ready: [Readiness] = []
-    ready.reserveCapacity(NetworkLimits.readyPerTurn)
+    ready.reserveCapacity(NetworkLimits.readyPerIteration)
     while !isStopping.load(ordering: .acquiring) {
       poller.wait(into: &ready)
-      board.withLock { [ready] in $0.turn(ready, now: monotonicNanoseconds()) }
+      board.withLock { [ready] in $0.handleEvents(ready, now: monotonicNanoseconds()) }
     }
   }
 
@@ -73,8 +73,8 @@ final class NetworkCore: Sendable {
 
   func stop() {
     isStopping.store(true, ordering: .releasing)
-    poller.ring()
-    finderBell.ring()
+    poller.wake()
+    finderBell.signal()
   }
 
   /// Closes all file descriptors. Call this once, after all threads have stopped using them.

@@ -31,7 +31,7 @@ package enum NetworkLimits {
   /// not opened.
   package static var portAttempts: Int { 16 }
   /// Maximum number of sockets served in one event loop iteration, after which rules may change.
-  package static var readyPerTurn: Int { 64 }
+  package static var readyPerIteration: Int { 64 }
   package static var listenBacklog: Int { 1024 }
   /// Number of attempts to identify the source of a connection. If all fail, the source is assumed
   /// to be a client.

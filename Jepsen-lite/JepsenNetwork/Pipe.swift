@@ -6,7 +6,7 @@ final class Socket {
   private(set) var descriptor: Int32
   let token: UInt64
   /// The epoll events for which the socket is registered; 0 if it is not registered.
-  var watched: UInt32 = 0
+  var polledEvents: UInt32 = 0
   /// True while the socket's send buffer is full.
   var isFull = false
 
@@ -119,12 +119,12 @@ final class Pipe {
   }
 
   /// Discards all buffered bytes and counts them as blocked.
-  func lose() {
+  func discardAll() {
     while let piece = pieces.popFirst() {
       if !piece.isBlocked { link.counters.blockedBytes += UInt64(piece.left) }
     }
     var remaining: [UInt8] = []
-    shuffler.surrender(into: &remaining)
+    shuffler.flush(into: &remaining)
     link.counters.blockedBytes += UInt64(remaining.count)
     waiting = 0
   }

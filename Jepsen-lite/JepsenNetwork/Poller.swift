@@ -59,7 +59,7 @@ final class Poller: Sendable {
   }
 
   /// Interrupts the current call to `wait`, or the next one if none is in progress.
-  func ring() {
+  func wake() {
     var one: UInt64 = 1
     _ = unsafe write(bell, &one, MemoryLayout<UInt64>.size)
   }
@@ -79,7 +79,7 @@ final class Poller: Sendable {
   func wait(into ready: inout [Readiness]) {
     ready.removeAll(keepingCapacity: true)
     unsafe withUnsafeTemporaryAllocation(
-      of: epoll_event.self, capacity: NetworkLimits.readyPerTurn
+      of: epoll_event.self, capacity: NetworkLimits.readyPerIteration
     ) { room in
       let count = unsafe epoll_wait(epoll, room.baseAddress, Int32(room.count), -1)
       guard count > 0 else { return }

@@ -15,7 +15,7 @@ final class ProxyConnection {
   var phase = Phase.identifying
   let opener: Socket
   /// The upstream socket. It is closed until the proxy starts connecting to the target.
-  let onward: Socket
+  let upstream: Socket
   /// The pipes from the opener to the target and back. Both are `nil` until the source is
   /// identified.
   var forward: Pipe?
@@ -25,13 +25,13 @@ final class ProxyConnection {
     self.id = id
     self.target = target
     self.opener = Socket(opener, token: id.token(of: .opener))
-    onward = Socket(-1, token: id.token(of: .onward))
+    upstream = Socket(-1, token: id.token(of: .upstream))
   }
 
   /// Returns the pipe that reads from `end`.
   func pipe(from end: Socket) -> Pipe? { end === opener ? forward : backward }
   func pipe(to end: Socket) -> Pipe? { end === opener ? backward : forward }
-  func other(than end: Socket) -> Socket { end === opener ? onward : opener }
+  func other(than end: Socket) -> Socket { end === opener ? upstream : opener }
 
   var isCut: Bool {
     forward?.link.rule.isCut == true || backward?.link.rule.isCut == true
@@ -42,7 +42,7 @@ final class ProxyConnection {
 struct ConnectionID: Hashable, Sendable {
   enum End: UInt64 {
     case opener = 0
-    case onward = 1
+    case upstream = 1
     /// The slot refers to a listener instead of a connection.
     case listener = 2
     /// The slot refers to a `DatagramRelay` port instead of a connection.

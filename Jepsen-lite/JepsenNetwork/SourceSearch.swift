@@ -2,7 +2,7 @@ internal import CEpoll
 internal import Glibc
 
 /// An eventfd that wakes one waiting thread.
-final class Bell: Sendable {
+final class WakeupEvent: Sendable {
   private let descriptor: Int32
 
   init() throws(NetworkError) {
@@ -10,7 +10,7 @@ final class Bell: Sendable {
     guard descriptor >= 0 else { throw NetworkError("can't create an eventfd", error: errno) }
   }
 
-  func ring() {
+  func signal() {
     var one: UInt64 = 1
     _ = unsafe write(descriptor, &one, MemoryLayout<UInt64>.size)
   }
@@ -35,7 +35,7 @@ struct UnidentifiedConnection: Sendable {
 /// Identifies the process that opened a connection. The kernel's connection table gives the inode
 /// of the connecting socket, and `/proc/PID/fd` lists the sockets of each process.
 struct SourceSearch: Sendable {
-  let bell: Bell
+  let bell: WakeupEvent
   let candidates: @Sendable () -> [pid_t]
   let source: @Sendable (pid_t) -> Endpoint?
 

@@ -12,7 +12,7 @@ extension Switchboard {
       }
       if let pipe = connection.forward { receive(connection, pipe, now: now) }
     case .connecting:
-      if end === connection.onward {
+      if end === connection.upstream {
         connected(connection, now: now)
       } else if events & Readiness.failed != 0 {
         drop(connection, resets: true)
@@ -23,13 +23,13 @@ extension Switchboard {
   }
 
   private func connected(_ connection: ProxyConnection, now: UInt64) {
-    guard Descriptor.error(of: connection.onward.descriptor) == 0 else {
+    guard Descriptor.error(of: connection.upstream.descriptor) == 0 else {
       return drop(connection, resets: true)
     }
     connection.phase = .open
     // First forward the bytes that arrived while the connection was held.
     if let pipe = connection.forward { pump(connection, pipe, now: now) }
-    if isLive(connection) { watch(connection) }
+    if isLive(connection) { updatePolling(connection) }
   }
 
   func isLive(_ connection: ProxyConnection) -> Bool {
@@ -52,10 +52,10 @@ extension Switchboard {
         receive(connection, incoming, now: now)
       }
     } else if events & Readiness.failed != 0 {
-      if Descriptor.error(of: end.descriptor) != 0 { return lost(connection, end) }
+      if Descriptor.error(of: end.descriptor) != 0 { return handleSocketFailure(connection, end) }
       // Both directions are shut down, but bytes are still buffered. Stop polling this socket until
       // they have been forwarded.
-      stopWatching(end)
+      stopPolling(end)
     }
   }
 
@@ -66,9 +66,9 @@ extension Switchboard {
 
   /// Reads from the pipe's source once, and forwards as much as the rule allows.
   private func receive(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
-    let isLost = connection.phase == .open && !pipe.sink.isOpen
-    let room = isLost ? scratch.count : min(scratch.count, pipe.room)
-    guard room > 0 else { return watch(connection) }
+    let isDesynchronized = connection.phase == .open && !pipe.sink.isOpen
+    let room = isDesynchronized ? scratch.count : min(scratch.count, pipe.room)
+    guard room > 0 else { return updatePolling(connection) }
     // Move the buffer out of `scratch` while it is in use, so that nothing else can access it.
     var buffer: [UInt8] = []
     swap(&buffer, &scratch)
@@ -77,10 +77,10 @@ extension Switchboard {
       let space = unsafe UnsafeMutableRawBufferPointer(rebasing: bytes[..<room])
       switch unsafe Descriptor.receive(pipe.source.descriptor, into: space) {
       case .wait: break
-      case .failed: lost(connection, pipe.source)
+      case .failed: handleSocketFailure(connection, pipe.source)
       case .ended: ended(connection, pipe, now: now)
       case .moved(let count):
-        if isLost {
+        if isDesynchronized {
           pipe.link.counters.blockedBytes += UInt64(count)
           break
         }
@@ -100,21 +100,21 @@ extension Switchboard {
       if isFramed { unsafe pipe.shuffler.pass(UnsafeRawBufferPointer(bytes)) }
       return unsafe forward(connection, pipe, UnsafeRawBufferPointer(bytes), now: now)
     }
-    var goesOn: [UInt8]
+    var outgoing: [UInt8]
     if isFramed, rule.movesFrames || !pipe.shuffler.isEmpty {
-      goesOn = unsafe pipe.shuffler.shuffle(
+      outgoing = unsafe pipe.shuffler.shuffle(
         UnsafeRawBufferPointer(bytes), pipe.link, now: now, &random)
     } else {
       if isFramed { unsafe pipe.shuffler.pass(UnsafeRawBufferPointer(bytes)) }
-      goesOn = unsafe Array(bytes)
+      outgoing = unsafe Array(bytes)
     }
-    if !isFirst, !goesOn.isEmpty, rule.flipPerThousand > 0,
+    if !isFirst, !outgoing.isEmpty, rule.flipPerThousand > 0,
       random.chance(UInt64(rule.flipPerThousand), in: 1000)
     {
-      goesOn[Int(random.below(UInt64(goesOn.count)))] ^= 1 << UInt8(random.below(8))
+      outgoing[Int(random.below(UInt64(outgoing.count)))] ^= 1 << UInt8(random.below(8))
       pipe.link.counters.flippedBits += 1
     }
-    pipe.append(goesOn, now: now, &random)
+    pipe.append(outgoing, now: now, &random)
     pump(connection, pipe, now: now)
   }
 
@@ -126,7 +126,7 @@ extension Switchboard {
     switch unsafe Descriptor.send(pipe.sink.descriptor, bytes) {
     case .failed:
       pipe.link.counters.blockedBytes += UInt64(bytes.count)
-      return broke(connection, pipe)
+      return handleSendFailure(connection, pipe)
     case .moved(let count): sent = count
     case .wait, .ended: break
     }
@@ -134,7 +134,7 @@ extension Switchboard {
     guard sent < bytes.count else { return }
     pipe.sink.isFull = true
     pipe.append(unsafe Array(bytes[sent...]), now: now, &random)
-    watch(connection)
+    updatePolling(connection)
   }
 
   private func ended(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
@@ -146,7 +146,7 @@ extension Switchboard {
       return drop(connection, resets: false)
     }
     var remaining: [UInt8] = []
-    pipe.shuffler.surrender(into: &remaining)
+    pipe.shuffler.flush(into: &remaining)
     pipe.append(remaining, now: now, &random)
     pipe.append([], isEnd: true, now: now, &random)
     pump(connection, pipe, now: now)
@@ -155,7 +155,7 @@ extension Switchboard {
   /// Forwards buffered bytes, as far as the rule and the sink socket allow.
   func pump(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     guard connection.phase == .open else { return }
-    guard pipe.sink.isOpen, pipe.source.isOpen else { return resume(connection, pipe) }
+    guard pipe.sink.isOpen, pipe.source.isOpen else { return propagateClose(connection, pipe) }
     if !pipe.shuffler.isEmpty { unshuffle(connection, pipe, now: now) }
     while let front = pipe.pieces.first, !pipe.link.rule.isCut, !pipe.sink.isFull {
       guard front.release <= now else {
@@ -180,7 +180,7 @@ extension Switchboard {
     if connection.forward?.isFinished == true, connection.backward?.isFinished == true {
       return drop(connection, resets: false)
     }
-    watch(connection)
+    updatePolling(connection)
   }
 
   /// Sends up to `count` bytes of the first chunk.
@@ -194,7 +194,7 @@ extension Switchboard {
     }
     switch answer {
     case .failed:
-      broke(connection, pipe)
+      handleSendFailure(connection, pipe)
       return false
     case .wait, .ended: pipe.sink.isFull = true
     case .moved(let sent):
@@ -207,50 +207,50 @@ extension Switchboard {
 
   /// Handles a failed send: the sink has closed, gracefully or not. Data that the sink sent earlier
   /// may still be pending, and is forwarded before the connection is dropped.
-  private func broke(_ connection: ProxyConnection, _ pipe: Pipe) {
-    pipe.lose()
+  private func handleSendFailure(_ connection: ProxyConnection, _ pipe: Pipe) {
+    pipe.discardAll()
     pipe.hasEnded = true
     pipe.isFinished = true
     pipe.sink.isFull = false
     if connection.pipe(from: pipe.sink)?.isFinished != false {
       drop(connection, resets: true)
     } else {
-      watch(connection)
+      updatePolling(connection)
     }
   }
 
   /// Queues the frames that the shuffler no longer needs to hold back.
   private func unshuffle(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     var out = pipe.shuffler.overdue(now: now)
-    if !pipe.link.rule.movesFrames { pipe.shuffler.surrender(into: &out) }
+    if !pipe.link.rule.movesFrames { pipe.shuffler.flush(into: &out) }
     pipe.append(out, now: now, &random)
     if let end = pipe.shuffler.reorderDeadline { schedule(connection, pipe, at: end) }
   }
 
   /// Handles a pipe with one closed socket. If the source is closed, resets the other side as soon
   /// as the link is not cut.
-  private func resume(_ connection: ProxyConnection, _ pipe: Pipe) {
+  private func propagateClose(_ connection: ProxyConnection, _ pipe: Pipe) {
     if !pipe.source.isOpen, !pipe.link.rule.isCut {
       drop(connection, resets: true)
     } else {
-      watch(connection)
+      updatePolling(connection)
     }
   }
 
   /// Registers both sockets with the poller for the events that they currently need.
-  func watch(_ connection: ProxyConnection) {
-    for end in [connection.opener, connection.onward] where end.isOpen {
-      watch(end, for: wishes(connection, end))
+  func updatePolling(_ connection: ProxyConnection) {
+    for end in [connection.opener, connection.upstream] where end.isOpen {
+      setPolling(end, for: neededEvents(connection, end))
     }
   }
 
-  private func wishes(_ connection: ProxyConnection, _ end: Socket) -> UInt32 {
+  private func neededEvents(_ connection: ProxyConnection, _ end: Socket) -> UInt32 {
     switch connection.phase {
     case .identifying: return Readiness.peerEnded
     case .held:
       let reads = connection.forward.map { mustRead(connection, $0) } ?? false
       return Readiness.peerEnded | (reads ? Readiness.readable : 0)
-    case .connecting: return end === connection.onward ? Readiness.writable : 0
+    case .connecting: return end === connection.upstream ? Readiness.writable : 0
     case .open:
       var events: UInt32 = 0
       if let pipe = connection.pipe(from: end), mustRead(connection, pipe) {
@@ -261,20 +261,20 @@ extension Switchboard {
     }
   }
 
-  private func watch(_ end: Socket, for events: UInt32) {
-    guard events != end.watched else { return }
-    if events == 0 { return stopWatching(end) }
-    let isWatched =
-      end.watched == 0
+  private func setPolling(_ end: Socket, for events: UInt32) {
+    guard events != end.polledEvents else { return }
+    if events == 0 { return stopPolling(end) }
+    let isMonitored =
+      end.polledEvents == 0
       ? poller.add(end.descriptor, end.token, events)
       : poller.change(end.descriptor, end.token, events)
-    precondition(isWatched, "epoll_ctl failed for descriptor \(end.descriptor), events \(events)")
-    end.watched = events
+    precondition(isMonitored, "epoll_ctl failed for descriptor \(end.descriptor), events \(events)")
+    end.polledEvents = events
   }
 
-  private func stopWatching(_ end: Socket) {
-    guard end.watched != 0 else { return }
+  private func stopPolling(_ end: Socket) {
+    guard end.polledEvents != 0 else { return }
     poller.remove(end.descriptor)
-    end.watched = 0
+    end.polledEvents = 0
   }
 }

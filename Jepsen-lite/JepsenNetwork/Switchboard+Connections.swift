@@ -7,7 +7,7 @@ extension Switchboard {
     let listener = listeners[slot]
     // Limit the number of accepts so that a flood cannot starve other sockets. The remaining
     // connections are reported again in the next event loop iteration.
-    for _ in 0..<NetworkLimits.readyPerTurn {
+    for _ in 0..<NetworkLimits.readyPerIteration {
       let (descriptor, error) = Descriptor.accept(listener.descriptor)
       if error == EMFILE || error == ENFILE {
         guard refuseForLackOfDescriptors(listener) else { return }
@@ -53,8 +53,8 @@ extension Switchboard {
       unidentified.append(
         UnidentifiedConnection(
           id: id, to: listener.to, addresses: addresses, search: search))
-      watch(connection)
-      search.bell.ring()
+      updatePolling(connection)
+      search.bell.signal()
     } else {
       identified(connection, from: .clients, to: listener.to, now: now)
     }
@@ -64,8 +64,8 @@ extension Switchboard {
   func identified(_ connection: ProxyConnection, from: Endpoint, to: Endpoint, now: UInt64) {
     let there = link(LinkName(from: from, to: to))
     let back = link(LinkName(from: to, to: from))
-    connection.forward = Pipe(link: there, from: connection.opener, to: connection.onward)
-    connection.backward = Pipe(link: back, from: connection.onward, to: connection.opener)
+    connection.forward = Pipe(link: there, from: connection.opener, to: connection.upstream)
+    connection.backward = Pipe(link: back, from: connection.upstream, to: connection.opener)
     connection.phase = .held
     for link in [there, back] where link.rule.isCut && !link.rule.resets {
       link.counters.heldConnections += 1
@@ -74,12 +74,12 @@ extension Switchboard {
   }
 
   /// Starts the upstream connection to the target.
-  private func goOn(_ connection: ProxyConnection) {
+  private func connectUpstream(_ connection: ProxyConnection) {
     let descriptor = Descriptor.connect(to: connection.target)
     guard descriptor >= 0 else { return drop(connection, resets: true) }
-    connection.onward.open(descriptor)
+    connection.upstream.open(descriptor)
     connection.phase = .connecting
-    watch(connection)
+    updatePolling(connection)
   }
 
   /// Applies the current rules of its links to a connection.
@@ -100,7 +100,7 @@ extension Switchboard {
     switch connection.phase {
     case .identifying, .connecting: break
     case .held:
-      if connection.isCut { watch(connection) } else { goOn(connection) }
+      if connection.isCut { updatePolling(connection) } else { connectUpstream(connection) }
     case .open:
       pump(connection, forward, now: now)
       guard connection.phase == .open, connections[connection.id.slot] === connection else {
@@ -112,25 +112,25 @@ extension Switchboard {
 
   /// Handles a socket that failed abruptly. The other side learns of the failure over the same link
   /// as data, so it is not reset while that link is cut.
-  func lost(_ connection: ProxyConnection, _ end: Socket) {
+  func handleSocketFailure(_ connection: ProxyConnection, _ end: Socket) {
     close(end, resets: false)
-    connection.pipe(from: end)?.lose()
-    connection.pipe(to: end)?.lose()
+    connection.pipe(from: end)?.discardAll()
+    connection.pipe(to: end)?.discardAll()
     let other = connection.other(than: end)
     let news = connection.pipe(from: end)
     guard connection.phase == .open, other.isOpen, news?.link.rule.isCut == true else {
       return drop(connection, resets: true)
     }
-    watch(connection)
+    updatePolling(connection)
   }
 
   /// Closes both sockets of a connection and frees its slot.
   func drop(_ connection: ProxyConnection, resets: Bool) {
     guard connections[connection.id.slot] === connection else { return }
-    connection.forward?.lose()
-    connection.backward?.lose()
+    connection.forward?.discardAll()
+    connection.backward?.discardAll()
     close(connection.opener, resets: resets)
-    close(connection.onward, resets: resets)
+    close(connection.upstream, resets: resets)
     connections[connection.id.slot] = nil
     freeSlots.append(connection.id.slot)
     openConnections -= 1
@@ -139,7 +139,7 @@ extension Switchboard {
   private func close(_ end: Socket, resets: Bool) {
     guard end.isOpen else { return }
     // Closing the descriptor also removes it from epoll.
-    end.watched = 0
+    end.polledEvents = 0
     let descriptor = end.release()
     if resets { Descriptor.reset(descriptor) } else { Descriptor.close(descriptor) }
   }

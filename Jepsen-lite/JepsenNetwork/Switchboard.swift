@@ -98,18 +98,18 @@ final class Switchboard {
   // MARK: Called from the proxy thread
 
   /// Runs one event loop iteration: serves the ready sockets, then the alarms that are due.
-  func turn(_ ready: [Readiness], now: UInt64) {
+  func handleEvents(_ ready: [Readiness], now: UInt64) {
     for readiness in ready where !isClosed {
       let id = ConnectionID(token: readiness.token)
       switch ConnectionID.End(rawValue: readiness.token & 3) {
       case .listener: acceptAll(id.slot, now: now)
       case .opener: serve(id, readiness.events, now: now) { $0.opener }
-      case .onward: serve(id, readiness.events, now: now) { $0.onward }
+      case .upstream: serve(id, readiness.events, now: now) { $0.upstream }
       case .datagrams: relay.receive(at: id.slot, now: now, &alarms)
       case nil: break
       }
     }
-    while let alarm = alarms.popFirst(dueAt: now) { ring(alarm, now: now) }
+    while let alarm = alarms.popFirst(dueAt: now) { fire(alarm, now: now) }
     rearm()
   }
 
@@ -127,7 +127,7 @@ final class Switchboard {
     return connection
   }
 
-  private func ring(_ alarm: Alarm, now: UInt64) {
+  private func fire(_ alarm: Alarm, now: UInt64) {
     guard let id = alarm.connection else { return relay.forwardDue(now: now) }
     guard let connection = connection(id),
       let pipe = alarm.isForward ? connection.forward : connection.backward,

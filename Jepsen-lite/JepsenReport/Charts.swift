@@ -20,8 +20,9 @@ struct Charts {
       let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))
       drawing.rectangle(
         from, top, to - from, bottom - top,
-        kind: "fault" + (fault.changesMembers ? " members" : "") + (fault.didBite ? "" : " idle"),
-        title: "\(fault.nemesis): \(fault.what)\n"
+        kind: "fault" + (fault.changesMembers ? " members" : "")
+          + (fault.tookEffect ? "" : " idle"),
+        title: "\(fault.nemesis): \(fault.summary)\n"
           + "\(Numbers.seconds(fault.startNanoseconds)) – "
           + "\(Numbers.seconds(fault.endNanoseconds))\n\(fault.proof)")
       guard isNamed else { continue }
@@ -118,7 +119,7 @@ struct Charts {
       drawing.path(points, kind: kind)
     }
     curve("line longest", \.longest)
-    curve("line high", \.high)
+    curve("line high", \.p99)
     curve("line median", \.median)
     return drawing.svg
   }

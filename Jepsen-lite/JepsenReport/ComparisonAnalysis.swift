@@ -13,22 +13,22 @@ package struct ComparisonAnalysis: Sendable {
   /// A named set of time intervals, in nanoseconds since the load started.
   package struct Phase: Hashable, Sendable {
     package var name: String
-    package var stretches: [Range<UInt64>]
+    package var intervals: [Range<UInt64>]
 
-    func has(_ time: UInt64) -> Bool { stretches.contains { $0.contains(time) } }
+    func has(_ time: UInt64) -> Bool { intervals.contains { $0.contains(time) } }
   }
 
   /// Availability, weighted by time. A blocked client attempts few operations, so counting
   /// operations would hide an outage. Instead, every second of every client has equal weight and
   /// contributes the fraction of its operations that completed.
-  package struct Share: Hashable, Sendable {
+  package struct Availability: Hashable, Sendable {
     package fileprivate(set) var tried = 0
     package fileprivate(set) var answered = 0
     private var seconds = 0
     private var sum = 0.0
 
     /// The availability from 0 to 1, or `nil` if no operation was attempted.
-    package var part: Double? { seconds == 0 ? nil : sum / Double(seconds) }
+    package var fraction: Double? { seconds == 0 ? nil : sum / Double(seconds) }
 
     fileprivate mutating func add(secondWith answered: Int, of all: Int) {
       seconds += 1
@@ -37,10 +37,10 @@ package struct ComparisonAnalysis: Sendable {
   }
 
   package struct Cell: Hashable, Sendable {
-    package var reads = Share()
-    package var writes = Share()
+    package var reads = Availability()
+    package var writes = Availability()
     package var median: UInt64 = 0
-    package var high: UInt64 = 0
+    package var p99: UInt64 = 0
     fileprivate var latencies: [UInt64] = []
   }
 
@@ -64,8 +64,8 @@ package struct ComparisonAnalysis: Sendable {
         guard let last = run.faults.max(by: { $0.endNanoseconds < $1.endNanoseconds }) else {
           return 0
         }
-        let own = keyspace.history.filter { side.nodes.contains(record.place(of: $0)) }
-        let service = Service(own, until: run.loadEndNanoseconds)
+        let own = keyspace.history.filter { side.nodes.contains(record.localNode(of: $0)) }
+        let service = ThroughputTimeline(own, until: run.loadEndNanoseconds)
         return service.effect(of: last, among: run.faults).recoveryNanoseconds
       }
     }
@@ -75,7 +75,7 @@ package struct ComparisonAnalysis: Sendable {
     let faults = run.faults.filter { $0.endNanoseconds > $0.startNanoseconds }
       .sorted { $0.startNanoseconds < $1.startNanoseconds }
     guard let first = faults.first else {
-      return [Phase(name: "all the time", stretches: [0..<UInt64.max])]
+      return [Phase(name: "all the time", intervals: [0..<UInt64.max])]
     }
     var during: [Range<UInt64>] = []
     for fault in faults {
@@ -90,9 +90,9 @@ package struct ComparisonAnalysis: Sendable {
     let ends = during.map(\.upperBound)
     let next = during.dropFirst().map(\.lowerBound) + [UInt64.max]
     return [
-      Phase(name: "before", stretches: [0..<first.startNanoseconds]),
-      Phase(name: "during", stretches: during),
-      Phase(name: "after", stretches: zip(ends, next).map { $0..<$1 }),
+      Phase(name: "before", intervals: [0..<first.startNanoseconds]),
+      Phase(name: "during", intervals: during),
+      Phase(name: "after", intervals: zip(ends, next).map { $0..<$1 }),
     ]
   }
 
@@ -129,7 +129,7 @@ package struct ComparisonAnalysis: Sendable {
     for operation in record.withEnds(history) {
       let start = operation.startNanoseconds
       guard let phase = phases.firstIndex(where: { $0.has(start) }) else { continue }
-      let place = record.place(of: operation)
+      let place = record.localNode(of: operation)
       guard let side = sides.firstIndex(where: { $0.nodes.contains(place) }) else { continue }
       let end = operation.endNanoseconds ?? start
       let isRead = operation.kind == .read
@@ -145,7 +145,7 @@ package struct ComparisonAnalysis: Sendable {
         cells[phase][side].writes.tried += 1
         cells[phase][side].writes.answered += isAnswered ? 1 : 0
       }
-      let last = min(end, run(phases[phase], start)) / 1_000_000_000
+      let last = min(end, intervalEnd(phases[phase], start)) / 1_000_000_000
       for number in start / 1_000_000_000...max(last, start / 1_000_000_000) {
         let second = Second(
           client: record.client(of: operation), number: number, phase: phase, isRead: isRead)
@@ -154,7 +154,7 @@ package struct ComparisonAnalysis: Sendable {
       }
     }
     for (second, count) in seconds {
-      let place = ComparisonRecord.place(of: second.client, record.run.nodes)
+      let place = ComparisonRecord.localNode(of: second.client, record.run.nodes)
       guard let side = sides.firstIndex(where: { $0.nodes.contains(place) }) else { continue }
       if second.isRead {
         cells[second.phase][side].reads.add(secondWith: count.answered, of: count.all)
@@ -169,16 +169,16 @@ package struct ComparisonAnalysis: Sendable {
   }
 
   /// Returns the last instant of the phase's interval that contains `time`.
-  private static func run(_ phase: Phase, _ time: UInt64) -> UInt64 {
-    phase.stretches.first { $0.contains(time) }.map { $0.upperBound - 1 } ?? time
+  private static func intervalEnd(_ phase: Phase, _ time: UInt64) -> UInt64 {
+    phase.intervals.first { $0.contains(time) }.map { $0.upperBound - 1 } ?? time
   }
 }
 
 extension ComparisonAnalysis.Cell {
   fileprivate mutating func summarize() {
     latencies.sort()
-    median = Promises.Staleness.percentile(latencies, 50) ?? 0
-    high = Promises.Staleness.percentile(latencies, 99) ?? 0
+    median = Guarantees.Staleness.percentile(latencies, 50) ?? 0
+    p99 = Guarantees.Staleness.percentile(latencies, 99) ?? 0
     latencies = []
   }
 }

@@ -4,12 +4,12 @@ internal import JepsenHistory
 struct ComparisonPage {
   private let record: ComparisonRecord
   private let analysis: ComparisonAnalysis
-  private let words: ComparisonWords
+  private let words: ComparisonNarrative
 
   init(_ record: ComparisonRecord) {
     self.record = record
     analysis = ComparisonAnalysis(record)
-    words = ComparisonWords(record: record, analysis: analysis)
+    words = ComparisonNarrative(record: record, analysis: analysis)
   }
 
   var html: String {
@@ -23,7 +23,7 @@ struct ComparisonPage {
         "\(run.system), \(run.nodes) nodes, \(run.clients) clients per keyspace, "
           + "started \(run.startedAt)") + "</p>\n"
     let charts = ComparisonCharts(record, analysis)
-    page += Page.key([
+    page += Page.legend([
       ("--ok", "completed"), ("--refused", "not completed"), ("#f3c9c7", "failure"),
     ])
     for (at, keyspace) in record.keyspaces.enumerated() {
@@ -44,7 +44,7 @@ struct ComparisonPage {
       page +=
         "<li>\(Numbers.seconds(fault.startNanoseconds)) – "
         + "\(Numbers.seconds(fault.endNanoseconds)): "
-        + "\(Markup.escaped(fault.what)); \(Markup.escaped(fault.proof))</li>\n"
+        + "\(Markup.escaped(fault.summary)); \(Markup.escaped(fault.proof))</li>\n"
     }
     return page + "</ul>\n<h2>To reproduce</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
       + "</body></html>\n"
@@ -73,7 +73,7 @@ struct ComparisonPage {
       "<div class=\"scroll\"><table><tr><th class=\"w\">keyspace</th><th>check</th><th></th>"
       + "<th>details</th></tr>\n"
     let all =
-      record.run.asked.map { ("cluster", $0) }
+      record.run.liveVerdicts.map { ("cluster", $0) }
       + record.keyspaces.flatMap { keyspace in keyspace.verdicts.map { (keyspace.name, $0) } }
     for (name, verdict) in all {
       table +=
@@ -95,7 +95,7 @@ struct ComparisonCharts {
   private let axis: TimeAxis
   private let slot: UInt64
   /// The vertical scale, shared by all charts so that bar heights are comparable.
-  private var most = 1
+  private var maximumCount = 1
 
   /// Indexed by keyspace, side and time slot.
   private var counts: [[[(answered: Int, others: Int)]]] = []
@@ -112,7 +112,7 @@ struct ComparisonCharts {
         [(answered: Int, others: Int)](repeating: (0, 0), count: slots)
       }
       for operation in keyspace.history {
-        let place = record.place(of: operation)
+        let place = record.localNode(of: operation)
         let side = analysis.sides.firstIndex { $0.nodes.contains(place) } ?? 0
         let at = min(slots - 1, Int(operation.startNanoseconds / slot))
         if operation.outcome == .ok || operation.outcome == .mismatch {
@@ -123,7 +123,7 @@ struct ComparisonCharts {
       }
       // Ignore the last time slot, because it is only partial.
       for side in own {
-        most = max(most, side.dropLast().map { $0.answered + $0.others }.max() ?? 1)
+        maximumCount = max(maximumCount, side.dropLast().map { $0.answered + $0.others }.max() ?? 1)
       }
       counts.append(own)
     }
@@ -135,7 +135,7 @@ struct ComparisonCharts {
     var drawing = Drawing(height: bottom + 20, label: "Completed operations over time")
     for fault in record.run.faults {
       let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))
-      drawing.rectangle(from, 0, to - from, bottom, kind: "fault", title: fault.what)
+      drawing.rectangle(from, 0, to - from, bottom, kind: "fault", title: fault.summary)
     }
     axis.draw(in: &drawing, top: 0, bottom: bottom)
     for (side, nodes) in sides.enumerated() {
@@ -146,8 +146,8 @@ struct ComparisonCharts {
         let start = UInt64(at) * slot
         let from = axis.x(start)
         let width = axis.x(start + slot) - from - 0.5
-        let answered = Double(count.answered) / Double(most) * Self.lane
-        let others = Double(count.others) / Double(most) * Self.lane
+        let answered = Double(count.answered) / Double(maximumCount) * Self.lane
+        let others = Double(count.others) / Double(maximumCount) * Self.lane
         let title =
           "\(Numbers.seconds(start)): \(count.answered) completed, \(count.others) not completed"
         if count.answered > 0 {

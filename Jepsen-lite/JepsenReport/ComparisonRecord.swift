@@ -11,19 +11,19 @@ package struct ComparedKeyspace: Sendable {
   package var history: [HistoryOperation]
   package var verdicts: [Verdict]
   /// Counts of the additions to the sets that all clients share.
-  package var additions: Promises.AdditionCounts
+  package var additions: Guarantees.AdditionCounts
   /// Staleness of the reads of the shared sets.
-  package var staleness: Promises.Staleness
+  package var staleness: Guarantees.Staleness
   /// `probeRecords` is the number of probe records written during the faults.
   /// `convergenceNanoseconds` is the time from the end of the last fault until every node had all
   /// of them, or `nil` if the wait timed out.
-  package var marks: Int
+  package var probeRecords: Int
   package var convergenceNanoseconds: UInt64?
 
   package init(
     name: String, about: String, lastWriteWins: Bool, history: [HistoryOperation],
     verdicts: [Verdict],
-    additions: Promises.AdditionCounts, staleness: Promises.Staleness, marks: Int,
+    additions: Guarantees.AdditionCounts, staleness: Guarantees.Staleness, probeRecords: Int,
     convergenceNanoseconds: UInt64?
   ) {
     self.name = name
@@ -33,7 +33,7 @@ package struct ComparedKeyspace: Sendable {
     self.verdicts = verdicts
     self.additions = additions
     self.staleness = staleness
-    self.marks = marks
+    self.probeRecords = probeRecords
     self.convergenceNanoseconds = convergenceNanoseconds
   }
 }
@@ -51,14 +51,14 @@ package struct ComparisonRecord: Sendable {
   }
 
   /// Returns the number of the node, counted from 1, with which `client` is colocated.
-  package static func place(of client: Int, _ nodes: Int) -> Int { client % nodes + 1 }
+  package static func localNode(of client: Int, _ nodes: Int) -> Int { client % nodes + 1 }
 
   /// Returns the client that issued `operation`. A client continues under a new process number
   /// after each operation with an unknown outcome.
   func client(of operation: HistoryOperation) -> Int { operation.process % (run.clients + 1) }
 
-  func place(of operation: HistoryOperation) -> Int {
-    Self.place(of: client(of: operation), run.nodes)
+  func localNode(of operation: HistoryOperation) -> Int {
+    Self.localNode(of: client(of: operation), run.nodes)
   }
 
   /// Returns `history` with an end time for every operation. An operation without a response is

@@ -13,9 +13,9 @@ struct ComparisonSummary {
       keyspaceJSON(at, keyspace, analysis)
     }
     let faults = run.faults.map { fault in
-      "{\"what\":\(quoted(fault.what)),\"order\":\(quoted(fault.order)),"
+      "{\"what\":\(quoted(fault.summary)),\"order\":\(quoted(fault.scheduleLine)),"
         + "\"nodes\":\(fault.nodes),\"start_ns\":\(fault.startNanoseconds),"
-        + "\"end_ns\":\(fault.endNanoseconds),\"did_bite\":\(fault.didBite)}"
+        + "\"end_ns\":\(fault.endNanoseconds),\"did_bite\":\(fault.tookEffect)}"
     }
     return """
       {"system":\(quoted(run.system)),"status":\(quoted(run.status.rawValue)),
@@ -41,11 +41,11 @@ struct ComparisonSummary {
           "{\"phase\":\(quoted(about.name)),\"nodes\":\(nodes.nodes),"
             + "\"reads\":\(cell.reads.tried),\"reads_answered\":\(cell.reads.answered),"
             + "\"writes\":\(cell.writes.tried),\"writes_answered\":\(cell.writes.answered),"
-            + "\"p50_ns\":\(cell.median),\"p99_ns\":\(cell.high)}")
+            + "\"p50_ns\":\(cell.median),\"p99_ns\":\(cell.p99)}")
       }
     }
     let verdicts = keyspace.verdicts.map { verdict in
-      "{\"name\":\(quoted(verdict.name)),\"status\":\(quoted(verdict.word)),"
+      "{\"name\":\(quoted(verdict.name)),\"status\":\(quoted(verdict.statusLabel)),"
         + "\"text\":\(quoted(verdict.text))}"
     }
     let staleness = keyspace.staleness

@@ -18,7 +18,7 @@ struct ComparisonTable {
         let group = "\(about.name), clients of \(nodes.name)"
         add(group, "reads completed", cells.map { Self.share($0.reads) })
         add(nil, "writes completed", cells.map { Self.share($0.writes) })
-        add(nil, "p99 latency", cells.map { Self.time($0.high) })
+        add(nil, "p99 latency", cells.map { Self.time($0.p99) })
       }
     }
     for (side, nodes) in analysis.sides.enumerated() where !record.run.faults.isEmpty {
@@ -51,8 +51,8 @@ struct ComparisonTable {
     lines.append(Line(group: group, name: name, cells: cells))
   }
 
-  private static func share(_ share: ComparisonAnalysis.Share) -> String {
-    share.part.map(Numbers.percent) ?? "–"
+  private static func share(_ share: ComparisonAnalysis.Availability) -> String {
+    share.fraction.map(Numbers.percent) ?? "–"
   }
 
   private static func time(_ nanoseconds: UInt64) -> String {

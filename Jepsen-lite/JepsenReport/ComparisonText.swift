@@ -9,7 +9,7 @@ struct ComparisonText {
 
   var text: String {
     let analysis = ComparisonAnalysis(record)
-    let words = ComparisonWords(record: record, analysis: analysis)
+    let words = ComparisonNarrative(record: record, analysis: analysis)
     var out = TextReport.wrapped("\(words.failure): results by keyspace", by: 0) + "\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
       out += TextReport.wrapped("\(keyspace.name) – \(keyspace.about)", by: 0)
@@ -39,9 +39,11 @@ struct ComparisonText {
 
   private var verdicts: String {
     var out = "\nGuarantees: \(record.run.status.rawValue.uppercased())\n"
-    for verdict in record.run.asked where verdict.status != .passed { out += Self.line(verdict) }
+    for verdict in record.run.liveVerdicts where verdict.status != .passed {
+      out += Self.line(verdict)
+    }
     for keyspace in record.keyspaces {
-      let checked = keyspace.verdicts.filter(\.isPromised)
+      let checked = keyspace.verdicts.filter(\.isGuaranteed)
       let kept = checked.count { $0.status == .passed }
       out += "  \(keyspace.name): \(kept) of \(checked.count) checks passed\n"
       for verdict in keyspace.verdicts where verdict.status != .passed {
@@ -52,6 +54,6 @@ struct ComparisonText {
   }
 
   private static func line(_ verdict: Verdict) -> String {
-    TextReport.wrapped("\(verdict.word): \(verdict.name): \(verdict.text)", by: 4)
+    TextReport.wrapped("\(verdict.statusLabel): \(verdict.name): \(verdict.text)", by: 4)
   }
 }

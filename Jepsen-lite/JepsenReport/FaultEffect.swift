@@ -12,31 +12,31 @@ package struct FaultEffect: Hashable, Sendable {
 }
 
 /// Counts completed operations over time, in slots of 100 ms.
-struct Service {
+struct ThroughputTimeline {
   private static let width: UInt64 = 100_000_000
   /// Number of consecutive slots over which throughput is measured.
   private static let window = 3
 
   private var answered: [Int]
   private var answerTimes: [UInt64] = []
-  private var begun: [(start: UInt64, isAnswered: Bool)] = []
+  private var started: [(start: UInt64, isAnswered: Bool)] = []
 
   init(_ history: [HistoryOperation], until end: UInt64) {
     answered = Array(repeating: 0, count: Int(end / Self.width) + 1)
     for operation in history {
       let isAnswered = operation.outcome == .ok || operation.outcome == .mismatch
-      begun.append((operation.startNanoseconds, isAnswered))
+      started.append((operation.startNanoseconds, isAnswered))
       if isAnswered, let time = operation.endNanoseconds {
         answerTimes.append(time)
         answered[min(answered.count - 1, Int(time / Self.width))] += 1
       }
     }
     answerTimes.sort()
-    begun.sort { $0.start < $1.start }
+    started.sort { $0.start < $1.start }
   }
 
   func effect(of fault: FaultRecord, among faults: [FaultRecord]) -> FaultEffect {
-    let during = begun.filter {
+    let during = started.filter {
       $0.start >= fault.startNanoseconds && $0.start < fault.endNanoseconds
     }
     let count = during.count { $0.isAnswered }
@@ -55,7 +55,7 @@ struct Service {
       }
       last = time
     }
-    if last < fault.endNanoseconds, let end = begun.last?.start, end > last {
+    if last < fault.endNanoseconds, let end = started.last?.start, end > last {
       longest = max(longest, end - last)
     }
     return longest

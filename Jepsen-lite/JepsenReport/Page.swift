@@ -21,13 +21,13 @@ struct Page {
     page += "<h2>Verdicts</h2>\n" + verdicts
     for verdict in run.verdicts { page += Self.witness(of: verdict, in: run.history) }
     page += "<h2>Operations per second</h2>\n"
-    page += Self.key([("--ok", "completed"), ("--unknown", "unknown"), ("--refused", "refused")])
+    page += Self.legend([("--ok", "completed"), ("--unknown", "unknown"), ("--refused", "refused")])
     page += charts.throughput()
     page += "<h2>Latency</h2>\n"
-    page += Self.key([("--ok", "median"), ("--unknown", "p99"), ("--refused", "maximum")])
+    page += Self.legend([("--ok", "median"), ("--unknown", "p99"), ("--refused", "maximum")])
     page += charts.latency()
     page += "<h2>Nodes</h2>\n"
-    page += Self.key([
+    page += Self.legend([
       ("--leader", "leader"), ("--follower", "running"), ("--paused", "paused"), ("--down", "down"),
     ])
     page += charts.nodes()
@@ -68,8 +68,8 @@ struct Page {
       + card(Numbers.grouped(total.unknown), "unknown")
       + card(Numbers.grouped(total.refused), "refused")
       + card(Numbers.duration(total.median), "median latency")
-      + card(Numbers.duration(total.high), "p99 latency")
-      + card("\(run.faults.count { $0.didBite }) of \(run.faults.count)", "faults took effect")
+      + card(Numbers.duration(total.p99), "p99 latency")
+      + card("\(run.faults.count { $0.tookEffect }) of \(run.faults.count)", "faults took effect")
       + "</div>\n"
   }
 
@@ -92,14 +92,14 @@ struct Page {
   ) -> String {
     guard let witness = verdict.witness else { return "" }
     let name = Markup.escaped(heading + verdict.name)
-    let isKept = verdict.status == .passed || !verdict.isPromised
+    let isKept = verdict.status == .passed || !verdict.isGuaranteed
     var text = "<h2>\(isKept ? name : "Why \(name) is \(verdict.status.rawValue)")</h2>\n"
     text +=
       "<p>These \(witness.operations.count) operations on <code>\(Markup.escaped(witness.key))"
       + "</code> are sufficient to show the result:</p>\n<ol>\n"
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
     text += "</ol>\n"
-    text += Self.key([
+    text += Self.legend([
       ("#2f7fb8", "reads"), ("#1f8a4c", "writes"), ("--unknown", "unknown: may take effect later"),
       ("--soft", "others on this key"),
     ])
@@ -109,7 +109,7 @@ struct Page {
       + "<th class=\"n\">start</th><th class=\"n\">end</th><th>node</th></tr>\n"
     for operation in witness.operations {
       text +=
-        "<tr><td>\(operation.process)</td><td>\(Markup.escaped(operation.words))</td>"
+        "<tr><td>\(operation.process)</td><td>\(Markup.escaped(operation.summary))</td>"
         + "<td class=\"n\">\(Numbers.seconds(operation.startNanoseconds, 6))</td><td class=\"n\">"
         + (operation.endNanoseconds.map { Numbers.seconds($0, 6) } ?? "no response")
         + "</td><td>\(operation.node.map { "n\($0)" } ?? "")</td></tr>\n"
@@ -126,13 +126,13 @@ struct Page {
     for (fault, effect) in zip(run.faults, analysis.effects) {
       table +=
         "<tr><td class=\"w\">\(Markup.escaped(fault.nemesis))</td>"
-        + "<td>\(Markup.escaped(fault.what))</td>"
+        + "<td>\(Markup.escaped(fault.summary))</td>"
         + "<td class=\"n\">\(Numbers.seconds(fault.startNanoseconds))</td>"
         + "<td class=\"n\">\(Numbers.seconds(fault.endNanoseconds))</td>"
         + "<td class=\"n\">\(effect.availability.map(Numbers.percent) ?? "–")</td>"
         + "<td class=\"n\">\(Numbers.duration(effect.longestGapNanoseconds))</td>"
         + "<td class=\"n\">\(effect.recoveryNanoseconds.map(Numbers.recovery) ?? "–")</td>"
-        + "<td>\(fault.didBite ? "" : "<b>had no effect</b> ")\(Markup.escaped(fault.proof))"
+        + "<td>\(fault.tookEffect ? "" : "<b>had no effect</b> ")\(Markup.escaped(fault.proof))"
         + (fault.reason.isEmpty ? "" : "<br>target selection: \(Markup.escaped(fault.reason))")
         + "</td>"
         + "</tr>\n"
@@ -145,10 +145,10 @@ struct Page {
   }
 
   static func badge(_ verdict: Verdict) -> String {
-    "<span class=\"badge \(verdict.word)\">\(verdict.word)</span>"
+    "<span class=\"badge \(verdict.statusLabel)\">\(verdict.statusLabel)</span>"
   }
 
-  static func key(_ entries: [(color: String, name: String)]) -> String {
+  static func legend(_ entries: [(color: String, name: String)]) -> String {
     let parts = entries.map { entry in
       let color = entry.color.hasPrefix("--") ? "var(\(entry.color))" : entry.color
       return "<i style=\"background:\(color)\"></i>\(Markup.escaped(entry.name))"

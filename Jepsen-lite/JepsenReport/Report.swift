@@ -9,10 +9,10 @@ package enum Report {
   package static func text(_ run: RunRecord) -> String { TextReport(run).text }
 
   /// Returns one JSON object.
-  package static func summaryJSON(_ run: RunRecord) -> String { Machines.summaryJSON(run) }
+  package static func summaryJSON(_ run: RunRecord) -> String { MachineReport.summaryJSON(run) }
 
   /// Returns JUnit XML with one test case per verdict.
-  package static func junit(_ run: RunRecord) -> String { Machines.junit(run) }
+  package static func junit(_ run: RunRecord) -> String { MachineReport.junit(run) }
 
   /// Returns a comparison as an HTML page. The next two functions return it as text and as JSON.
   package static func html(_ comparison: ComparisonRecord) -> String {

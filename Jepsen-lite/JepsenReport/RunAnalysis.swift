@@ -11,7 +11,7 @@ package struct RunAnalysis: Sendable {
     /// Median, 99th percentile and maximum latency of the completed operations, in nanoseconds; 0
     /// if none completed.
     package var median: UInt64 = 0
-    package var high: UInt64 = 0
+    package var p99: UInt64 = 0
     package var longest: UInt64 = 0
 
     package init() {}
@@ -62,7 +62,7 @@ package struct RunAnalysis: Sendable {
     total.summarize(&all)
     seconds = Double(max(1, run.loadEndNanoseconds)) / 1e9
     rate = Double(total.ok) / seconds
-    let service = Service(inLoad, until: end)
+    let service = ThroughputTimeline(inLoad, until: end)
     effects = run.faults.map { service.effect(of: $0, among: run.faults) }
   }
 }
@@ -72,7 +72,7 @@ extension RunAnalysis.Slot {
     guard !latencies.isEmpty else { return }
     latencies.sort()
     median = latencies[latencies.count / 2]
-    high = latencies[min(latencies.count - 1, latencies.count * 99 / 100)]
+    p99 = latencies[min(latencies.count - 1, latencies.count * 99 / 100)]
     longest = latencies[latencies.count - 1]
   }
 }

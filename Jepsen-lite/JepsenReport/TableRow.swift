@@ -24,7 +24,7 @@ enum TableRow {
     }
     let cells = [
       run.nemeses.joined(separator: ", "), run.status.rawValue, Numbers.decimal(analysis.rate, 0),
-      "\(run.faults.count { $0.didBite }) of \(run.faults.count)",
+      "\(run.faults.count { $0.tookEffect }) of \(run.faults.count)",
       availabilities.isEmpty ? "–" : Numbers.percent(mean), gap.map(Numbers.duration) ?? "–",
       recovery,
     ]

@@ -18,10 +18,10 @@ struct TextReport {
       "\(Numbers.grouped(total.ok)) operations completed in "
         + "\(Numbers.decimal(analysis.seconds, 0)) s (\(Numbers.decimal(analysis.rate, 0))/s), "
         + "\(Numbers.grouped(total.unknown)) unknown, \(Numbers.grouped(total.refused)) refused; "
-        + "median \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.high))",
+        + "median \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
     for verdict in run.verdicts {
-      out += "\n\(verdict.word.uppercased()): \(verdict.name) (\(verdict.method))\n"
+      out += "\n\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))\n"
       out += Self.wrapped(verdict.text, by: 2)
       guard let witness = verdict.witness else { continue }
       out += "  Witness for key \(witness.key):\n"
@@ -41,12 +41,12 @@ struct TextReport {
 
   private func faults(_ analysis: RunAnalysis) -> String {
     guard !run.faults.isEmpty else { return "\nNo faults were injected.\n" }
-    var out = "\nFaults: \(run.faults.count { $0.didBite }) of \(run.faults.count) took effect\n"
+    var out = "\nFaults: \(run.faults.count { $0.tookEffect }) of \(run.faults.count) took effect\n"
     for (fault, effect) in zip(run.faults, analysis.effects) {
       out +=
         "  \(Numbers.seconds(fault.startNanoseconds))–\(Numbers.seconds(fault.endNanoseconds))"
-        + "  \(fault.nemesis)\(fault.didBite ? "" : " (HAD NO EFFECT)")\n"
-      out += Self.wrapped(fault.what, by: 6)
+        + "  \(fault.nemesis)\(fault.tookEffect ? "" : " (HAD NO EFFECT)")\n"
+      out += Self.wrapped(fault.summary, by: 6)
       if !fault.reason.isEmpty { out += Self.wrapped("target selection: \(fault.reason)", by: 6) }
       out += Self.wrapped("evidence: \(fault.proof)", by: 6)
       out += Self.wrapped(

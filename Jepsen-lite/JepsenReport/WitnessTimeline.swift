@@ -3,8 +3,8 @@ internal import JepsenHistory
 /// Draws the operations of a witness as an SVG timeline with one lane per process. Other operations
 /// on the same key at that time appear faded in the background.
 struct WitnessTimeline {
-  private static let mostOthers = 120
-  private static let mostLanes = 40
+  private static let maximumOthers = 120
+  private static let maximumLanes = 40
 
   private let witness: Witness
   private let others: [HistoryOperation]
@@ -32,9 +32,9 @@ struct WitnessTimeline {
         && ($0.end ?? $0.startNanoseconds) >= start && !shown.contains($0)
     }
     for operation in isInside {
-      guard others.count < Self.mostOthers else { break }
+      guard others.count < Self.maximumOthers else { break }
       if !lanes.contains(operation.process) {
-        guard lanes.count < Self.mostLanes else { continue }
+        guard lanes.count < Self.maximumLanes else { continue }
         lanes.insert(operation.process)
       }
       others.append(operation)
@@ -65,14 +65,14 @@ struct WitnessTimeline {
     let from = axis.x(operation.startNanoseconds)
     let to = axis.x(operation.end ?? end)
     let y = 8 + Double(row) * lane
-    let kind = isWitness ? "operation \(operation.tone)" : "operation other"
+    let kind = isWitness ? "operation \(operation.cssClass)" : "operation other"
     drawing.rectangle(
       from, y, max(3, to - from), lane - 7, kind: kind,
-      title: "process \(operation.process): \(operation.words)\n"
+      title: "process \(operation.process): \(operation.summary)\n"
         + "\(Numbers.seconds(operation.startNanoseconds, 6)) – "
         + (operation.end.map { Numbers.seconds($0, 6) } ?? "no response"))
     guard isWitness else { return }
-    let text = operation.words
+    let text = operation.summary
     let width = Double(text.count) * 6.2
     if from + width + 6 < Drawing.width {
       drawing.text(text, from + 4, y + 13, kind: "operation-name")
@@ -86,7 +86,7 @@ extension HistoryOperation {
   /// The end time, or `nil` if the outcome is unknown and the operation may still take effect.
   fileprivate var end: UInt64? { outcome == .unknown ? nil : endNanoseconds }
 
-  fileprivate var tone: String {
+  fileprivate var cssClass: String {
     switch outcome {
     case .unknown: "unknown"
     case .refused: "refused"

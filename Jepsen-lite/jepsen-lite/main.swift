@@ -36,6 +36,6 @@ case "--help", "-h":
   SimulationCommand.show(usage)
   exit(0)
 case let other:
-  SimulationCommand.say((other.map { "unknown command \($0)\n" } ?? "") + usage)
+  SimulationCommand.printError((other.map { "unknown command \($0)\n" } ?? "") + usage)
   exit(2)
 }

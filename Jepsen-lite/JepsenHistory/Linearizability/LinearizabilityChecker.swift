@@ -128,14 +128,14 @@ package struct LinearizabilityChecker: Sendable {
     var key = KeyDecision(history, positions, self, isCounter: model == .counter)
     let deadline = Deadline(bounds.seconds)
     var slice = KeyDecision.firstSlice
-    while key.state == .open && !deadline.isOver {
+    while key.state == .open && !deadline.hasExpired {
       key.run(steps: slice, bounds)
       slice = min(slice * 2, KeyDecision.largestSlice)
     }
     return switch key.state {
     case .linearizable: .linearizable
     case .violated: .violated(key.problem?.text ?? key.shortText(history))
-    case .open, .givenUp: .unknown(steps: key.work)
+    case .open, .abandoned: .unknown(steps: key.work)
     }
   }
 }
@@ -150,5 +150,5 @@ struct Deadline: Sendable {
     nanoseconds = UInt64((seconds ?? 0) * 1e9)
   }
 
-  var isOver: Bool { clock.map { $0.now > nanoseconds } ?? false }
+  var hasExpired: Bool { clock.map { $0.now > nanoseconds } ?? false }
 }

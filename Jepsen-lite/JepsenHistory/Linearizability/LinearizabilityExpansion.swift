@@ -37,7 +37,7 @@ struct SearchExpansion<Model: SearchModel> {
   private let firstClassWord: Int
   /// Replaces any state that no remaining operation refers to, since all such states are
   /// equivalent.
-  private let forgotten = UInt64(bitPattern: -1)
+  private let unreferencedState = UInt64(bitPattern: -1)
 
   init(_ space: SearchSpace, _ model: Model) {
     self.space = space
@@ -53,7 +53,7 @@ struct SearchExpansion<Model: SearchModel> {
     return words
   }
 
-  func hasReturning(_ words: [UInt64]) -> Bool {
+  func hasLinearizedReturning(_ words: [UInt64]) -> Bool {
     let slot = Int(space.slots[Int(space.returns[cursor.position])])
     let bit: UInt64 = 1 << UInt64(slot & 63)
     return
@@ -78,7 +78,7 @@ struct SearchExpansion<Model: SearchModel> {
   /// If the returning operation is skipped, the state until the next update is one of: the current
   /// state, the result of another open operation, or the result of a blind write that the returning
   /// operation would have hidden.
-  func isReturningOfUse(_ words: [UInt64]) -> Bool {
+  func isReturningUseful(_ words: [UInt64]) -> Bool {
     let returning = Int(space.returns[cursor.position])
     if Int(space.usefulUntil[Int(space.actions[returning])]) >= cursor.position { return true }
     if space.excludedUntil.isEmpty { return false }
@@ -133,16 +133,16 @@ struct SearchExpansion<Model: SearchModel> {
 
   /// Advances a configuration to the next position. The returning operation must already be
   /// accounted for.
-  func pass(_ words: inout [UInt64]) {
+  func advance(_ words: inout [UInt64]) {
     let slot = Int(space.slots[Int(space.returns[cursor.position])])
     words[2 + slot >> 6] &= ~(1 << UInt64(slot & 63))
     words[firstFreeWord + slot >> 6] &= ~(1 << UInt64(slot & 63))
-    if !space.mentionedUntil.isEmpty && words[0] != forgotten {
+    if !space.mentionedUntil.isEmpty && words[0] != unreferencedState {
       let state = Int(Int64(bitPattern: words[0]))
       if state >= space.mentionedUntil.count
         || Int(space.mentionedUntil[state]) <= cursor.position
       {
-        words[0] = forgotten
+        words[0] = unreferencedState
       }
     }
     words[1] = UInt64(cursor.position + 1)
@@ -253,10 +253,10 @@ struct SearchExpansion<Model: SearchModel> {
     }
     let wasSeen = observe(&target)
     let isOptional = candidate.isOfClass || isBlind && !isReturning
-    return !isOptional || wasSeen || isOfUse(candidate.state, target)
+    return !isOptional || wasSeen || enablesUpdate(candidate.state, target)
   }
 
-  private mutating func isOfUse(_ state: Int64, _ words: [UInt64]) -> Bool {
+  private mutating func enablesUpdate(_ state: Int64, _ words: [UInt64]) -> Bool {
     for word in cursor.updates.indices {
       var pending = cursor.updates[word] & ~words[2 + word]
       while pending != 0 {

@@ -1,7 +1,7 @@
 /// The linearizability check of one key. It tries the zone algorithm first, then runs the two
 /// searches in resumable slices.
 struct KeyDecision {
-  enum State: Hashable { case open, linearizable, violated, givenUp }
+  enum State: Hashable { case open, linearizable, violated, abandoned }
 
   static let firstSlice = 20_000
   static let largestSlice = 1_000_000
@@ -65,11 +65,11 @@ struct KeyDecision {
       finish(.violated, by)
       stuckAt = step
     case .decided(.outOfMemory, _), .outOfMemory:
-      finish(.givenUp, "")
+      finish(.abandoned, "")
       reason = "memory limit reached"
     case nil:
       if work >= bounds.maximumSteps {
-        finish(.givenUp, "")
+        finish(.abandoned, "")
         reason = "step limit reached after \(work) steps"
       }
     }

@@ -16,14 +16,14 @@ protocol SearchModel {
   func excluded(by action: Int) -> Int64?
   /// True if states are small non-negative integers, and actions only ever compare the state with
   /// their `needed` or `excluded` state.
-  var namesStates: Bool { get }
+  var hasSymbolicStates: Bool { get }
   /// Returns true if `action` commutes with every other update: when both are legal their order
   /// does not matter, and when `action` is legal now, applying it first blocks no other update.
   func commutes(_ action: Int) -> Bool
 }
 
 extension SearchModel {
-  var namesStates: Bool { false }
+  var hasSymbolicStates: Bool { false }
   func excluded(by action: Int) -> Int64? { nil }
   /// Returns whether `action` is a blind write: legal in every state, and always producing the same
   /// state.
@@ -38,12 +38,12 @@ struct StepModel: SearchModel {
   /// Whether adds commute. They do not if any add returns the sum, because the sum reveals which
   /// adds preceded it.
   private let canCommute: Bool
-  let namesStates: Bool
+  let hasSymbolicStates: Bool
 
   /// - Parameter isCounter: True if states are sums rather than IDs of register values.
   init(_ actions: [LinearizabilityStep.Action], isCounter: Bool) {
     self.actions = actions
-    namesStates = !isCounter
+    hasSymbolicStates = !isCounter
     canCommute = actions.allSatisfy {
       switch $0 {
       case .add, .read: true
@@ -61,14 +61,14 @@ struct StepModel: SearchModel {
   func isObservation(_ action: Int) -> Bool {
     switch actions[action] {
     case .read, .differs: true
-    case .write, .compareAndSet, .add, .addGiving: false
+    case .write, .compareAndSet, .add, .addReturning: false
     }
   }
 
   func produced(by action: Int) -> Int64? {
     switch actions[action] {
     case .write(let value), .compareAndSet(_, let value): value
-    case .addGiving(_, let sum): sum
+    case .addReturning(_, let sum): sum
     case .read, .differs, .add: nil
     }
   }
@@ -76,7 +76,7 @@ struct StepModel: SearchModel {
   func needed(by action: Int) -> Int64? {
     switch actions[action] {
     case .read(let value), .compareAndSet(let value, _): value
-    case .addGiving(let delta, let sum): sum &- delta
+    case .addReturning(let delta, let sum): sum &- delta
     case .write, .differs, .add: nil
     }
   }

@@ -80,7 +80,7 @@ struct PreparedKey {
     case .read: return .read(value)
     case .add:
       guard isKnown, let result = history[source].result else { return .add(value) }
-      return .addGiving(value, sum: try number(result))
+      return .addReturning(value, sum: try number(result))
     default: throw foreign(history, source)
     }
   }
@@ -102,7 +102,7 @@ struct PreparedKey {
       switch step.action {
       case .read(let value), .compareAndSet(let value, _): observed[Int(value)] = true
       case .differs: return
-      case .write, .add, .addGiving: break
+      case .write, .add, .addReturning: break
       }
     }
     guard hasUnknown else { return }

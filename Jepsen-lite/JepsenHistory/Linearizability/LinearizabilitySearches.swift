@@ -57,23 +57,23 @@ struct BreadthFirstSearch<Model: SearchModel> {
   private mutating func expand() {
     work += 1
     expansion.observe(&base)
-    if expansion.hasReturning(base) {
-      expansion.pass(&base)
+    if expansion.hasLinearizedReturning(base) {
+      expansion.advance(&base)
       _ = next.insert(base, work: &work)
       return
     }
     if expansion.mayHideReturning(base) {
       for word in base.indices { made[word] = base[word] }
-      expansion.pass(&made)
+      expansion.advance(&made)
       _ = next.insert(made, work: &work)
-      if !expansion.isReturningOfUse(base) { return }
+      if !expansion.isReturningUseful(base) { return }
     }
     expansion.collect(base)
     for index in expansion.candidates.indices {
       work += 1
       guard expansion.apply(expansion.candidates[index], to: base, into: &made) else { continue }
-      if expansion.hasReturning(made) {
-        expansion.pass(&made)
+      if expansion.hasLinearizedReturning(made) {
+        expansion.advance(&made)
         _ = next.insert(made, work: &work)
       } else {
         _ = frontier.insert(made, work: &work)
@@ -120,8 +120,8 @@ struct DepthFirstSearch<Model: SearchModel> {
       work += distance / 16
       expansion.cursor.move(to: before, expansion.space)
       expansion.observe(&base)
-      while expansion.hasReturning(base) {
-        expansion.pass(&base)
+      while expansion.hasLinearizedReturning(base) {
+        expansion.advance(&base)
         expansion.cursor.move(to: expansion.cursor.position + 1, expansion.space)
         if expansion.cursor.position == positions { return .linearizable }
         expansion.observe(&base)
@@ -137,9 +137,9 @@ struct DepthFirstSearch<Model: SearchModel> {
   private mutating func expand() {
     if expansion.mayHideReturning(base) {
       for word in base.indices { made[word] = base[word] }
-      expansion.pass(&made)
+      expansion.advance(&made)
       if seen.insert(made, work: &work) { stack.append(Int32(seen.count - 1)) }
-      if !expansion.isReturningOfUse(base) { return }
+      if !expansion.isReturningUseful(base) { return }
     }
     expansion.collect(base)
     // Push the returning operation last, so that it is tried first.
@@ -173,13 +173,13 @@ struct RacedSearch<Model: SearchModel> {
   mutating func run(steps: Int, maximumBytes: Int) -> Decision? {
     guard breadth != nil || depth != nil else { return .outOfMemory }
     let share = breadth != nil && depth != nil ? max(1, steps / 2) : steps
-    if let (end, done) = Self.turn(
+    if let (end, done) = Self.runSlice(
       &breadth, { $0.run(steps: share, maximumBytes: maximumBytes / 2) }, { $0.work })
     {
       work += done
       if let end { return .decided(end, method: "just-in-time linearization") }
     }
-    if let (end, done) = Self.turn(
+    if let (end, done) = Self.runSlice(
       &depth, { $0.run(steps: share, maximumBytes: maximumBytes / 2) }, { $0.work })
     {
       work += done
@@ -188,7 +188,7 @@ struct RacedSearch<Model: SearchModel> {
     return breadth == nil && depth == nil ? .outOfMemory : nil
   }
 
-  private static func turn<Search>(
+  private static func runSlice<Search>(
     _ search: inout Search?, _ run: (inout Search) -> SearchEnd?,
     _ work: (borrowing Search) -> Int
   ) -> (SearchEnd?, Int)? {

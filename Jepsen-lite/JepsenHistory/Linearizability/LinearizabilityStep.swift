@@ -8,7 +8,7 @@ struct LinearizabilityStep: Sendable {
     /// A failed cas: the register held a value other than `from`.
     case differs(from: Int64)
     case add(Int64)
-    case addGiving(Int64, sum: Int64)
+    case addReturning(Int64, sum: Int64)
   }
 
   var action: Action
@@ -30,7 +30,7 @@ extension LinearizabilityStep.Action {
     case .compareAndSet(let expected, let new): expected == state ? new : nil
     case .differs(let expected): expected != state ? state : nil
     case .add(let delta): state &+ delta
-    case .addGiving(let delta, let sum): state &+ delta == sum ? sum : nil
+    case .addReturning(let delta, let sum): state &+ delta == sum ? sum : nil
     }
   }
 }

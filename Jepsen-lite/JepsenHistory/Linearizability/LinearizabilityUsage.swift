@@ -36,7 +36,7 @@ struct StateUsage {
     for action in 0..<count {
       if let state = model.produced(by: action) {
         let last = uses[state]?.last ?? -1
-        usefulUntil[action] = Int32(model.namesStates ? last : max(last, anyUse.last))
+        usefulUntil[action] = Int32(model.hasSymbolicStates ? last : max(last, anyUse.last))
       }
     }
     for number in classes.indices {
@@ -46,7 +46,7 @@ struct StateUsage {
       classes[number].last = min(classes[number].last, use.last)
     }
     classes.removeAll { $0.first > $0.last }
-    if model.namesStates { findMentions(input, timeline, model) }
+    if model.hasSymbolicStates { findMentions(input, timeline, model) }
   }
 
   private static func widen(

@@ -4,18 +4,18 @@
 /// Nearly all values are integers or strings of at most 15 bytes. These are packed into two words
 /// that serve as the lookup key, which avoids hashing the string's characters.
 struct ValueNumbers {
-  private struct Position {
+  private struct Bucket {
     var low: UInt64 = 0
     var high: UInt64 = 0
     /// 0 marks an empty bucket.
     var number: Int64 = 0
   }
 
-  private var positions: [Position]
+  private var buckets: [Bucket]
   private var others: [HistoryValue: Int64] = [:]
   private(set) var count: Int64 = 0
 
-  init() { positions = Array(repeating: Position(), count: 256) }
+  init() { buckets = Array(repeating: Bucket(), count: 256) }
 
   mutating func number(of value: HistoryValue) -> Int64 {
     switch value {
@@ -46,17 +46,17 @@ struct ValueNumbers {
   }
 
   private mutating func number(_ low: UInt64, _ high: UInt64) -> Int64 {
-    if Int(count) * 2 >= positions.count { grow() }
-    let mask = positions.count - 1
+    if Int(count) * 2 >= buckets.count { grow() }
+    let mask = buckets.count - 1
     var position = Self.hash(low, high) & mask
-    while positions[position].number != 0 {
-      if positions[position].low == low && positions[position].high == high {
-        return positions[position].number
+    while buckets[position].number != 0 {
+      if buckets[position].low == low && buckets[position].high == high {
+        return buckets[position].number
       }
       position = (position + 1) & mask
     }
     count += 1
-    positions[position] = Position(low: low, high: high, number: count)
+    buckets[position] = Bucket(low: low, high: high, number: count)
     return count
   }
 
@@ -68,13 +68,13 @@ struct ValueNumbers {
   }
 
   private mutating func grow() {
-    let old = positions
-    positions = Array(repeating: Position(), count: old.count * 4)
-    let mask = positions.count - 1
+    let old = buckets
+    buckets = Array(repeating: Bucket(), count: old.count * 4)
+    let mask = buckets.count - 1
     for entry in old where entry.number != 0 {
       var position = Self.hash(entry.low, entry.high) & mask
-      while positions[position].number != 0 { position = (position + 1) & mask }
-      positions[position] = entry
+      while buckets[position].number != 0 { position = (position + 1) & mask }
+      buckets[position] = entry
     }
   }
 }

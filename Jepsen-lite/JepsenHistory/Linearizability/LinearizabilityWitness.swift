@@ -17,7 +17,7 @@ extension KeyDecision {
     _ prepared: PreparedKey, _ stuckAt: Int, _ key: String, _ history: [HistoryOperation],
     _ bounds: LinearizabilityChecker.Bounds
   ) -> Witness {
-    let parts = StepParts(prepared, bounds)
+    let parts = StepWitnessBuilder(prepared, bounds)
     let found =
       parts.witness.reduce(stuckAt: stuckAt)
       ?? parts.unreduced(proof, horizon: prepared.steps[stuckAt].end ?? .max)
@@ -26,9 +26,9 @@ extension KeyDecision {
       return (one.start, one.source) < (other.start, other.source)
     }
     let operations = kept.map { history[prepared.steps[$0].source] }
-    var sentences = SearchedWords.facts(operations)
+    var sentences = SearchExplanation.facts(operations)
     sentences += parts.reason(found, history)
-    sentences += SearchedWords.claim(
+    sentences += SearchExplanation.claim(
       isFromAnyState: found.isFromAnyState, count: operations.count, found.isIrreducible)
     return Witness(key: key, operations: operations, explanation: sentences)
   }

@@ -12,21 +12,21 @@ enum CounterBounds {
   ) -> (step: Int, cause: [Int])? {
     /// All adds sorted by start, and adds with a known outcome sorted by end. Prefix sums of both
     /// lists are computed below.
-    var begun: [(time: UInt64, delta: Int64, step: Int)] = []
+    var started: [(time: UInt64, delta: Int64, step: Int)] = []
     var ended: [(time: UInt64, delta: Int64, step: Int)] = []
     for (number, step) in steps.enumerated() {
       let delta: Int64
       switch step.action {
-      case .add(let amount), .addGiving(let amount, _): delta = amount
+      case .add(let amount), .addReturning(let amount, _): delta = amount
       default: continue
       }
-      begun.append((step.start, delta, number))
+      started.append((step.start, delta, number))
       if let end = step.end { ended.append((end, delta, number)) }
     }
-    begun.sort { ($0.time, $0.step) < ($1.time, $1.step) }
+    started.sort { ($0.time, $0.step) < ($1.time, $1.step) }
     ended.sort { ($0.time, $0.step) < ($1.time, $1.step) }
-    let begunUp = sums(begun) { max($0, 0) }
-    let begunDown = sums(begun) { min($0, 0) }
+    let begunUp = sums(started) { max($0, 0) }
+    let begunDown = sums(started) { min($0, 0) }
     let endedUp = sums(ended) { max($0, 0) }
     let endedDown = sums(ended) { min($0, 0) }
     for (number, step) in steps.enumerated() {
@@ -34,14 +34,14 @@ enum CounterBounds {
       let seen: Int64
       switch step.action {
       case .read(let value): seen = value
-      case .addGiving(_, let sum): seen = sum
+      case .addReturning(_, let sum): seen = sum
       default: continue
       }
       let must = count(ended) { $0 < step.start }
-      let may = count(begun) { $0 <= end }
+      let may = count(started) { $0 <= end }
       var low = Int128(initial) + endedUp[must] + begunDown[may]
       var high = Int128(initial) + endedDown[must] + begunUp[may]
-      if case .addGiving(let delta, _) = step.action {
+      if case .addReturning(let delta, _) = step.action {
         // The add itself was counted as possibly applied, but its own result certainly includes it.
         if delta > 0 { low += Int128(delta) } else { high += Int128(delta) }
       }
@@ -50,8 +50,8 @@ enum CounterBounds {
       if Int128(seen) < low || Int128(seen) > high {
         let cause =
           Int128(seen) < low
-          ? ended[..<must].filter { $0.delta > 0 } + begun[..<may].filter { $0.delta < 0 }
-          : begun[..<may].filter { $0.delta > 0 } + ended[..<must].filter { $0.delta < 0 }
+          ? ended[..<must].filter { $0.delta > 0 } + started[..<may].filter { $0.delta < 0 }
+          : started[..<may].filter { $0.delta > 0 } + ended[..<must].filter { $0.delta < 0 }
         return (number, Array(Set(cause.map(\.step) + [number])).sorted())
       }
     }
@@ -87,7 +87,7 @@ enum CounterBounds {
   ) -> Bool {
     let sums = part.filter { !$0.isOptional && model.needed(by: Int($0.action)) != nil }
       .sorted { $0.end ?? .max < $1.end ?? .max }
-    guard sums.count <= manySums else { return false }
+    guard sums.count <= maximumSums else { return false }
     for late in sums {
       guard let end = late.end, let found = model.needed(by: Int(late.action)) else { continue }
       if let initial {
@@ -104,7 +104,7 @@ enum CounterBounds {
     return false
   }
 
-  private static let manySums = 6
+  private static let maximumSums = 6
 
   /// Returns bounds on the amount added between `early` and `late`. If `early` is `nil`, counts
   /// from the start of the history.
@@ -117,7 +117,7 @@ enum CounterBounds {
       let delta: Int64
       switch model.actions[Int(input.action)] {
       case .add(let amount): delta = amount
-      case .addGiving(let amount, _):
+      case .addReturning(let amount, _):
         if isSame(input, late) || early.map({ isSame(input, $0) }) == true { continue }
         delta = amount
       default: continue

@@ -24,7 +24,9 @@ enum ListModel {
       let positions = positions.map { Int($0) }
       return AnyTimeWitness(history, positions, update: .append, bounds).reduce(
         decide(history, positions, bounds, deadline)
-      ) { part in decide(part, Array(part.indices), bounds.ofPart, Deadline(bounds.ofPart.seconds))
+      ) { part in
+        decide(
+          part, Array(part.indices), bounds.forSubhistory, Deadline(bounds.forSubhistory.seconds))
       }
     }
   }
@@ -121,7 +123,7 @@ enum ListModel {
           source: read.source, start: history[read.source].startNanoseconds,
           end: history[read.source].knownEnd, rank: read.elements.count * 2 + 1))
     }
-    guard let (ended, began) = RankedOrder.inversion(ranked) else { return .fine(method: method) }
+    guard let (ended, began) = RankedOrder.inversion(ranked) else { return .passed(method: method) }
     return .violated(
       sentence(history[ended], history[began]),
       [ended, began]

@@ -100,16 +100,17 @@ struct ListSearch: SearchModel {
       }
     }
     let horizon = input[stuckAt].end ?? .max
-    let begun = input.indices.filter { input[$0].end ?? .max <= horizon }
-    let later = later(input, begun)
+    let started = input.indices.filter { input[$0].end ?? .max <= horizon }
+    let later = longerReads(input, started)
     let witness = OwnTimeWitness(
       input: input, model: model, initial: [0], dropped: dropped,
       freeStarts: { model.starts($0) }, bounds: .init(bounds),
-      seeds: { _ in model.seeds(input, begun, later) }, modelOf: { model.knowing($0) })
+      seeds: { _ in model.seeds(input, started, later) }, modelOf: { model.restricted($0) })
     let found =
       witness.reduce(stuckAt: stuckAt)
       ?? .init(
-        positions: Array(Set(begun + later)).sorted(), isIrreducible: false, isFromAnyState: false)
+        positions: Array(Set(started + later)).sorted(), isIrreducible: false, isFromAnyState: false
+      )
     return SearchedOutcome.finding(
       found, of: sources, in: history, stuckAt: stuckAt,
       because: "The reads fix the order of the elements, and no order of these operations that "
@@ -120,10 +121,10 @@ struct ListSearch: SearchModel {
     needed(by: Int(input.action)).map { Int($0) }
   }
 
-  /// Among the reads that returned a longer list than any operation in `begun`, returns the
+  /// Among the reads that returned a longer list than any operation in `started`, returns the
   /// shortest and the longest.
-  private func later(_ input: [SearchSpace.Input], _ begun: [Int]) -> [Int] {
-    let most = begun.reduce(0) { max($0, count(input[$1]) ?? 0) }
+  private func longerReads(_ input: [SearchSpace.Input], _ started: [Int]) -> [Int] {
+    let most = started.reduce(0) { max($0, count(input[$1]) ?? 0) }
     let more = input.indices.filter { count(input[$0]) ?? 0 > most }
       .sorted { count(input[$0]) ?? 0 < count(input[$1]) ?? 0 }
     guard let first = more.first, let last = more.last else { return [] }
@@ -133,9 +134,9 @@ struct ListSearch: SearchModel {
   /// Returns candidate witnesses: increasingly large sets of the most recently started operations,
   /// each combined with a read from `later` that reveals the element order.
   private func seeds(
-    _ input: [SearchSpace.Input], _ begun: [Int], _ later: [Int]
+    _ input: [SearchSpace.Input], _ started: [Int], _ later: [Int]
   ) -> [[Int]] {
-    let sorted = begun.sorted { input[$0].start < input[$1].start }
+    let sorted = started.sorted { input[$0].start < input[$1].start }
     var seeds: [[Int]] = []
     var size = 8
     while size < min(sorted.count * 2, 20_000) {
@@ -162,7 +163,7 @@ struct ListSearch: SearchModel {
 
   /// Returns a copy of the model that knows the element order only as far as the reads in `part`
   /// reveal it.
-  private func knowing(_ part: [SearchSpace.Input]) -> ListSearch {
+  private func restricted(_ part: [SearchSpace.Input]) -> ListSearch {
     var model = self
     model.limit = part.reduce(0) { max($0, count($1) ?? 0) }
     return model

@@ -88,11 +88,11 @@ enum LockModel {
     }
     for process in Array(releases.keys) { releases[process]?.starts.sort() }
     let fenced = acquires.filter { $0.token != nil }
-    return twice(fenced) ?? order(fenced) ?? exclusion(acquires, releases, lease)
-      ?? fencing(writes) ?? .fine(method: method)
+    return duplicateToken(fenced) ?? order(fenced) ?? exclusion(acquires, releases, lease)
+      ?? fencing(writes) ?? .passed(method: method)
   }
 
-  private static func twice(_ acquires: [Use]) -> ModelOutcome? {
+  private static func duplicateToken(_ acquires: [Use]) -> ModelOutcome? {
     var known: [Int64: Int] = [:]
     for acquire in acquires {
       guard let token = acquire.token else { continue }
@@ -106,14 +106,14 @@ enum LockModel {
   }
 
   /// Finds an operation that started after another operation with a higher token had ended.
-  private static func overtaken(
+  private static func tokenInversion(
     _ uses: [Use]
   ) -> (positions: [Int], earlier: Int64, later: Int64)? {
-    let begun = uses.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
+    let started = uses.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
     let ended = uses.sorted { ($0.end, $0.source) < ($1.end, $1.source) }
     var next = 0
     var highest: Use?
-    for use in begun {
+    for use in started {
       while next < ended.count && ended[next].end < use.start {
         if ended[next].token ?? Int64.min > highest?.token ?? Int64.min { highest = ended[next] }
         next += 1
@@ -126,7 +126,7 @@ enum LockModel {
   }
 
   private static func order(_ acquires: [Use]) -> ModelOutcome? {
-    overtaken(acquires).map {
+    tokenInversion(acquires).map {
       .violated(
         "an acquire received token \($0.later) after an earlier acquire received \($0.earlier)",
         $0.positions, method: method)
@@ -134,7 +134,7 @@ enum LockModel {
   }
 
   private static func fencing(_ writes: [Use]) -> ModelOutcome? {
-    overtaken(writes).map {
+    tokenInversion(writes).map {
       .violated(
         "a write with token \($0.later) was accepted after a write with token \($0.earlier)",
         $0.positions,
@@ -165,11 +165,11 @@ enum LockModel {
       let limit = lost.map { $0.overflow ? UInt64.max : $0.partialValue } ?? UInt64.max
       return Span(holder: acquire, from: acquire.end, to: min(release, limit))
     }.sorted { ($0.from, $0.holder.source) < ($1.from, $1.holder.source) }
-    let begun = acquires.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
+    let started = acquires.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
     var next = 0
     /// The two intervals that end last, from different processes.
     var furthest: [Span] = []
-    for acquire in begun {
+    for acquire in started {
       while next < spans.count && spans[next].from < acquire.start {
         if let same = furthest.firstIndex(where: { $0.holder.process == spans[next].holder.process }
         ) {

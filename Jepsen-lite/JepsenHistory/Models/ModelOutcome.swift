@@ -1,6 +1,6 @@
 /// The result of checking one key, or one whole history, against a model.
 enum ModelOutcome {
-  case fine(method: String)
+  case passed(method: String)
   case violated(ModelFinding, method: String)
   case undecided(String)
   /// The history cannot be interpreted.
@@ -36,7 +36,7 @@ extension ModelOutcome {
     var invalid: String?
     for (number, key) in groups.keys.enumerated() {
       switch decide(key, groups.operations(of: number)) {
-      case .fine(let method): if !methods.contains(method) { methods.append(method) }
+      case .passed(let method): if !methods.contains(method) { methods.append(method) }
       case .violated(let finding, let method):
         return verdict(name, history, key: key, finding, method)
       case .undecided(let why): undecided.append("\(key) (\(why))")

@@ -13,14 +13,14 @@ enum SearchedOutcome {
       let decision = search.run(
         steps: min(slice, bounds.maximumSteps - search.work), maximumBytes: bounds.bytes)
       switch decision {
-      case .decided(.linearizable, let method): return .fine(method: method)
+      case .decided(.linearizable, let method): return .passed(method: method)
       case .decided(.violated(let stuckAt), let method):
         return .violated(finding(stuckAt), method: method)
       case .decided(.outOfMemory, _), .outOfMemory:
         return .undecided("memory limit reached")
       case nil: break
       }
-      if deadline.isOver { return .undecided("time limit reached") }
+      if deadline.hasExpired { return .undecided("time limit reached") }
       if search.work >= bounds.maximumSteps {
         return .undecided("step limit reached after \(search.work) steps")
       }
@@ -40,8 +40,8 @@ enum SearchedOutcome {
     return ModelFinding(
       text: "no order explains \(history[positions[stuckAt]].mention)",
       operations: found.positions.map { positions[$0] },
-      explanation: SearchedWords.facts(operations) + [conclusion]
-        + SearchedWords.claim(
+      explanation: SearchExplanation.facts(operations) + [conclusion]
+        + SearchExplanation.claim(
           isFromAnyState: found.isFromAnyState, count: operations.count, found.isIrreducible),
       isReduced: isReduced)
   }

@@ -129,7 +129,7 @@ enum SetModel {
           source: add.source, start: history[add.source].startNanoseconds, end: end,
           rank: (first >= 0 ? first : sets + 1) * 2, isFixed: isFixed))
     }
-    guard let (ended, began) = RankedOrder.inversion(ranked) else { return .fine(method: method) }
+    guard let (ended, began) = RankedOrder.inversion(ranked) else { return .passed(method: method) }
     return .violated(
       sentence(history[ended], history[began]),
       [ended, began] + proof(history, reads, firstSet, adds, [ended, began]), method: method)

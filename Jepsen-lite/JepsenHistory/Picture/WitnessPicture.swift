@@ -9,7 +9,7 @@
 package enum WitnessPicture {
   /// Maximum number of operations drawn. Any further operations are only counted.
   private static let maximumRows = 60
-  private static let leastColumns = 40
+  private static let minimumColumns = 40
   /// Length in characters at which a single word is truncated.
   private static let longestWord = 800
 
@@ -24,7 +24,7 @@ package enum WitnessPicture {
     if !witness.explanation.isEmpty {
       lines.append("")
       for sentence in witness.explanation {
-        lines += wrapped(sentence, columns: max(columns, leastColumns), indent: "  ")
+        lines += wrapped(sentence, columns: max(columns, minimumColumns), indent: "  ")
       }
     }
     return lines.joined(separator: "\n")
@@ -35,8 +35,8 @@ package enum WitnessPicture {
   package static func picture(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     guard !shown.isEmpty else { return [] }
-    let columns = max(columns, leastColumns)
-    let names = shown.map { "p\($0.process) \($0.words)" }
+    let columns = max(columns, minimumColumns)
+    let names = shown.map { "p\($0.process) \($0.summary)" }
     let numberWidth = String(shown.count).count
     let longest = names.map(\.count).max() ?? 0
     let nameWidth = min(longest, (columns - numberWidth - 4) / 2)
@@ -45,7 +45,7 @@ package enum WitnessPicture {
     var lines: [String] = []
     for (row, operation) in shown.enumerated() {
       let number = padded(String(row + 1), numberWidth, isRight: true)
-      let name = padded(cut(names[row], nameWidth), nameWidth)
+      let name = padded(truncated(names[row], nameWidth), nameWidth)
       lines.append(" \(number)  \(name) \(bar(operation, positions, width))")
     }
     if witness.operations.count > maximumRows {
@@ -70,20 +70,20 @@ package enum WitnessPicture {
     )
     let numberWidth = String(shown.count).count
     let remaining = max(
-      10, max(columns, leastColumns) - widths.0 - widths.1 - widths.2 - numberWidth - 9)
+      10, max(columns, minimumColumns) - widths.0 - widths.1 - widths.2 - numberWidth - 9)
     func line(_ number: String, _ process: String, _ start: String, _ end: String, _ words: String)
       -> String
     {
       trimmed(
         " \(padded(number, numberWidth, isRight: true))  \(padded(process, widths.2))  "
           + "\(padded(start, widths.0, isRight: true))  \(padded(end, widths.1, isRight: true))  "
-          + cut(words, remaining))
+          + truncated(words, remaining))
     }
     var lines = [line("", "process", "start", "end", "operation")]
     for (row, operation) in shown.enumerated() {
       lines.append(
         line(
-          String(row + 1), String(operation.process), starts[row], ends[row], operation.words))
+          String(row + 1), String(operation.process), starts[row], ends[row], operation.summary))
     }
     return lines
   }
@@ -155,7 +155,7 @@ package enum WitnessPicture {
     return bar
   }
 
-  private static func cut(_ text: String, _ width: Int) -> String {
+  private static func truncated(_ text: String, _ width: Int) -> String {
     text.count > width ? String(text.prefix(max(0, width - 1))) + "…" : text
   }
 

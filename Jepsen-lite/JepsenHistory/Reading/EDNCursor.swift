@@ -51,7 +51,7 @@ struct EDNCursor {
     return nil
   }
 
-  private func ended(_ what: String) -> ByteProblem {
+  private func unexpectedEnd(_ what: String) -> ByteProblem {
     ByteProblem(at: at, text: "unexpected end of history in \(what)", isIncomplete: !isLast)
   }
 
@@ -62,7 +62,7 @@ struct EDNCursor {
         at: at, text: "brackets are nested more than \(maximumDepth) levels deep")
     }
     while true {
-      guard let byte = peek() else { throw ended("an EDN form") }
+      guard let byte = peek() else { throw unexpectedEnd("an EDN form") }
       switch byte {
       case UInt8(ascii: "{"): return .map(try pairs(depth))
       case UInt8(ascii: "["): return .sequence(try elements(UInt8(ascii: "]"), depth))
@@ -86,7 +86,7 @@ struct EDNCursor {
     at += 1
     var elements: [EDNForm] = []
     while true {
-      guard let byte = try peekPastDiscarded(depth) else { throw ended("brackets") }
+      guard let byte = try peekPastDiscarded(depth) else { throw unexpectedEnd("brackets") }
       if byte == closing {
         at += 1
         return elements
@@ -100,7 +100,7 @@ struct EDNCursor {
   mutating func peekPastDiscarded(_ depth: Int = 0) throws(ByteProblem) -> UInt8? {
     while let byte = peek() {
       guard byte == UInt8(ascii: "#") else { return byte }
-      guard at + 1 < bytes.count else { throw ended("a tag") }
+      guard at + 1 < bytes.count else { throw unexpectedEnd("a tag") }
       guard bytes[at + 1] == UInt8(ascii: "_") else { return byte }
       at += 2
       _ = try form(depth: depth + 1)
@@ -121,7 +121,7 @@ struct EDNCursor {
 
   /// Parses a form that starts with `#`. Returns `nil` for a discarded form.
   private mutating func dispatch(_ depth: Int) throws(ByteProblem) -> EDNForm? {
-    guard at + 1 < bytes.count else { throw ended("a tag") }
+    guard at + 1 < bytes.count else { throw unexpectedEnd("a tag") }
     switch bytes[at + 1] {
     case UInt8(ascii: "{"):
       at += 1
@@ -146,7 +146,7 @@ struct EDNCursor {
   private mutating func token() throws(ByteProblem) -> String {
     let start = at
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
-    guard at < bytes.count || isLast else { throw ended("a token") }
+    guard at < bytes.count || isLast else { throw unexpectedEnd("a token") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
       throw ByteProblem(at: start, text: "a token is not valid UTF-8")
     }
@@ -183,11 +183,11 @@ struct EDNCursor {
 
   private mutating func character() throws(ByteProblem) -> String {
     at += 1
-    guard at < bytes.count else { throw ended("a character") }
+    guard at < bytes.count else { throw unexpectedEnd("a character") }
     let start = at
     at += 1
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
-    guard at < bytes.count || isLast else { throw ended("a character") }
+    guard at < bytes.count || isLast else { throw unexpectedEnd("a character") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
       throw ByteProblem(at: start, text: "a character is not valid UTF-8")
     }
@@ -217,11 +217,11 @@ struct EDNCursor {
         at += 1
       }
     }
-    throw ended("a string")
+    throw unexpectedEnd("a string")
   }
 
   private mutating func escape() throws(ByteProblem) -> [UInt8] {
-    guard at + 1 < bytes.count else { throw ended("a string") }
+    guard at + 1 < bytes.count else { throw unexpectedEnd("a string") }
     let start = at
     at += 2
     switch bytes[start + 1] {
@@ -235,7 +235,7 @@ struct EDNCursor {
     case UInt8(ascii: "u"):
       var code: UInt32 = 0
       for _ in 0..<4 {
-        guard at < bytes.count else { throw ended("a string") }
+        guard at < bytes.count else { throw unexpectedEnd("a string") }
         guard let digit = JSONCursor.hexDigit(bytes[at]) else {
           throw ByteProblem(at: at, text: "an escape needs four hexadecimal digits")
         }

@@ -47,7 +47,7 @@ struct EDNHistoryReader {
     do throws(ByteProblem) {
       while let byte = try cursor.peekPastDiscarded() {
         kept = cursor.at
-        walk(cursor.bytes, &walked, to: kept)
+        advanceLocation(cursor.bytes, &walked, to: kept)
         if !(try skipBracket(byte, at: kept)) {
           try read(try cursor.form(), at: kept)
         } else {
@@ -58,11 +58,11 @@ struct EDNHistoryReader {
       kept = cursor.at
     } catch {
       if !error.isIncomplete {
-        walk(cursor.bytes, &walked, to: error.at)
+        advanceLocation(cursor.bytes, &walked, to: error.at)
         throw HistoryProblem(line: line, column: column, text: error.text)
       }
     }
-    walk(cursor.bytes, &walked, to: kept)
+    advanceLocation(cursor.bytes, &walked, to: kept)
     remaining = kept == 0 ? cursor.bytes : Array(cursor.bytes[kept...])
   }
 
@@ -97,7 +97,7 @@ struct EDNHistoryReader {
   }
 
   /// Advances `line` and `column` over the bytes from `walked` up to `position`.
-  private mutating func walk(_ bytes: [UInt8], _ walked: inout Int, to position: Int) {
+  private mutating func advanceLocation(_ bytes: [UInt8], _ walked: inout Int, to position: Int) {
     while walked < min(position, bytes.count) {
       if bytes[walked] == UInt8(ascii: "\n") {
         line += 1

@@ -69,7 +69,7 @@ struct EDNPairing {
         text: "a read is invoked with \(event.value.text), which looks like a [key value] pair;"
           + " pass --independent if all values in this history are such pairs")
     }
-    let meaning = try EDNMeaning(event, options)
+    let meaning = try EDNOperation(event, options)
     open[process] = Open(operation: operations.count, line: line, function: function)
     operations.append(
       HistoryOperation(
@@ -105,7 +105,7 @@ struct EDNPairing {
     case .ok:
       let kind = operations[begun.operation].kind
       if kind == .read || kind == .generate {
-        let meaning = try EDNMeaning(event, options, function: begun.function)
+        let meaning = try EDNOperation(event, options, function: begun.function)
         guard meaning.key == operations[begun.operation].key else {
           throw Problem(
             text: "process \(process) completes a read of key \(meaning.key), but line"

@@ -41,12 +41,12 @@ package struct HistoryReader {
       case .json: json = JSONHistoryReader(options)
       case .edn: edn = EDNHistoryReader(options)
       }
-      return try pass(text)
+      return try forward(text)
     }
-    try pass(chunk)
+    try forward(chunk)
   }
 
-  private mutating func pass(_ chunk: [UInt8]) throws(HistoryProblem) {
+  private mutating func forward(_ chunk: [UInt8]) throws(HistoryProblem) {
     try json?.feed(chunk)
     try edn?.feed(chunk)
   }

@@ -177,7 +177,7 @@ struct JSONOperation {
     guard let key else { throw Missing(text: "key is missing") }
     guard let start else { throw Missing(text: "start_ns is missing") }
     guard let ok else { throw Missing(text: "ok is missing") }
-    try guardValues(of: kind, ok)
+    try requireValues(of: kind, ok)
     if let end, end < start {
       throw Missing(text: "end_ns \(end) is before start_ns \(start)")
     }
@@ -203,7 +203,7 @@ struct JSONOperation {
   /// Throws if a required `value` or `expected` field is missing. A missing field is not treated as
   /// `null`, because the file may use another name for it, and a history in which every value is
   /// absent would always pass.
-  private func guardValues(of kind: HistoryOperation.Kind, _ ok: Ok) throws(Missing) {
+  private func requireValues(of kind: HistoryOperation.Kind, _ ok: Ok) throws(Missing) {
     let needsValue: Bool =
       switch kind {
       case .read, .scan, .generate: ok == .yes

@@ -11,7 +11,7 @@ extension Witness {
   ) -> Witness? {
     guard let found = Reduced(steps, suspects: suspects, initial: initial) else { return nil }
     let kept = found.positions.sorted { steps[$0].start < steps[$1].start }
-    let words = WitnessWords(operations, steps, initial: initial)
+    let words = RegisterExplanation(operations, steps, initial: initial)
     return Witness(
       key: operations.first?.key ?? "", operations: kept.map { operations[steps[$0].source] },
       explanation: words.explain(kept, found.dropped, isIrreducible: found.isIrreducible))
@@ -25,26 +25,26 @@ extension Witness {
 
     /// A witness with more operations than this is too long to read, so the reducer tries further
     /// candidates.
-    private static let manyOperations = 20
+    private static let readableSize = 20
     private static let nearby = 256
 
     init?(_ steps: [LinearizabilityStep], suspects: [Int], initial: Int64) {
       let register = WitnessRegister(steps, initial: initial)
       if !suspects.isEmpty && suspects.count <= steps.count {
         for way in [WitnessRegister.DroppedWrites.anyTime, .ownTime] {
-          if improve(suspects, whole: true, way, register), positions.count <= Self.manyOperations {
+          if improve(suspects, whole: true, way, register), positions.count <= Self.readableSize {
             return
           }
         }
       }
       let near = Self.byNearness(steps, suspects)
       if improve(Array(near.prefix(Self.nearby)), whole: false, .anyTime, register),
-        positions.count <= Self.manyOperations
+        positions.count <= Self.readableSize
       {
         return
       }
       if improve(Array(near.prefix(Self.nearby / 4)), whole: false, .ownTime, register),
-        positions.count <= Self.manyOperations
+        positions.count <= Self.readableSize
       {
         return
       }

@@ -1,6 +1,6 @@
 extension LinearizabilityChecker.Bounds {
   /// Tighter limits for each of the many checks that reducing a witness requires.
-  var ofPart: Self { Self(maximumSteps: 200_000, seconds: nil, bytes: min(bytes, 64 << 20)) }
+  var forSubhistory: Self { Self(maximumSteps: 200_000, seconds: nil, bytes: min(bytes, 64 << 20)) }
 }
 
 /// Reduces the witness of a list or set violation.
@@ -36,11 +36,11 @@ struct AnyTimeWitness {
     var reducer = WitnessReducer(maximumWork: 3_000_000)
     let shown = Array(Set(finding.operations)).sorted()
     let found = reducer.reduce(shown, firstSize: shown.count) { kept in
-      if deadline.isOver { return nil }
+      if deadline.hasExpired { return nil }
       if update == .append, kept.count == 1, isExplainedAlone(kept[0], updates) { return false }
       return switch decide(part(kept, updates)) {
       case .violated: true
-      case .fine: false
+      case .passed: false
       case .undecided, .invalid: nil
       }
     }
@@ -52,7 +52,7 @@ struct AnyTimeWitness {
       "The violation holds no matter when any other elements were "
         + "\(update == .append ? "appended" : "added").")
     finding.explanation.append(
-      SearchedWords.necessity(finding.operations.count, found?.isIrreducible ?? false))
+      SearchExplanation.necessity(finding.operations.count, found?.isIrreducible ?? false))
     return .violated(finding, method: method)
   }
 

@@ -10,7 +10,7 @@
 /// of the whole history linearizes such a subhistory too.
 struct OwnTimeWitness<Model: SearchModel> {
   struct Bounds {
-    var stepsOfCheck = 100_000
+    var stepsPerCheck = 100_000
     var steps = 6_000_000
     var deadline = Deadline(nil)
     var bytes = 64 << 20
@@ -71,31 +71,31 @@ struct OwnTimeWitness<Model: SearchModel> {
   }
 
   private func reduce(_ stuckAt: Int, _ horizon: UInt64) -> Reduced? {
-    let begun = input.indices.filter { input[$0].start <= horizon }.sorted {
+    let started = input.indices.filter { input[$0].start <= horizon }.sorted {
       input[$0].start != input[$1].start ? input[$0].start < input[$1].start : $0 < $1
     }
     // Operations that return after `horizon` need no explanation, and later operations that might
     // explain them are not included.
-    let returned = begun.filter { input[$0].end.map { $0 <= horizon } ?? true }
+    let returned = started.filter { input[$0].end.map { $0 <= horizon } ?? true }
     var work = 0
-    if isSurelyViolated(part([stuckAt], begun, isFromAnyState: false), false) {
-      return shrink([stuckAt], begun, isFromAnyState: false, &work)
+    if isSurelyViolated(part([stuckAt], started, isFromAnyState: false), false) {
+      return shrink([stuckAt], started, isFromAnyState: false, &work)
     }
-    for kept in seeds(stuckAt) where !bounds.deadline.isOver {
+    for kept in seeds(stuckAt) where !bounds.deadline.hasExpired {
       let window = self.window(kept, Array(input.indices))
       if isViolated(kept, window, isFromAnyState: true, &work) == true {
         let found = shrink(kept, window, isFromAnyState: true, &work)
-        if found.isIrreducible && found.positions.count <= Self.manyOperations { return found }
+        if found.isIrreducible && found.positions.count <= Self.readableSize { return found }
       }
     }
     var size = 8
-    while size < returned.count && work < bounds.steps / 2 && !bounds.deadline.isOver {
+    while size < returned.count && work < bounds.steps / 2 && !bounds.deadline.hasExpired {
       let kept = Array(returned.suffix(size))
-      let window = self.window(kept, begun)
+      let window = self.window(kept, started)
       if isViolated(kept, window, isFromAnyState: true, &work) == true {
         let found = shrink(kept, window, isFromAnyState: true, &work)
-        if found.isIrreducible && found.positions.count <= Self.manyOperations { return found }
-        let whole = fromStart(returned, begun, &work)
+        if found.isIrreducible && found.positions.count <= Self.readableSize { return found }
+        let whole = fromStart(returned, started, &work)
         guard let whole, whole.isIrreducible || !found.isIrreducible,
           whole.positions.count < found.positions.count
         else { return found }
@@ -103,21 +103,21 @@ struct OwnTimeWitness<Model: SearchModel> {
       }
       size *= 2
     }
-    return fromStart(returned, begun, &work)
+    return fromStart(returned, started, &work)
   }
 
-  private static var manyOperations: Int { 20 }
+  private static var readableSize: Int { 20 }
 
-  private func fromStart(_ returned: [Int], _ begun: [Int], _ work: inout Int) -> Reduced? {
-    guard isViolated(returned, begun, isFromAnyState: false, &work) == true else { return nil }
-    return shrink(returned, begun, isFromAnyState: false, &work)
+  private func fromStart(_ returned: [Int], _ started: [Int], _ work: inout Int) -> Reduced? {
+    guard isViolated(returned, started, isFromAnyState: false, &work) == true else { return nil }
+    return shrink(returned, started, isFromAnyState: false, &work)
   }
 
-  /// Returns the operations in `begun` that had not ended when the first operation in `kept`
+  /// Returns the operations in `started` that had not ended when the first operation in `kept`
   /// started.
-  private func window(_ kept: [Int], _ begun: [Int]) -> [Int] {
+  private func window(_ kept: [Int], _ started: [Int]) -> [Int] {
     let from = kept.reduce(UInt64.max) { min($0, input[$1].start) }
-    return begun.filter { end($0) >= from }
+    return started.filter { end($0) >= from }
   }
 
   /// Drops as many operations from `kept` as possible. Observations are dropped first, while all
@@ -145,7 +145,7 @@ struct OwnTimeWitness<Model: SearchModel> {
     var horizon: UInt64 = 0
     var from = isFromAnyState ? UInt64.max : 0
     var needed: Set<Int64> = []
-    var excludes = !model.namesStates
+    var excludes = !model.hasSymbolicStates
     for position in kept {
       let action = Int(input[position].action)
       horizon = max(horizon, input[position].end ?? 0)
@@ -176,7 +176,7 @@ struct OwnTimeWitness<Model: SearchModel> {
   func isViolated(
     _ kept: [Int], _ window: [Int], isFromAnyState: Bool, _ work: inout Int
   ) -> Bool? {
-    guard work < bounds.steps, !bounds.deadline.isOver else { return nil }
+    guard work < bounds.steps, !bounds.deadline.hasExpired else { return nil }
     let part = part(kept, window, isFromAnyState: isFromAnyState)
     work += window.count / 16 + part.count
     if isSurelyViolated(part, isFromAnyState) { return true }
@@ -186,7 +186,7 @@ struct OwnTimeWitness<Model: SearchModel> {
     // Scale the step limit with the subhistory, because the search needs at least one step per
     // operation.
     let decision = search.run(
-      steps: bounds.stepsOfCheck + 8 * part.count, maximumBytes: bounds.bytes)
+      steps: bounds.stepsPerCheck + 8 * part.count, maximumBytes: bounds.bytes)
     work += search.work
     return switch decision {
     case .decided(.violated, _): true

@@ -66,7 +66,7 @@ struct WitnessRegister {
     switch action {
     case .read(let value), .write(let value), .differs(let value): value
     case .compareAndSet(let expected, let new): max(expected, new)
-    case .add, .addGiving: 0
+    case .add, .addReturning: 0
     }
   }
 
@@ -97,7 +97,7 @@ struct WitnessRegister {
           mentioned.insert(expected)
           writers += 1
         case .write: writers += 1
-        case .add, .addGiving: break
+        case .add, .addReturning: break
         }
       }
     }
@@ -147,7 +147,7 @@ struct WitnessRegister {
       case .violated: return true
       case .notApplicable:
         let items = part.map {
-          WitnessSearch.Item(step: $0, end: $0.end, mayBeLeftOut: $0.end == nil)
+          WitnessSearch.Item(step: $0, end: $0.end, isOptional: $0.end == nil)
         }
         return WitnessSearch.isLinearizable(items, initial: initial).map { !$0 }
       }
@@ -161,7 +161,7 @@ struct WitnessRegister {
     guard kept.count <= WitnessSearch.maximumItems else { return nil }
     let part = Part(steps, kept)
     var items = kept.map {
-      WitnessSearch.Item(step: steps[$0], end: steps[$0].end, mayBeLeftOut: steps[$0].end == nil)
+      WitnessSearch.Item(step: steps[$0], end: steps[$0].end, isOptional: steps[$0].end == nil)
     }
     let mentioned = mentionedWriters(part, kept)
     for index in mentioned { items.append(writeAtItsTime(index)) }
@@ -177,7 +177,7 @@ struct WitnessRegister {
     var step = steps[writers[index].position]
     step.action = .write(value ?? writers[index].value)
     step.end = latestEnd(ofWriter: index)
-    return WitnessSearch.Item(step: step, end: step.end, mayBeLeftOut: true)
+    return WitnessSearch.Item(step: step, end: step.end, isOptional: true)
   }
 
   /// Returns the unused writes with the widest intervals relative to `items`. A write whose

@@ -6,7 +6,7 @@ struct WitnessSearch {
     var step: LinearizabilityStep
     /// `nil` if the operation never ends.
     var end: UInt64?
-    var mayBeLeftOut: Bool
+    var isOptional: Bool
   }
 
   private struct Configuration: Hashable {
@@ -27,7 +27,7 @@ struct WitnessSearch {
 
   private let items: [Item]
   private var failed: Set<Configuration> = []
-  private var isGivenUp = false
+  private var isAbandoned = false
   private let maximumConfigurations: Int
 
   /// Returns whether the operations are linearizable, or `nil` if there are too many operations or
@@ -38,8 +38,8 @@ struct WitnessSearch {
     guard items.count <= maximumItems else { return nil }
     var search = WitnessSearch(
       items.sorted { $0.step.start < $1.step.start }, maximumConfigurations)
-    let isFound = search.go(Configuration(state: initial), latestStart: 0)
-    return search.isGivenUp ? nil : isFound
+    let isFound = search.extend(Configuration(state: initial), latestStart: 0)
+    return search.isAbandoned ? nil : isFound
   }
 
   private init(_ items: [Item], _ maximumConfigurations: Int) {
@@ -49,11 +49,11 @@ struct WitnessSearch {
 
   /// Returns whether the configuration `now` can be extended to a full linearization. `latestStart`
   /// is the latest start among the operations already linearized, and is determined by `now`.
-  private mutating func go(_ now: Configuration, latestStart: UInt64) -> Bool {
-    if isGivenUp || failed.contains(now) { return false }
+  private mutating func extend(_ now: Configuration, latestStart: UInt64) -> Bool {
+    if isAbandoned || failed.contains(now) { return false }
     var horizon = UInt64.max
     var isOpen = false
-    for (position, item) in items.enumerated() where !item.mayBeLeftOut && !now.contains(position) {
+    for (position, item) in items.enumerated() where !item.isOptional && !now.contains(position) {
       horizon = min(horizon, item.end ?? .max)
       isOpen = true
     }
@@ -62,14 +62,14 @@ struct WitnessSearch {
       if item.step.start > horizon { break }
       guard let state = item.step.next(after: now.state) else { continue }
       // Linearize an optional operation only if it changes the state and has not already ended.
-      if item.mayBeLeftOut && (state == now.state || latestStart > item.end ?? .max) { continue }
+      if item.isOptional && (state == now.state || latestStart > item.end ?? .max) { continue }
       var next = now
       next.insert(position)
       next.state = state
-      if go(next, latestStart: max(latestStart, item.step.start)) { return true }
+      if extend(next, latestStart: max(latestStart, item.step.start)) { return true }
     }
     failed.insert(now)
-    if failed.count > maximumConfigurations { isGivenUp = true }
+    if failed.count > maximumConfigurations { isAbandoned = true }
     return false
   }
 }

@@ -1,10 +1,10 @@
 /// Reduces and explains a violation that a search found in the history of one register or counter.
-struct StepParts {
+struct StepWitnessBuilder {
   let witness: OwnTimeWitness<StepModel>
   private let steps: [LinearizabilityStep]
   /// Maximum number of distinct values to try when listing the results that a read could have
   /// returned.
-  private static let manyAnswers = 16
+  private static let maximumValues = 16
 
   init(_ key: PreparedKey, _ bounds: LinearizabilityChecker.Bounds) {
     steps = key.steps
@@ -28,7 +28,7 @@ struct StepParts {
         dropped.append(nil)
         continue
       case .write(let value), .compareAndSet(_, let value): weaker = .write(value)
-      case .add(let delta), .addGiving(let delta, _): weaker = .add(delta)
+      case .add(let delta), .addReturning(let delta, _): weaker = .add(delta)
       }
       dropped.append(Int32(actions.count))
       actions.append(weaker)
@@ -92,7 +92,7 @@ struct StepParts {
     var sums: Set<Int64> = [found]
     for input in part where input.start <= first.end ?? 0 {
       switch model.actions[Int(input.action)] {
-      case .add(let delta), .addGiving(let delta, _): sums.formUnion(sums.map { $0 &- delta })
+      case .add(let delta), .addReturning(let delta, _): sums.formUnion(sums.map { $0 &- delta })
       default: continue
       }
       if sums.count > 4096 { return nil }
@@ -112,10 +112,10 @@ struct StepParts {
   func reason(
     _ found: OwnTimeWitness<StepModel>.Reduced, _ history: [HistoryOperation]
   ) -> [String] {
-    if let sums = counted(found) { return sums }
+    if let sums = counterExplanation(found) { return sums }
     if let last = found.positions.last(where: {
       if case .read = steps[$0].action { true } else { false }
-    }), let answers = answers(to: last, found, history) {
+    }), let answers = legalReadResults(to: last, found, history) {
       return answers
     }
     return ["No order of these operations that respects real time explains their results."]
@@ -123,8 +123,8 @@ struct StepParts {
 
   /// Explains a counter violation with one read, or two consecutive reads, by giving the range of
   /// amounts that could have been added before the read or between the reads.
-  private func counted(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
-    guard !witness.model.namesStates else { return nil }
+  private func counterExplanation(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
+    guard !witness.model.hasSymbolicStates else { return nil }
     let reads = found.positions.filter {
       witness.model.needed(by: Int(witness.input[$0].action)) != nil
     }
@@ -138,7 +138,7 @@ struct StepParts {
     for (position, step) in steps.enumerated() where position != late && position != early {
       let delta: Int64
       switch step.action {
-      case .add(let amount), .addGiving(let amount, _): delta = amount
+      case .add(let amount), .addReturning(let amount, _): delta = amount
       default: continue
       }
       guard step.start <= end, step.end ?? .max >= early.map({ steps[$0].start }) ?? 0 else {
@@ -169,10 +169,10 @@ struct StepParts {
 
   /// Explains a register violation by listing the values that the last read could legally have
   /// returned.
-  private func answers(
+  private func legalReadResults(
     to read: Int, _ found: OwnTimeWitness<StepModel>.Reduced, _ history: [HistoryOperation]
   ) -> [String]? {
-    guard witness.model.namesStates, found.positions.count <= 20 else { return nil }
+    guard witness.model.hasSymbolicStates, found.positions.count <= 20 else { return nil }
     var names: [Int64: HistoryValue?] = [:]
     var order: [Int64] = []
     func note(_ value: Int64, _ name: HistoryValue?) {
@@ -188,7 +188,7 @@ struct StepParts {
         note(new, operation.value)
       default: continue
       }
-      if order.count > Self.manyAnswers { return nil }
+      if order.count > Self.maximumValues { return nil }
     }
     var possible: [String] = []
     for value in order {

@@ -69,7 +69,7 @@ enum RegisterZones {
         }
         if let stuck = schedule.stuckBlock,
           let contradiction = ZoneProof(history, chains).unfollowed(
-            Int(mismatches.whoWaits[stuck]), blocks)
+            Int(mismatches.waitingMismatch[stuck]), blocks)
         {
           throw .violated(contradiction)
         }

@@ -10,7 +10,7 @@ struct ZoneBlocks {
   var firstEnd: [UInt64] = []
   var lastStart: [UInt64] = []
   /// For each block, the start time of its first write.
-  private(set) var release: [UInt64] = []
+  private(set) var firstWriteStart: [UInt64] = []
   /// For each value, by rank: the earliest end among the operations from the value's write to the
   /// end of its block.
   private(set) var earliestEndFrom: [UInt64] = []
@@ -21,18 +21,18 @@ struct ZoneBlocks {
   var count: Int { firstEnd.count }
 
   init(_ history: ZoneHistory, _ chains: ZoneChains) throws(ZoneEnd) {
-    let stageCount = chains.stages.count
+    let stageCount = chains.valuesByRank.count
     var readFirstEnd = Array(repeating: ZoneHistory.never, count: stageCount)
     var readLastStart: [UInt64] = Array(repeating: 0, count: stageCount)
     for operation in history.operations where operation.kind == .read {
-      let stage = Int(chains.rank[Int(operation.value)])
-      readFirstEnd[stage] = min(readFirstEnd[stage], operation.end)
-      readLastStart[stage] = max(readLastStart[stage], operation.start)
+      let rank = Int(chains.rank[Int(operation.value)])
+      readFirstEnd[rank] = min(readFirstEnd[rank], operation.end)
+      readLastStart[rank] = max(readLastStart[rank], operation.start)
     }
     earliestEndFrom = Array(repeating: ZoneHistory.never, count: stageCount)
     latestStartUpTo = Array(repeating: 0, count: stageCount)
     for block in 0..<chains.blockCount {
-      let range = Int(chains.firstStage[block])..<Int(chains.firstStage[block + 1])
+      let range = Int(chains.firstRank[block])..<Int(chains.firstRank[block + 1])
       try add(range, block, history, chains, readFirstEnd, readLastStart)
     }
   }
@@ -42,32 +42,32 @@ struct ZoneBlocks {
     _ readFirstEnd: [UInt64], _ readLastStart: [UInt64]
   ) throws(ZoneEnd) {
     var latest: UInt64 = 0
-    for stage in range {
+    for rank in range {
       var start: UInt64 = 0
       var end: UInt64 = 0
-      let installer = chains.installer[Int(chains.stages[stage])]
+      let installer = chains.installer[Int(chains.valuesByRank[rank])]
       if installer >= 0 {
         start = history.operations[Int(installer)].start
         end = history.operations[Int(installer)].end
       }
       if end < latest { throw .violated(ZoneProof(history, chains).order(in: block)) }
       latest = max(latest, start)
-      if stage == range.lowerBound {
-        release.append(start)
+      if rank == range.lowerBound {
+        firstWriteStart.append(start)
       } else {
-        latestStartUpTo[stage - 1] = latest
+        latestStartUpTo[rank - 1] = latest
       }
-      if readFirstEnd[stage] < latest {
+      if readFirstEnd[rank] < latest {
         throw .violated(ZoneProof(history, chains).order(in: block))
       }
-      latest = max(latest, readLastStart[stage])
-      earliestEndFrom[stage] = min(end, readFirstEnd[stage])
+      latest = max(latest, readLastStart[rank])
+      earliestEndFrom[rank] = min(end, readFirstEnd[rank])
     }
     latestStartUpTo[range.upperBound - 1] = latest
     var earliest = ZoneHistory.never
-    for stage in range.reversed() {
-      earliest = min(earliest, earliestEndFrom[stage])
-      earliestEndFrom[stage] = earliest
+    for rank in range.reversed() {
+      earliest = min(earliest, earliestEndFrom[rank])
+      earliestEndFrom[rank] = earliest
     }
     firstEnd.append(earliest)
     lastStart.append(latest)

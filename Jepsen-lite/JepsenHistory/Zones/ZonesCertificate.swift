@@ -28,27 +28,27 @@ struct ZoneCertificate {
   private mutating func putBlocks(
     _ chains: ZoneChains, _ schedule: ZoneSchedule, _ byStart: [Int32]
   ) {
-    var readsFrom = [Int32](repeating: 0, count: chains.stages.count + 1)
+    var readsFrom = [Int32](repeating: 0, count: chains.valuesByRank.count + 1)
     for operation in history.operations where operation.kind == .read {
       readsFrom[Int(chains.rank[Int(operation.value)]) + 1] += 1
     }
-    for stage in 1..<readsFrom.count { readsFrom[stage] += readsFrom[stage - 1] }
-    var reads = [Int32](repeating: 0, count: Int(readsFrom[chains.stages.count]))
+    for rank in 1..<readsFrom.count { readsFrom[rank] += readsFrom[rank - 1] }
+    var reads = [Int32](repeating: 0, count: Int(readsFrom[chains.valuesByRank.count]))
     var fill = readsFrom
     for position in byStart where history.operations[Int(position)].kind == .read {
-      let stage = Int(chains.rank[Int(history.operations[Int(position)].value)])
-      reads[Int(fill[stage])] = position
-      fill[stage] += 1
+      let rank = Int(chains.rank[Int(history.operations[Int(position)].value)])
+      reads[Int(fill[rank])] = position
+      fill[rank] += 1
     }
     for item in schedule.order {
       guard item >= 0 else {
         order.append(~item)
         continue
       }
-      for stage in Int(chains.firstStage[Int(item)])..<Int(chains.firstStage[Int(item) + 1]) {
-        let installer = chains.installer[Int(chains.stages[stage])]
+      for rank in Int(chains.firstRank[Int(item)])..<Int(chains.firstRank[Int(item) + 1]) {
+        let installer = chains.installer[Int(chains.valuesByRank[rank])]
         if installer >= 0 { order.append(installer) }
-        for read in readsFrom[stage]..<readsFrom[stage + 1] { order.append(reads[Int(read)]) }
+        for read in readsFrom[rank]..<readsFrom[rank + 1] { order.append(reads[Int(read)]) }
       }
     }
   }

@@ -4,7 +4,7 @@
 /// The operations of a value are its write, followed by its reads. A "block" is a chain of values
 /// in which each value after the first was written by a cas on its predecessor. In every
 /// linearization, the operations of a block are contiguous, apart from failed compare-and-sets, and
-/// its values appear in chain order. A value's "rank" (`stage` in local variables) is its index
+/// its values appear in chain order. A value's "rank" (`rank` in local variables) is its index
 /// when all blocks are concatenated.
 struct ZoneChains {
   static let none: Int32 = -1
@@ -17,12 +17,12 @@ struct ZoneChains {
   /// For each value, its index in `valuesByRank`, or `none` if the register never held it.
   private(set) var rank: [Int32]
   /// The values of all blocks, block by block and in chain order.
-  private(set) var stages: [Int32] = []
-  private(set) var firstStage: [Int32] = []
+  private(set) var valuesByRank: [Int32] = []
+  private(set) var firstRank: [Int32] = []
   /// For each rank, the block that contains the value.
-  private(set) var blockOfStage: [Int32] = []
+  private(set) var blockOfRank: [Int32] = []
 
-  var blockCount: Int { firstStage.count - 1 }
+  var blockCount: Int { firstRank.count - 1 }
 
   init(_ history: ZoneHistory) throws(ZoneEnd) {
     installer = Array(repeating: Self.none, count: history.valueCount)
@@ -33,8 +33,8 @@ struct ZoneChains {
     try layOut(history, isObserved)
   }
 
-  func isLastOfBlock(_ stage: Int) -> Bool {
-    stage + 1 == stages.count || blockOfStage[stage + 1] != blockOfStage[stage]
+  func isLastOfBlock(_ rank: Int) -> Bool {
+    rank + 1 == valuesByRank.count || blockOfRank[rank + 1] != blockOfRank[rank]
   }
 
   private mutating func findInstallers(_ history: ZoneHistory) throws(ZoneEnd) {
@@ -109,8 +109,8 @@ struct ZoneChains {
   }
 
   private mutating func layOut(_ history: ZoneHistory, _ isObserved: [Bool]) throws(ZoneEnd) {
-    stages.reserveCapacity(history.valueCount)
-    blockOfStage.reserveCapacity(history.valueCount)
+    valuesByRank.reserveCapacity(history.valueCount)
+    blockOfRank.reserveCapacity(history.valueCount)
     var effective = 1
     addBlock(from: history.initialValue, history)
     for position in history.operations.indices {
@@ -120,18 +120,18 @@ struct ZoneChains {
       effective += 1
       if operation.kind == .write { addBlock(from: operation.value, history) }
     }
-    firstStage.append(Int32(stages.count))
-    if stages.count < effective { try refuseCircle(history, isObserved) }
+    firstRank.append(Int32(valuesByRank.count))
+    if valuesByRank.count < effective { try rejectCycle(history, isObserved) }
   }
 
   private mutating func addBlock(from value: Int32, _ history: ZoneHistory) {
-    let block = Int32(firstStage.count)
-    firstStage.append(Int32(stages.count))
+    let block = Int32(firstRank.count)
+    firstRank.append(Int32(valuesByRank.count))
     var value = value
     while true {
-      rank[Int(value)] = Int32(stages.count)
-      stages.append(value)
-      blockOfStage.append(block)
+      rank[Int(value)] = Int32(valuesByRank.count)
+      valuesByRank.append(value)
+      blockOfRank.append(block)
       guard successor[Int(value)] != Self.none else { return }
       value = history.operations[Int(successor[Int(value)])].value
     }
@@ -139,7 +139,7 @@ struct ZoneChains {
 
   /// Throws a violation for compare-and-sets that belong to no block. Such operations form a cycle
   /// in which each requires another to come first.
-  private func refuseCircle(_ history: ZoneHistory, _ isObserved: [Bool]) throws(ZoneEnd) {
+  private func rejectCycle(_ history: ZoneHistory, _ isObserved: [Bool]) throws(ZoneEnd) {
     for position in history.operations.indices {
       let operation = history.operations[position]
       guard operation.kind == .cas, rank[Int(operation.value)] == Self.none,
@@ -154,7 +154,7 @@ struct ZoneChains {
       } while value != operation.value
       throw .violated(
         ZoneContradiction(
-          kind: .circle(circle), positions: ZoneProof.withObservers(circle, history)))
+          kind: .cycle(circle), positions: ZoneProof.withObservers(circle, history)))
     }
   }
 }

@@ -51,7 +51,7 @@ struct ZoneHistory {
         operation.kind = step.end == nil ? .nothing : .mismatch
         operation.value = numbers[expected]
         if step.end != nil { mismatchCount += 1 }
-      case .add, .addGiving:
+      case .add, .addReturning:
         throw .notApplicable("not a register")
       }
       operations.append(operation)
@@ -86,7 +86,7 @@ struct ZoneContradiction {
     /// Two compare-and-sets both replaced the same value.
     case replacedTwice(Int, Int)
     /// A cycle of compare-and-sets, each of which expects the value written by the previous one.
-    case circle([Int])
+    case cycle([Int])
     /// `late` ended before `early` started, although `late` must come second: its value is later in
     /// the chain, or it read the value that `early` writes.
     case order(early: Int, late: Int)
@@ -146,7 +146,7 @@ private struct ZoneNumbers {
     case .compareAndSet(let expected, let new):
       body(expected)
       body(new)
-    case .add, .addGiving: break
+    case .add, .addReturning: break
     }
   }
 

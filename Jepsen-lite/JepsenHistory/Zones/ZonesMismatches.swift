@@ -15,7 +15,7 @@ struct ZoneMismatches {
   /// failed compare-and-sets that need the block's last value replaced.
   private(set) var mustBeFollowedBy: [UInt64]
   /// For each block, the failed cas that determines its `mustBeFollowedBy` deadline.
-  private(set) var whoWaits: [Int32]
+  private(set) var waitingMismatch: [Int32]
   private(set) var areAnyWaiting = false
   private var open: [Open] = []
 
@@ -25,15 +25,15 @@ struct ZoneMismatches {
     _ history: ZoneHistory, _ chains: ZoneChains, _ blocks: ZoneBlocks
   ) throws(ZoneEnd) {
     mustBeFollowedBy = Array(repeating: ZoneHistory.never, count: blocks.count)
-    whoWaits = Array(repeating: -1, count: blocks.count)
+    waitingMismatch = Array(repeating: -1, count: blocks.count)
     guard history.mismatchCount > 0 else { return }
     for (position, operation) in history.operations.enumerated() where operation.kind == .mismatch {
-      let stage = Int(chains.rank[Int(operation.value)])
-      guard stage >= 0 else { continue }
-      let isAfterInstaller = blocks.earliestEndFrom[stage] < operation.start
-      let isBeforeEnd = operation.end < blocks.latestStartUpTo[stage]
-      let block = Int(chains.blockOfStage[stage])
-      let isLast = chains.isLastOfBlock(stage)
+      let rank = Int(chains.rank[Int(operation.value)])
+      guard rank >= 0 else { continue }
+      let isAfterInstaller = blocks.earliestEndFrom[rank] < operation.start
+      let isBeforeEnd = operation.end < blocks.latestStartUpTo[rank]
+      let block = Int(chains.blockOfRank[rank])
+      let isLast = chains.isLastOfBlock(rank)
       switch (isAfterInstaller, isBeforeEnd) {
       case (true, true): throw .violated(ZoneProof(history, chains).mismatch(position))
       case (true, false): if isLast { wait(Int32(position), block, operation.end) }
@@ -46,9 +46,9 @@ struct ZoneMismatches {
 
   private mutating func wait(_ position: Int32, _ block: Int, _ end: UInt64) {
     areAnyWaiting = true
-    guard end < mustBeFollowedBy[block] || whoWaits[block] < 0 else { return }
+    guard end < mustBeFollowedBy[block] || waitingMismatch[block] < 0 else { return }
     mustBeFollowedBy[block] = end
-    whoWaits[block] = position
+    waitingMismatch[block] = position
   }
 
   /// Decides, for each mismatch that its own block leaves open, whether it goes before or after its

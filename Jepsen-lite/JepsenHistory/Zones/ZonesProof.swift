@@ -67,7 +67,7 @@ struct ZoneProof {
       let operation = history.operations[$0]
       guard operation.kind != .mismatch && operation.kind != .nothing else { return false }
       let rank = chains.rank[Int(operation.value)]
-      return rank >= 0 && chains.blockOfStage[Int(rank)] == Int32(block)
+      return rank >= 0 && chains.blockOfRank[Int(rank)] == Int32(block)
     }
     let sorted = ZoneSort.sorted(positions.map(Int32.init)) { UInt64(rank(Int($0))) }.map(Int.init)
     return block == 0 ? [Self.beginning] + sorted : sorted
@@ -88,7 +88,9 @@ struct ZoneProof {
   /// Returns the compare-and-sets that link the values with ranks `one` and `other`, given in
   /// either order.
   private func links(_ one: Int, _ other: Int) -> [Int] {
-    (min(one, other)..<max(one, other)).map { Int(chains.installer[Int(chains.stages[$0 + 1])]) }
+    (min(one, other)..<max(one, other)).map {
+      Int(chains.installer[Int(chains.valuesByRank[$0 + 1])])
+    }
   }
 
   /// Returns the two operations and the compare-and-sets that link their values.
@@ -176,13 +178,13 @@ struct ZoneProof {
   /// yet.
   func mismatch(_ position: Int) -> ZoneContradiction {
     let operation = history.operations[position]
-    let stage = Int(chains.rank[Int(operation.value)])
-    let members = members(of: Int(chains.blockOfStage[stage]))
-    let after = members.first { rank($0) >= 2 * stage && end($0) < operation.start }
-    let before = members.last { rank($0) <= 2 * (stage + 1) && start($0) > operation.end }
+    let valueRank = Int(chains.rank[Int(operation.value)])
+    let members = members(of: Int(chains.blockOfRank[valueRank]))
+    let after = members.first { rank($0) >= 2 * valueRank && end($0) < operation.start }
+    let before = members.last { rank($0) <= 2 * (valueRank + 1) && start($0) > operation.end }
     var positions = [position]
     for found in [after, before] {
-      if let found { positions += [found] + links(rank(found) / 2, stage) }
+      if let found { positions += [found] + links(rank(found) / 2, valueRank) }
     }
     return ZoneContradiction(
       kind: .mismatch(
@@ -193,8 +195,8 @@ struct ZoneProof {
   /// Explains a failed cas that can go neither before nor after its own block, because of the
   /// blocks in `others`.
   func squeezed(_ position: Int, between others: [Int]) -> ZoneContradiction {
-    let stage = Int(chains.rank[Int(history.operations[position].value)])
-    let own = Int(chains.blockOfStage[stage])
+    let valueRank = Int(chains.rank[Int(history.operations[position].value)])
+    let own = Int(chains.blockOfRank[valueRank])
     var positions = [position]
     for block in [own] + others {
       let members = members(of: block)
@@ -203,7 +205,7 @@ struct ZoneProof {
       else { continue }
       positions += tied(early, late)
       if block == own {
-        positions += links(rank(early) / 2, stage) + links(rank(late) / 2, stage)
+        positions += links(rank(early) / 2, valueRank) + links(rank(late) / 2, valueRank)
       }
     }
     return ZoneContradiction(kind: .squeezed(position), positions: finished(positions))
@@ -215,13 +217,15 @@ struct ZoneProof {
   /// that the value had been written.
   func unfollowed(_ position: Int, _ blocks: ZoneBlocks) -> ZoneContradiction? {
     let mismatch = history.operations[position]
-    let stage = Int(chains.rank[Int(mismatch.value)])
-    let own = Int(chains.blockOfStage[stage])
-    guard chains.isLastOfBlock(stage), blocks.earliestEndFrom[stage] < mismatch.start else {
+    let valueRank = Int(chains.rank[Int(mismatch.value)])
+    let own = Int(chains.blockOfRank[valueRank])
+    guard chains.isLastOfBlock(valueRank), blocks.earliestEndFrom[valueRank] < mismatch.start else {
       return nil
     }
     for block in 0..<blocks.count where block != own {
-      if blocks.release[block] <= mismatch.end && blocks.firstEnd[block] >= blocks.lastStart[own] {
+      if blocks.firstWriteStart[block] <= mismatch.end
+        && blocks.firstEnd[block] >= blocks.lastStart[own]
+      {
         return nil
       }
     }
@@ -233,7 +237,7 @@ struct ZoneProof {
       if operation.kind == .cas && operation.expected == mismatch.value { return nil }
     }
     let after = members(of: own).first {
-      rank($0) >= 2 * stage && end($0) < mismatch.start
+      rank($0) >= 2 * valueRank && end($0) < mismatch.start
     }
     return ZoneContradiction(
       kind: .unfollowed(position, after: after == Self.beginning ? nil : after),

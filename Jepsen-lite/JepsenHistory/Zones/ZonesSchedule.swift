@@ -31,7 +31,7 @@ struct ZoneSchedule {
 
   /// Maximum number of blocks examined when looking for an immediate follower. Only blocks in
   /// progress at that time qualify, so there are rarely more candidates than clients.
-  private static let maximumLook = 256
+  private static let maximumLookahead = 256
 
   init(
     _ history: ZoneHistory, _ chains: ZoneChains, _ blocks: ZoneBlocks,
@@ -84,7 +84,7 @@ struct ZoneSchedule {
     while true {
       while next < byZoneEnd.count && isDone[Int(byZoneEnd[next])] { next += 1 }
       let due = next < byZoneEnd.count ? Int(byZoneEnd[next]) : -1
-      if deadline != ZoneHistory.never && (due < 0 || blocks.release[due] > deadline) {
+      if deadline != ZoneHistory.never && (due < 0 || blocks.firstWriteStart[due] > deadline) {
         if let spare = spares.next(
           after: last, startedBy: deadline, least: leastFirstEnd, isOwn: true)
         {
@@ -92,11 +92,12 @@ struct ZoneSchedule {
           deadline = ZoneHistory.never
           last = -1
         } else if let block = moveBack(
-          after: last, by: deadline, before: due < 0 ? ZoneHistory.never : blocks.release[due])
+          after: last, by: deadline,
+          before: due < 0 ? ZoneHistory.never : blocks.firstWriteStart[due])
         {
           last = block
           deadline = mismatches.mustBeFollowedBy[block]
-        } else if let block = another(after: next, releasedBy: deadline) {
+        } else if let block = findFollower(after: next, releasedBy: deadline) {
           put(block)
           last = block
           deadline = mismatches.mustBeFollowedBy[block]
@@ -127,7 +128,7 @@ struct ZoneSchedule {
     guard early != .none else { return nil }
     var position = due + 1
     let least = leastFirstEnd
-    let look = early == .all ? 64 : Self.maximumLook
+    let look = early == .all ? 64 : Self.maximumLookahead
     while position < byZoneEnd.count && position < due + look {
       let block = Int(byZoneEnd[position])
       position += 1
@@ -136,7 +137,9 @@ struct ZoneSchedule {
         if early == .all { continue }
         return nil
       }
-      if blocks.lastStart[block] <= least && blocks.release[block] <= deadline { return block }
+      if blocks.lastStart[block] <= least && blocks.firstWriteStart[block] <= deadline {
+        return block
+      }
     }
     return nil
   }
@@ -148,13 +151,13 @@ struct ZoneSchedule {
   ) -> Int? {
     var latest = blocks.lastStart[last]
     var index = order.count - 2
-    while index > 0 && index >= order.count - Self.maximumLook && order[index] >= 0 {
+    while index > 0 && index >= order.count - Self.maximumLookahead && order[index] >= 0 {
       let block = Int(order[index])
       let previous = Int(order[index - 1])
-      if blocks.firstEnd[block] >= latest, blocks.release[block] <= deadline,
+      if blocks.firstEnd[block] >= latest, blocks.firstWriteStart[block] <= deadline,
         mismatches.mustBeFollowedBy[block] >= next,
         previous < 0
-          || mismatches.mustBeFollowedBy[previous] >= blocks.release[Int(order[index + 1])]
+          || mismatches.mustBeFollowedBy[previous] >= blocks.firstWriteStart[Int(order[index + 1])]
       {
         order.remove(at: index)
         order.append(Int32(block))
@@ -167,13 +170,15 @@ struct ZoneSchedule {
   }
 
   /// Returns an unplaced block that real time allows next and that starts by `deadline`.
-  private mutating func another(after due: Int, releasedBy deadline: UInt64) -> Int? {
+  private mutating func findFollower(after due: Int, releasedBy deadline: UInt64) -> Int? {
     let least = leastFirstEnd
     var position = due + 1
-    while position < byZoneEnd.count && position < due + Self.maximumLook {
+    while position < byZoneEnd.count && position < due + Self.maximumLookahead {
       let block = Int(byZoneEnd[position])
       position += 1
-      if !isDone[block] && blocks.lastStart[block] <= least && blocks.release[block] <= deadline {
+      if !isDone[block] && blocks.lastStart[block] <= least
+        && blocks.firstWriteStart[block] <= deadline
+      {
         return block
       }
     }
@@ -207,9 +212,9 @@ struct ZoneSpares {
         if takesMissed || !isMissed[Int(operation.value)] { found.append(Int32(position)) }
         continue
       }
-      let stage = Int(chains.rank[Int(operation.expected)])
-      guard stage >= 0, chains.isLastOfBlock(stage) else { continue }
-      let block = Int(chains.blockOfStage[stage])
+      let rank = Int(chains.rank[Int(operation.expected)])
+      guard rank >= 0, chains.isLastOfBlock(rank) else { continue }
+      let block = Int(chains.blockOfRank[rank])
       if own[block] < 0 || operation.start < history.operations[Int(own[block])].start {
         own[block] = Int32(position)
       }

@@ -19,7 +19,8 @@ package enum BenchCommand {
       return .passed
     }
     guard arguments.count <= 1, names.contains(arguments.first ?? "all") else {
-      SimulationCommand.say("unknown benchmark '\(arguments.joined(separator: " "))'\n" + usage)
+      SimulationCommand.printError(
+        "unknown benchmark '\(arguments.joined(separator: " "))'\n" + usage)
       return .usage
     }
     for line in HistoryBench.run(arguments.first ?? "all") { SimulationCommand.show(line) }

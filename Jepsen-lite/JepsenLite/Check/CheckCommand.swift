@@ -11,13 +11,13 @@ package enum CheckCommand {
     do throws(CheckArguments.Problem) {
       parsed = try CheckArguments(arguments)
     } catch {
-      SimulationCommand.say("jepsen-lite check: \(error.text)\n" + CheckArguments.usage)
+      SimulationCommand.printError("jepsen-lite check: \(error.text)\n" + CheckArguments.usage)
       return .usage
     }
     do throws(CheckInput.Failure) {
       return try check(parsed)
     } catch {
-      SimulationCommand.say("jepsen-lite check: \(error.text)")
+      SimulationCommand.printError("jepsen-lite check: \(error.text)")
       return .usage
     }
   }
@@ -25,34 +25,35 @@ package enum CheckCommand {
   private static func check(
     _ arguments: CheckArguments
   ) throws(CheckInput.Failure) -> SimulationCommand.ExitCode {
-    let report = try judge(arguments)
+    let report = try makeReport(arguments)
     SimulationCommand.show(arguments.isJSON ? report.json : report.text)
     if let file = arguments.witnessFile, let witness = report.verdict.witness {
       do throws(CheckInput.Failure) {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
-        SimulationCommand.say("wrote the witness to \(file); jepsen-lite check can read this file")
+        SimulationCommand.printError(
+          "wrote the witness to \(file); jepsen-lite check can read this file")
       } catch {
         // Failing to write the witness does not change the exit code, which reports the verdict.
-        SimulationCommand.say("jepsen-lite check: \(error.text)")
+        SimulationCommand.printError("jepsen-lite check: \(error.text)")
       }
     }
     return exitCode(report.verdict.status)
   }
 
-  static func judge(_ arguments: CheckArguments) throws(CheckInput.Failure) -> CheckReport {
+  static func makeReport(_ arguments: CheckArguments) throws(CheckInput.Failure) -> CheckReport {
     let clock = RunClock()
     let recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
     let read = clock.now
-    let model = arguments.model ?? LinearizabilityChecker.Model.seen(in: recorded.operations)
+    let model = arguments.model ?? LinearizabilityChecker.Model.inferred(in: recorded.operations)
     let initial = try initial(arguments, recorded.operations, model)
-    let begun = clock.now
+    let started = clock.now
     let decided = CheckDecision.decide(
       recorded.operations, model, initial: initial, arguments)
-    let decision = clock.now - begun
+    let decision = clock.now - started
     return CheckReport(
       file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
       isModelGiven: arguments.model != nil,
-      verdict: CheckDecision.withDoubt(decided, recorded.operations, model),
+      verdict: CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model),
       decisionNanoseconds: decision)
   }
 

@@ -21,14 +21,16 @@ enum CheckDecision {
 
   /// Replaces `verdict` with `invalid` if the history has too few observations to prove anything. A
   /// violation is always kept.
-  static func withDoubt(
+  static func invalidatingIfVacuous(
     _ verdict: Verdict, _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> Verdict {
-    guard verdict.status != .violated, let doubt = doubt(history, model) else { return verdict }
+    guard verdict.status != .violated, let doubt = vacuityReason(history, model) else {
+      return verdict
+    }
     return Verdict(verdict.name, .invalid, method: "counting", text: doubt)
   }
 
-  private static func doubt(
+  private static func vacuityReason(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> String? {
     guard !history.isEmpty else { return "The history is empty, so nothing was checked." }

@@ -57,11 +57,11 @@ struct CheckReport {
       lines.append("")
       lines.append(WitnessPicture.text(witness, columns: Self.columns))
     }
-    return Self.harmless(lines.joined(separator: "\n"))
+    return Self.sanitized(lines.joined(separator: "\n"))
   }
 
   /// Replaces control characters, so that keys and values cannot inject terminal escape sequences.
-  private static func harmless(_ text: String) -> String {
+  private static func sanitized(_ text: String) -> String {
     func isControl(_ scalar: UnicodeScalar) -> Bool {
       scalar.properties.generalCategory == .control && scalar != "\n"
     }

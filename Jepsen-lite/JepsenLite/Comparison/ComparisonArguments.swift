@@ -5,7 +5,7 @@ internal import KVCommandLine
 struct ComparisonArguments {
   /// The keyspaces that can be compared, with their column names in the report.
   static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
-    ("cp", .first, "a cp keyspace: linearizable"),
+    ("cp", .defaultKeyspace, "a cp keyspace: linearizable"),
     ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace at level quorum"),
     ("one", KVKeyspace("one", level: .one), "an ap keyspace at level one; last write wins"),
     (
@@ -16,13 +16,13 @@ struct ComparisonArguments {
   ]
 
   /// Length of the fault-free periods before the first fault and after the last one.
-  static let calmSeconds = 10
+  static let faultFreeSeconds = 10
 
   /// The load on each keyspace, expressed as the arguments of a single run.
   var load = RunArguments()
   var partition: [[Int]]?
   /// The nemeses given with `--nemesis`.
-  var asked: [String] = []
+  var requestedNemeses: [String] = []
   /// Duration of the network partition or of the nemesis phase.
   var faultSeconds = 60
   var columns = Array(known.prefix(4))
@@ -87,9 +87,9 @@ struct ComparisonArguments {
     guard load.clients >= load.nodes else {
       throw .init(text: "--clients must be at least \(load.nodes): each node needs a client")
     }
-    guard load.nodes <= Self.mostNodes else {
+    guard load.nodes <= Self.maximumNodes else {
       throw .init(
-        text: "compare supports at most \(Self.mostNodes) nodes, since each stores every record")
+        text: "compare supports at most \(Self.maximumNodes) nodes, since each stores every record")
     }
     let ways = [
       partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,
@@ -102,22 +102,22 @@ struct ComparisonArguments {
     }
   }
 
-  private static let mostNodes = 7
+  private static let maximumNodes = 7
 
   /// Converts the nemeses to a fixed schedule that depends only on the seed and never waits for the
   /// cluster. Every keyspace, and any repetition of the comparison, then sees the same faults.
   private mutating func useNemeses() throws(RunArguments.Problem) {
-    asked = load.nemeses
+    requestedNemeses = load.nemeses
     load.nemeses = [NemesisCatalog.schedule]
     load.seconds = Double(faultSeconds)
-    let abilities = StageAbilities(
+    let abilities = ClusterCapabilities(
       nodes: load.nodes, hasFramedLinks: true, usesFaultLibrary: true)
     let problem =
-      NemesisCatalog.problem(asked, abilities)
-      ?? FaultSchedule.problem(asked, seconds: load.seconds)
+      NemesisCatalog.problem(requestedNemeses, abilities)
+      ?? FaultSchedule.problem(requestedNemeses, seconds: load.seconds)
     if let problem { throw .init(text: problem) }
     let rounds = FaultSchedule.make(
-      asked, milliseconds: faultSeconds * 1000, seed: load.seed, abilities)
+      requestedNemeses, milliseconds: faultSeconds * 1000, seed: load.seed, abilities)
     load.faults = rounds.flatMap(\.plans).map { plan in
       ScheduledFault(
         startMilliseconds: plan.startMilliseconds, lengthMilliseconds: plan.lengthMilliseconds,
@@ -134,7 +134,7 @@ struct ComparisonArguments {
   private static func groups(_ text: String) throws(RunArguments.Problem) -> [[Int]] {
     do throws(FaultSchedule.Problem) {
       return text.contains("/")
-        ? try Partition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
+        ? try NetworkPartition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
     } catch {
       throw .init(text: "--partition: \(error.text)")
     }
@@ -171,21 +171,22 @@ struct ComparisonArguments {
     load.nemeses = [NemesisCatalog.schedule]
     load.faults = [
       ScheduledFault(
-        startMilliseconds: Self.calmSeconds * 1000, lengthMilliseconds: faultSeconds * 1000,
+        startMilliseconds: Self.faultFreeSeconds * 1000, lengthMilliseconds: faultSeconds * 1000,
         action: .partition(.groups(groups)))
     ]
-    load.seconds = Double(2 * Self.calmSeconds + faultSeconds)
+    load.seconds = Double(2 * Self.faultFreeSeconds + faultSeconds)
   }
 
   /// The command line that repeats this comparison.
   var command: String {
     var words = ["jepsen-lite compare"]
     if let partition {
-      words.append("--partition \(Partition.groups(partition).order) --seconds \(faultSeconds)")
+      words.append(
+        "--partition \(NetworkPartition.groups(partition).scheduleText) --seconds \(faultSeconds)")
     } else if let schedule = load.schedule {
       words.append("--schedule \(schedule)")
     } else {
-      words.append("--nemesis \(asked.joined(separator: ",")) --seconds \(faultSeconds)")
+      words.append("--nemesis \(requestedNemeses.joined(separator: ",")) --seconds \(faultSeconds)")
     }
     let levels = columns.count > 1 ? Array(columns.dropFirst()) : columns
     words.append("--levels \(levels.map(\.name).joined(separator: ","))")

@@ -16,7 +16,7 @@ package enum ComparisonCommand {
         arguments, now: Console.time("%Y%m%d-%H%M%S"),
         readFile: { Scratch.exists($0) ? Scratch.read($0) : nil })
     } catch {
-      SimulationCommand.say(
+      SimulationCommand.printError(
         RunCommand.wrapped(error.text) + "\nsee jepsen-lite compare --help for usage")
       return .usage
     }
@@ -32,15 +32,15 @@ package enum ComparisonCommand {
         parsed.load.out, command: parsed.command, replacing: parsed.load.replacesRun,
         schedule: parsed.load.schedule)
     } catch {
-      SimulationCommand.say(RunCommand.wrapped(error.description))
+      SimulationCommand.printError(RunCommand.wrapped(error.description))
       return .usage
     }
     let record: ComparisonRecord
     do {
       record = try await ComparisonPlan(arguments: parsed, system: system, folder: folder)
-        .carryOut()
+        .execute()
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("\(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("\(error)"))
       await system.close()
       return .invalid
     }
@@ -61,7 +61,7 @@ package enum ComparisonCommand {
       isWhole = false
     }
     SimulationCommand.show(text)
-    SimulationCommand.say(
+    SimulationCommand.printError(
       isWhole ? "report: \(folder.file("report.html"))" : "the report could not be written")
     if record.run.status == .passed {
       for node in 1...arguments.load.nodes {

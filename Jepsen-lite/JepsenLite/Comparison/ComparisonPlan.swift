@@ -23,104 +23,106 @@ struct ComparisonPlan {
     var recorder: Recorder
     var connections: [any SystemClient]
     /// The harness's own client, which writes the initial data and does the final reads.
-    var own: any SystemClient
+    var harnessClient: any SystemClient
 
     var load: Load { Load(arguments) }
   }
 
   /// Runs the comparison. Throws an error with a printable message if it cannot be completed.
-  func carryOut() async throws -> ComparisonRecord {
+  func execute() async throws -> ComparisonRecord {
     let load = arguments.load
-    let stage = try Stage.prepare(
+    let cluster = try LocalCluster.prepare(
       folder: folder.path, system: load.nodes, hasDirectedPorts: true, hasFramedLinks: true,
       hasSeparatePeerPorts: false, usesFaultLibrary: RunPlan.usesFaultLibrary(load, system),
-      hasPlaces: true)
-    return try await stage.endAfter { try await carryOut(on: stage) }
+      hasLocalClients: true)
+    return try await cluster.shutDownAfter { try await execute(on: cluster) }
   }
 
-  private func carryOut(on stage: Stage) async throws -> ComparisonRecord {
-    say("starting \(arguments.load.nodes) nodes")
-    try await stage.start(system)
+  private func execute(on cluster: LocalCluster) async throws -> ComparisonRecord {
+    log("starting \(arguments.load.nodes) nodes")
+    try await cluster.start(system)
     try await system.prepare()
     let clock = RunClock()
     var columns: [Column] = []
     for column in arguments.columns {
-      columns.append(try makeColumn(column.name, column.text, column.keyspace, stage, clock))
+      columns.append(try makeColumn(column.name, column.text, column.keyspace, cluster, clock))
     }
     for column in columns {
-      let caller = column.load.caller(column.own, column.load.clients, column.recorder)
+      let caller = column.load.caller(column.harnessClient, column.load.clients, column.recorder)
       await column.workload.prepare(caller)
     }
     var run = RunRecord(
       system: system.name, workload: "comparison",
-      nemeses: arguments.asked.isEmpty ? arguments.load.nemeses : arguments.asked,
+      nemeses: arguments.requestedNemeses.isEmpty
+        ? arguments.load.nemeses : arguments.requestedNemeses,
       seed: arguments.load.seed, seconds: arguments.load.seconds, rate: arguments.load.rate,
       clients: arguments.load.clients, nodes: arguments.load.nodes, command: arguments.command,
       startedAt: Console.time("%Y-%m-%d %H:%M:%S UTC"))
     let stop = StopFlag()
-    let (faults, converged, loadEnd) = await disturb(stage, columns, clock, stop)
+    let (faults, converged, loadEnd) = await runLoadAndFaults(cluster, columns, clock, stop)
     run.faults = faults
     run.loadEndNanoseconds = loadEnd
-    say("healing")
-    let healed = await stage.heal()
+    log("healing")
+    let healed = await cluster.heal()
     run.finalNanoseconds = clock.now
-    run.nodeStates = stage.nodeStates
+    run.nodeStates = cluster.nodeStates
     var keyspaces: [ComparedKeyspace] = []
-    var askedOf: [[Verdict]] = []
+    var queried: [[Verdict]] = []
     for (column, result) in zip(columns, converged) {
-      say("running the final reads and checks for keyspace \(column.name)")
-      let (keyspace, asked) = await conclude(column, result, healed, stage, run, stop)
+      log("running the final reads and checks for keyspace \(column.name)")
+      let (keyspace, asked) = await conclude(column, result, healed, cluster, run, stop)
       keyspaces.append(keyspace)
-      askedOf.append(asked)
+      queried.append(asked)
     }
     var record = ComparisonRecord(run: run, keyspaces: keyspaces)
-    record.run.asked = [healed]
-    if let ends = RunValidity.verdict(ofEnds: stage.unexpectedEnds()) {
-      record.run.asked.append(ends)
+    record.run.liveVerdicts = [healed]
+    if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
+      record.run.liveVerdicts.append(ends)
     }
-    record.run.asked += await system.inspect(stage.layout).map { Verdict($0) }
-    record.run.verdicts = record.run.asked + keyspaces.flatMap(\.verdicts)
-    for (column, asked) in zip(columns, askedOf) { store(column, asked, record.run) }
+    record.run.liveVerdicts += await system.inspect(cluster.layout).map { Verdict($0) }
+    record.run.verdicts = record.run.liveVerdicts + keyspaces.flatMap(\.verdicts)
+    for (column, asked) in zip(columns, queried) { store(column, asked, record.run) }
     return record
   }
 
   private func makeColumn(
-    _ name: String, _ about: String, _ keyspace: KVKeyspace, _ stage: Stage, _ clock: RunClock
+    _ name: String, _ about: String, _ keyspace: KVKeyspace, _ cluster: LocalCluster,
+    _ clock: RunClock
   ) throws -> Column {
     var run = arguments.asRun(keyspace)
     run.out = folder.file(name)
     guard Scratch.makeDirectory(run.out) else {
-      throw StageFailure("can't create directory \(run.out)")
+      throw ClusterFailure("can't create directory \(run.out)")
     }
     let clients = try (0..<run.clients).map { number in
       // Place the clients at the nodes round-robin, starting with n1.
       try system.connect(
-        client: number, to: keyspace, beside: ComparisonRecord.place(of: number, run.nodes),
-        stage.layout)
+        client: number, to: keyspace, beside: ComparisonRecord.localNode(of: number, run.nodes),
+        cluster.layout)
     }
     return Column(
       name: name, about: about, keyspace: keyspace, arguments: run,
       workload: ShopWorkload(keys: run.keys, in: keyspace.level == nil ? nil : keyspace),
       recorder: try Recorder(clock: clock, file: "\(run.out)/history.jsonl"),
       connections: clients,
-      own: try system.connect(client: run.clients, to: keyspace, stage.layout))
+      harnessClient: try system.connect(client: run.clients, to: keyspace, cluster.layout))
   }
 
   // MARK: Load and faults
 
-  private func disturb(
-    _ stage: Stage, _ columns: [Column], _ clock: RunClock, _ stop: StopFlag
+  private func runLoadAndFaults(
+    _ cluster: LocalCluster, _ columns: [Column], _ clock: RunClock, _ stop: StopFlag
   ) async -> (faults: [FaultRecord], [ConvergenceProbe.Result], loadEnd: UInt64) {
     let load = arguments.load
     let end = UInt64(load.seconds * 1e9)
     let faults = Task {
-      await stage.carryOut(load.faults, clock: clock, hotKey: columns[0].workload.hotKey)
+      await cluster.inject(load.faults, clock: clock, hotKey: columns[0].workload.hotKey)
     }
     let watcher = Task {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
-        guard Interrupt.wasAsked, !stop.isSet else { continue }
-        say("interrupted: healing, then checking the history so far (interrupt again to exit now)")
+        guard Interrupt.isRequested, !stop.isSet else { continue }
+        log("interrupted: healing, then checking the history so far (interrupt again to exit now)")
         stop.set()
         faults.cancel()
       }
@@ -137,8 +139,8 @@ struct ComparisonPlan {
         }
         group.addTask {
           let probe = ConvergenceProbe(
-            system: system, layout: stage.layout, keyspace: column.keyspace)
-          let marks = ConvergenceProbe.Marks()
+            system: system, layout: cluster.layout, keyspace: column.keyspace)
+          let marks = ConvergenceProbe.Markers()
           let writing = Task { await probe.write(marks, clock) }
           let done = await faults.value
           writing.cancel()
@@ -161,34 +163,37 @@ struct ComparisonPlan {
   // MARK: Final reads and checks
 
   private func conclude(
-    _ column: Column, _ converged: ConvergenceProbe.Result, _ healed: Verdict, _ stage: Stage,
+    _ column: Column, _ converged: ConvergenceProbe.Result, _ healed: Verdict,
+    _ cluster: LocalCluster,
     _ run: RunRecord, _ stop: StopFlag
   ) async -> (ComparedKeyspace, asked: [Verdict]) {
     let inLoad = column.recorder.history()
     var asked: [Verdict] = []
     if healed.status == .passed {
-      var reads = ReplicaReads(stage: stage, firstClient: column.arguments.clients + 1) { number in
-        try system.connect(client: number, to: column.keyspace, stage.layout)
+      var reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
+        number in
+        try system.connect(client: number, to: column.keyspace, cluster.layout)
       }
-      reads.bound = HarnessLimits.convergence
+      reads.convergenceTimeout = HarnessLimits.convergence
       asked.append(await reads.verdict(inLoad))
-      let caller = column.load.caller(column.own, column.load.clients, column.recorder)
+      let caller = column.load.caller(column.harnessClient, column.load.clients, column.recorder)
       await column.workload.finish(caller, inLoad)
     }
     column.recorder.flush()
-    for client in column.connections + [column.own] { await client.close() }
+    for client in column.connections + [column.harnessClient] { await client.close() }
     let history = column.recorder.history()
     asked.append(validity(column, history, run, stop))
     let verdicts =
-      Judge(history, finalFrom: run.finalNanoseconds).verdicts(of: column.workload.checks) + asked
-    let sets = Promises(history.filter(KeyPart.sets.has))
+      RunChecker(history, finalFrom: run.finalNanoseconds).verdicts(of: column.workload.checks)
+      + asked
+    let sets = Guarantees(history.filter(KeyPart.sets.has))
     let keyspace = ComparedKeyspace(
       name: column.name, about: column.about,
       lastWriteWins: column.keyspace.level != nil && !column.keyspace.keepsSiblings,
       history: inLoad, verdicts: verdicts,
       additions: sets.additions(finalFrom: run.finalNanoseconds),
       staleness: sets.setStaleness(finalFrom: run.finalNanoseconds),
-      marks: converged.records, convergenceNanoseconds: converged.nanoseconds)
+      probeRecords: converged.records, convergenceNanoseconds: converged.nanoseconds)
     return (keyspace, asked)
   }
 
@@ -201,9 +206,9 @@ struct ComparisonPlan {
     for operation in inLoad { counts.add(operation) }
     return RunValidity(
       counts: counts, seconds: Double(run.loadEndNanoseconds) / 1e9,
-      leastRate: column.arguments.leastRate,
+      requiredRate: column.arguments.requiredRate,
       nemeses: arguments.load.faults.isEmpty ? [] : [NemesisCatalog.schedule], faults: run.faults,
-      finalReadsFailed: RunPlan.unread(history, from: run.finalNanoseconds),
+      finalReadsFailed: RunPlan.unreadKeyCount(history, from: run.finalNanoseconds),
       wasInterrupted: stop.isSet, wasFull: column.recorder.isFull,
       otherProblems: column.recorder.fileProblem.map { [$0] } ?? [], history: inLoad,
       kinds: column.workload.kinds
@@ -215,11 +220,11 @@ struct ComparisonPlan {
     var stored = run
     stored.workload = column.arguments.workload
     stored.command = column.arguments.command
-    stored.asked = run.asked + asked
+    stored.liveVerdicts = run.liveVerdicts + asked
     _ = Scratch.write(StoredRun.text(stored), to: "\(column.arguments.out)/\(StoredRun.file)")
     _ = Scratch.write(
       RunReports.schedule(run.faults), to: "\(column.arguments.out)/\(StoredRun.schedule)")
   }
 
-  private func say(_ text: String) { SimulationCommand.say(text) }
+  private func log(_ text: String) { SimulationCommand.printError(text) }
 }

@@ -12,7 +12,7 @@ struct ConvergenceProbe {
   private static let poll: Duration = .milliseconds(20)
   /// Timeout of a marker write. It is short because a client that is cut off may get no response.
   private static let timeout: Duration = .milliseconds(500)
-  private static let atOnce = 1000
+  private static let batchSize = 1000
 
   struct Result: Sendable {
     var records: Int
@@ -26,7 +26,7 @@ struct ConvergenceProbe {
   let keyspace: KVKeyspace
 
   /// The keys of the acknowledged markers, with their acknowledgement times.
-  final class Marks: Sendable {
+  final class Markers: Sendable {
     private let all = Locked([(key: String, time: UInt64)]())
 
     func add(_ key: String, at time: UInt64) { all.withLock { $0.append((key, time)) } }
@@ -40,7 +40,7 @@ struct ConvergenceProbe {
   }
 
   /// Writes markers from a client at every node until the task is cancelled.
-  func write(_ marks: Marks, _ clock: RunClock) async {
+  func write(_ marks: Markers, _ clock: RunClock) async {
     await withTaskGroup(of: Void.self) { group in
       for place in 1...layout.nodes {
         group.addTask { await write(marks, beside: place, clock) }
@@ -48,7 +48,7 @@ struct ConvergenceProbe {
     }
   }
 
-  private func write(_ marks: Marks, beside place: Int, _ clock: RunClock) async {
+  private func write(_ marks: Markers, beside place: Int, _ clock: RunClock) async {
     guard
       let client = try? system.connect(client: place, to: keyspace, beside: place, layout)
     else { return }
@@ -75,7 +75,7 @@ struct ConvergenceProbe {
       guard let client = try? Client(reaching: node, of: layout.clientPorts) else { continue }
       var missing = keys[...]
       while !missing.isEmpty, clock.now < deadline {
-        let asked = Array(missing.prefix(Self.atOnce))
+        let asked = Array(missing.prefix(Self.batchSize))
         let options = Options(keyspace: keyspace.name, timeout: .seconds(1))
         let level: Consistency = keyspace.level == nil ? .stale() : .one
         let found = try? await client.multiGet(asked, consistency: level, options: options)

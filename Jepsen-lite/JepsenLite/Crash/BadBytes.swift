@@ -27,7 +27,7 @@ struct BadBytes: Sendable {
     var made = 0
     var closed = 0
     /// Connections on which the node gave a reason, in a GOAWAY or a response.
-    var told = 0
+    var explained = 0
   }
 
   private(set) var tallies = [Tally](repeating: Tally(), count: Kind.allCases.count)
@@ -39,11 +39,11 @@ struct BadBytes: Sendable {
   mutating func attack(port: UInt16, times: Int) {
     for turn in 0..<times {
       let at = turn % Kind.allCases.count
-      one(Kind.allCases[at], at, port)
+      runConnection(Kind.allCases[at], at, port)
     }
   }
 
-  private mutating func one(_ kind: Kind, _ at: Int, _ port: UInt16) {
+  private mutating func runConnection(_ kind: Kind, _ at: Int, _ port: UInt16) {
     guard let socket = RawSocket(port: port) else {
       problems.append("a connection for \(kind.rawValue) was refused")
       return
@@ -55,7 +55,7 @@ struct BadBytes: Sendable {
     let (answer, ending) = socket.readToEnd(within: staysOpen ? 50 : 3000)
     if ending == .closed { tallies[at].closed += 1 }
     let types = Self.frames(answer)
-    if types.contains(.goaway) || types.contains(.response) { tallies[at].told += 1 }
+    if types.contains(.goaway) || types.contains(.response) { tallies[at].explained += 1 }
     if staysOpen, ending == .closed {
       problems.append("\(kind.rawValue): the node closed the connection after one bad request")
     } else if !staysOpen, ending == .stillOpen {
@@ -96,8 +96,8 @@ struct BadBytes: Sendable {
   static func hello(role: Hello.Role = .client, digest: UInt64 = 0, node: UInt32 = 0) -> [UInt8] {
     var payload = ByteWriter()
     Hello(
-      role: role, clusterID: 0, creationDigest: digest, node: NodeID(node), incarnation: 0,
-      isBlank: false, software: "bad-input"
+      role: role, clusterID: 0, creationDigest: digest, node: NodeID(node), directoryID: 0,
+      isEmptyNode: false, software: "bad-input"
     ).encode(into: &payload)
     return frame(.hello, payload.take().array)
   }

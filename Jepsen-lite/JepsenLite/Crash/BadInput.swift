@@ -24,7 +24,7 @@ enum BadInput {
     try await cluster.waitUntilBalanced()
     let logAt = Scratch.size(cluster.log(of: victim))
     let began = SystemClock.instant()
-    let service = Service(endpoint: cluster.address(of: victim), keys: keys(cluster))
+    let service = AvailabilityClients(endpoint: cluster.address(of: victim), keys: keys(cluster))
     try service.start()
     try await Task.sleep(for: .milliseconds(300))
 
@@ -37,9 +37,9 @@ enum BadInput {
       attack.attack(port: port, times: badConnections)
       return attack
     }
-    judge(attack, &report)
-    judge(await halfOpen, &report)
-    let quiet = await service.lap()
+    check(attack, &report)
+    check(await halfOpen, &report)
+    let quiet = await service.takeResults()
     report.add(quiet, "bad bytes", servesNew: true)
 
     try await flood(.silent, port, cluster, service, &report)
@@ -47,13 +47,13 @@ enum BadInput {
     await service.stop()
     try cluster.checkRunning()
     let seconds = (SystemClock.instant() - began).milliseconds / 1000
-    judgeLog(Scratch.read(cluster.log(of: victim), from: logAt), seconds, &report)
+    checkLog(Scratch.read(cluster.log(of: victim), from: logAt), seconds, &report)
   }
 
   /// Exhausts the node's connection limit with idle connections. A peer is restarted during the
   /// flood and must still be able to reconnect.
   private static func flood(
-    _ kind: IdleFlood.Kind, _ port: UInt16, _ cluster: CrashCluster, _ service: Service,
+    _ kind: IdleFlood.Kind, _ port: UInt16, _ cluster: CrashCluster, _ service: AvailabilityClients,
     _ report: inout CrashReport
   ) async throws {
     async let held = onThread {
@@ -63,13 +63,13 @@ enum BadInput {
     let peer: UInt32 = 3
     let process = try cluster.process(peer)
     process.send(SIGKILL)
-    _ = await process.waitForEnd(within: HarnessLimits.processEnd)
+    _ = await process.waitForExit(within: HarnessLimits.processExit)
     let restartedAt = SystemClock.instant()
     try await cluster.start(peer)
     try await cluster.waitUntilCaughtUp(peer, asking: cluster.admin, within: .seconds(20))
     let caughtUp = (SystemClock.instant() - restartedAt).nanoseconds
     let flood = await held
-    report.say(
+    report.addLine(
       "\(flood.opened) \(kind.rawValue) connections (open file limit \(fileLimit)): the node "
         + "closed \(flood.closed) of them, the first after \(flood.firstClosed) ms")
     report.fact("\(kind.rawValue)_opened", .integer(flood.opened))
@@ -79,27 +79,30 @@ enum BadInput {
     }
     report.times("peer restart to caught up", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
-      report.violated("a restarted peer took \(Spread.text(caughtUp)) ms to catch up in the flood")
+      report.violated(
+        "a restarted peer took \(DurationSummary.text(caughtUp)) ms to catch up in the flood")
     }
-    let lap = await service.lap()
+    let lap = await service.takeResults()
     report.add(lap, "\(kind.rawValue) flood", servesNew: kind == .silent)
     if kind == .greeting {
-      let told = lap.failures.first { $0.contains("limit of open files") }
-      report.say("error for a client over the connection limit: \(told ?? "none")")
-      if told == nil { report.violated("no client error mentions the file limit: \(lap.failures)") }
+      let refusal = lap.failures.first { $0.contains("limit of open files") }
+      report.addLine("error for a client over the connection limit: \(refusal ?? "none")")
+      if refusal == nil {
+        report.violated("no client error mentions the file limit: \(lap.failures)")
+      }
       // The flood has ended, so the node must accept new clients again.
       try await Task.sleep(for: .seconds(2))
-      report.add(await service.lap(), "after the flood", servesNew: true, fewest: 3)
+      report.add(await service.takeResults(), "after the flood", servesNew: true, fewest: 3)
     }
   }
 
   // MARK: Verdicts
 
-  private static func judge(_ attack: BadBytes, _ report: inout CrashReport) {
+  private static func check(_ attack: BadBytes, _ report: inout CrashReport) {
     for (kind, tally) in zip(BadBytes.Kind.allCases, attack.tallies) {
-      report.say(
+      report.addLine(
         "\(kind.rawValue): \(tally.made) connections, \(tally.closed) closed, "
-          + "\(tally.told) given a reason"
+          + "\(tally.explained) given a reason"
       )
       report.fact(kind.rawValue, .integer(tally.made))
     }
@@ -110,25 +113,26 @@ enum BadInput {
     }
   }
 
-  private static func judge(_ half: HalfOpen, _ report: inout CrashReport) {
+  private static func check(_ half: HalfOpen, _ report: inout CrashReport) {
     report.times("half-open, until closed", "half_open_closed", half.closedAfter)
     if half.stillOpen > 0 {
       report.violated("\(half.stillOpen) half-open connections were still open after 13 s")
     }
     if let early = half.closedAfter.min(), early < 9_500_000_000 {
-      report.violated("a half-open connection was closed after \(Spread.text(early)) ms: too early")
+      report.violated(
+        "a half-open connection was closed after \(DurationSummary.text(early)) ms: too early")
     }
   }
 
-  private static func judgeLog(_ text: String, _ seconds: UInt64, _ report: inout CrashReport) {
+  private static func checkLog(_ text: String, _ seconds: UInt64, _ report: inout CrashReport) {
     let lines = text.split(separator: "\n")
-    report.say("node log: \(lines.count) lines in \(seconds) s, including:")
+    report.addLine("node log: \(lines.count) lines in \(seconds) s, including:")
     for expected in ["make no sense", "no HELLO", "connections"] {
       guard let line = lines.first(where: { $0.contains(expected) }) else {
         report.violated("the node's log does not contain '\(expected)'")
         continue
       }
-      report.say("  \(line)")
+      report.addLine("  \(line)")
     }
     report.fact("log_lines", .integer(lines.count))
     if lines.count > Int(seconds) * 4 + 20 {

@@ -36,7 +36,7 @@ final class CrashCluster {
     self.arguments = arguments
     self.directory = directory
     self.spawner = spawner
-    program = (arguments.bin ?? Scratch.ownFolder) + "/kvnode"
+    program = (arguments.bin ?? Scratch.executableDirectory) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
       throw CrashFailure("executable \(program) not found: specify its directory with --bin")
     }
@@ -89,13 +89,13 @@ final class CrashCluster {
     try await waitUntilBalanced()
   }
 
-  func endAll() async {
-    for node in Self.nodes { await processes[node]?.end() }
+  func stopAll() async {
+    for node in Self.nodes { await processes[node]?.terminate() }
     await admin.close()
   }
 
   /// Describes each node that should be running but has exited.
-  func unexpectedEnds() -> [String] {
+  func unexpectedExits() -> [String] {
     Self.nodes.compactMap { node in
       guard let process = processes[node], let status = process.poll() else { return nil }
       let last = Scratch.read(log(of: node)).split(separator: "\n").last ?? "nothing"
@@ -105,7 +105,7 @@ final class CrashCluster {
 
   /// Planted fault: restores every data directory to its state at the previous call. All nodes must
   /// be stopped.
-  func setDisksBack() async throws {
+  func rollBackDataDirectories() async throws {
     for node in Self.nodes {
       let (now, before) = (dataDirectory(of: node), dataDirectory(of: node) + ".before")
       if Scratch.exists(before) {
@@ -115,14 +115,14 @@ final class CrashCluster {
         }
       }
       let copy = try await spawner.start(["/bin/cp", "-a", now, before], output: log(of: node))
-      guard await copy.waitForEnd(within: .seconds(30)) == .code(0) else {
+      guard await copy.waitForExit(within: .seconds(30)) == .code(0) else {
         throw CrashFailure("can't copy \(now)")
       }
     }
   }
 
   func checkRunning() throws {
-    if let ended = unexpectedEnds().first { throw CrashFailure(violation: ended) }
+    if let ended = unexpectedExits().first { throw CrashFailure(violation: ended) }
   }
 
   /// Stops tracking a node whose exit was expected.
@@ -193,7 +193,7 @@ final class CrashCluster {
   }
 
   /// Waits until some node reports itself as leader for every group.
-  func waitUntilLed(within timeout: Duration = HarnessLimits.recovery) async throws {
+  func waitForLeaders(within timeout: Duration = HarnessLimits.recovery) async throws {
     let deadline = ContinuousClock.now + timeout
     let client = try await newClient(whenServing: Self.nodes, until: deadline)
     while await leaders(by: client).contains(0) {

@@ -11,7 +11,7 @@ package enum CrashCommand {
     do throws(CrashArguments.Problem) {
       return await run(try CrashArguments(arguments))
     } catch {
-      SimulationCommand.say(error.text + "\n" + CrashArguments.usage)
+      SimulationCommand.printError(error.text + "\n" + CrashArguments.usage)
       return .usage
     }
   }
@@ -20,7 +20,8 @@ package enum CrashCommand {
     let isTemporary = arguments.directory == nil
     guard let directory = arguments.directory ?? Scratch.make(), Scratch.makeDirectory(directory)
     else {
-      SimulationCommand.say("can't create the directory for data and logs: specify one with --dir")
+      SimulationCommand.printError(
+        "can't create the directory for data and logs: specify one with --dir")
       return .usage
     }
     ChildTable.install()
@@ -28,7 +29,7 @@ package enum CrashCommand {
     do {
       spawner = try Spawner()
     } catch {
-      SimulationCommand.say("\(error)")
+      SimulationCommand.printError("\(error)")
       return .invalid
     }
     var reports: [CrashReport] = []
@@ -48,7 +49,7 @@ package enum CrashCommand {
     if isTemporary, verdict == .passed {
       Scratch.remove(directory)
     } else {
-      SimulationCommand.say("node data and logs are in \(directory)")
+      SimulationCommand.printError("node data and logs are in \(directory)")
     }
     return verdict.exitCode
   }
@@ -81,8 +82,8 @@ package enum CrashCommand {
       } catch {
         report.proves(nothing: "\(error)")
       }
-      for end in cluster.unexpectedEnds() where report.verdict == .passed { report.violated(end) }
-      await cluster.endAll()
+      for end in cluster.unexpectedExits() where report.verdict == .passed { report.violated(end) }
+      await cluster.stopAll()
     } catch {
       report.proves(nothing: "\(error)")
     }

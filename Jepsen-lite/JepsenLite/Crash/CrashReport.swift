@@ -29,7 +29,7 @@ package struct CrashReport: Sendable {
 
   init(_ scenario: CrashScenario) { self.scenario = scenario }
 
-  mutating func say(_ line: String) { lines.append(line) }
+  mutating func addLine(_ line: String) { lines.append(line) }
   mutating func fact(_ name: String, _ fact: CrashFact) { facts.append((name, fact)) }
   mutating func violated(_ what: String) { violations.append(what) }
   mutating func proves(nothing why: String) { invalid.append(why) }
@@ -37,9 +37,9 @@ package struct CrashReport: Sendable {
   /// Reports durations in milliseconds, both as a line of text and as a JSON value.
   mutating func times(_ title: String, _ name: String, _ nanoseconds: [UInt64]) {
     guard !nanoseconds.isEmpty else { return }
-    let spread = Spread(nanoseconds)
+    let spread = DurationSummary(nanoseconds)
     let padded = title + String(repeating: " ", count: max(0, 31 - title.count))
-    say("\(padded) \(spread)")
+    addLine("\(padded) \(spread)")
     fact(name + "_ms", .numbers(nanoseconds.map { Double($0 / 10_000) / 100 }))
   }
 
@@ -109,7 +109,7 @@ package enum CrashVerdict: String, Sendable {
 }
 
 /// Summary statistics of measured durations.
-package struct Spread: Hashable, Sendable, CustomStringConvertible {
+package struct DurationSummary: Hashable, Sendable, CustomStringConvertible {
   package let minimum: UInt64
   package let median: UInt64
   package let p90: UInt64
@@ -129,8 +129,8 @@ package struct Spread: Hashable, Sendable, CustomStringConvertible {
   }
 
   package var description: String {
-    "min \(Spread.text(minimum))  median \(Spread.text(median))  p90 \(Spread.text(p90))  "
-      + "max \(Spread.text(maximum)) ms"
+    "min \(DurationSummary.text(minimum))  median \(DurationSummary.text(median))  p90 \(DurationSummary.text(p90))  "
+      + "max \(DurationSummary.text(maximum)) ms"
   }
 
   /// Formats a duration in milliseconds, with one decimal place below 100 ms.

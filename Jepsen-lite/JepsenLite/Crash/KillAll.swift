@@ -10,7 +10,7 @@ enum KillAll {
   ) async throws {
     let rounds = arguments.rounds(of: .killAll)
     try await cluster.startAll()
-    let crew = try WriterCrew(arguments, endpoints: cluster.endpoints)
+    let crew = try BackgroundWriters(arguments, endpoints: cluster.endpoints)
     var random = SeededRandom(seed: arguments.seed)
     var toServe: [UInt64] = []
     for round in 1...rounds {
@@ -20,13 +20,13 @@ enum KillAll {
       let processes = try CrashCluster.nodes.map { try cluster.process($0) }
       for process in processes { process.send(SIGKILL) }
       for process in processes
-      where await process.waitForEnd(within: HarnessLimits.processEnd) == nil {
+      where await process.waitForExit(within: HarnessLimits.processExit) == nil {
         throw CrashFailure("a node did not exit after SIGKILL")
       }
-      if arguments.plantsRollback { try await cluster.setDisksBack() }
+      if arguments.plantsRollback { try await cluster.rollBackDataDirectories() }
       let restartedAt = SystemClock.instant()
       for node in CrashCluster.nodes { try await cluster.start(node) }
-      try await cluster.waitUntilLed()
+      try await cluster.waitForLeaders()
       toServe.append((SystemClock.instant() - restartedAt).nanoseconds)
       try await Task.sleep(for: .milliseconds(500))
       await crew.stop()
@@ -37,12 +37,13 @@ enum KillAll {
       if written < 100 {
         report.proves(nothing: "round \(round): only \(written) writes were acknowledged")
       }
-      SimulationCommand.say(
-        "kill-all \(round)/\(rounds): recovered \(Spread.text(toServe.last ?? 0)) ms after the "
+      SimulationCommand.printError(
+        "kill-all \(round)/\(rounds): recovered \(DurationSummary.text(toServe.last ?? 0)) ms after the "
           + "restart; \(written) writes acknowledged, \(crew.unknown) unknown so far")
     }
     await crew.close()
-    report.say("\(rounds) x kill -9 of all three nodes at once, under load; every key read back")
+    report.addLine(
+      "\(rounds) x kill -9 of all three nodes at once, under load; every key read back")
     report.times("restart to all leaders elected", "to_serve", toServe)
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }

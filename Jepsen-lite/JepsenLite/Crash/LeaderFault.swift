@@ -22,14 +22,14 @@ enum LeaderFault {
 
   private static let warmUp: UInt64 = 600
   /// A round is invalid if fewer probe operations than this succeeded before the fault.
-  private static let fewestSuccesses = 200
+  private static let minimumSuccesses = 200
 
   static func run(
     _ kind: Kind, _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport
   ) async throws {
     let rounds = arguments.rounds(of: report.scenario)
     try await cluster.startAll()
-    let crew = try WriterCrew(arguments, endpoints: cluster.endpoints)
+    let crew = try BackgroundWriters(arguments, endpoints: cluster.endpoints)
     let probe = try Probe(endpoints: cluster.endpoints)
     let reader = try Client(endpoints: cluster.endpoints)
     var random = SeededRandom(seed: arguments.seed)
@@ -69,9 +69,9 @@ enum LeaderFault {
     try await Task.sleep(for: .milliseconds(warmUp))
     let faultAt = SystemClock.instant()
     process.send(kind == .kill ? SIGKILL : SIGTERM)
-    let status = await process.waitForEnd(within: .seconds(20))
+    let status = await process.waitForExit(within: .seconds(20))
     times.toExit.append((SystemClock.instant() - faultAt).nanoseconds)
-    judge(status, kind, victim, &report)
+    check(status, kind, victim, &report)
     let downUntil = faultAt + .milliseconds(UInt64(arguments.downMilliseconds))
     let remaining = downUntil - SystemClock.instant()
     try await Task.sleep(for: .nanoseconds(Int64(remaining.nanoseconds)))
@@ -81,7 +81,7 @@ enum LeaderFault {
       operations, targets: led.count, victim: victim,
       from: probedFrom + .milliseconds(100), faultAt: faultAt, until: until)
     record(outage, operations, &times)
-    judge(outage, round, &report)
+    check(outage, round, &report)
 
     let restartedAt = SystemClock.instant()
     try await cluster.start(victim)
@@ -93,12 +93,13 @@ enum LeaderFault {
     let (violations, undecided) = await ProbeHistory.problems(operations, plan, reader: reader)
     for problem in violations { report.violated("round \(round): \(problem)") }
     for problem in undecided { report.proves(nothing: "round \(round): \(problem)") }
-    SimulationCommand.say(
+    SimulationCommand.printError(
       "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim), \(led.count) partitions, "
-        + "unavailable for \(Spread.text(outage.overall)) ms (slowest partition "
-        + "\(Spread.text(outage.worstPartition)) ms; before the fault "
-        + "\(Spread.text(outage.before)) ms), caught up by "
-        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in \(Spread.text(caughtUp)) ms")
+        + "unavailable for \(DurationSummary.text(outage.overall)) ms (slowest partition "
+        + "\(DurationSummary.text(outage.worstPartition)) ms; before the fault "
+        + "\(DurationSummary.text(outage.before)) ms), caught up by "
+        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in \(DurationSummary.text(caughtUp)) ms"
+    )
   }
 
   private static func record(
@@ -123,7 +124,7 @@ enum LeaderFault {
 
   // MARK: Verdicts
 
-  private static func judge(
+  private static func check(
     _ status: ExitStatus?, _ kind: Kind, _ victim: UInt32, _ report: inout CrashReport
   ) {
     switch kind {
@@ -140,11 +141,11 @@ enum LeaderFault {
     }
   }
 
-  private static func judge(_ outage: Outage, _ round: Int, _ report: inout CrashReport) {
-    if outage.successesBefore < fewestSuccesses {
+  private static func check(_ outage: Outage, _ round: Int, _ report: inout CrashReport) {
+    if outage.successesBefore < minimumSuccesses {
       report.proves(
         nothing: "round \(round): only \(outage.successesBefore) probes succeeded before the "
-          + "fault; at least \(fewestSuccesses) are required")
+          + "fault; at least \(minimumSuccesses) are required")
     }
     if outage.servedByVictim * 10 < outage.successesBefore * 9 {
       report.proves(
@@ -157,26 +158,27 @@ enum LeaderFault {
   }
 
   private static func conclude(
-    _ kind: Kind, _ arguments: CrashArguments, _ rounds: Int, _ crew: WriterCrew, _ times: Times,
+    _ kind: Kind, _ arguments: CrashArguments, _ rounds: Int, _ crew: BackgroundWriters,
+    _ times: Times,
     _ report: inout CrashReport
   ) {
     let what = kind == .kill ? "kill -9" : "SIGTERM"
-    report.say(
+    report.addLine(
       "\(rounds) x \(what) of a leader node, each with \(arguments.downMilliseconds) ms downtime")
     report.times("outage, all probed partitions", "without_service", times.overall)
     report.times("outage, slowest partition", "slowest_partition", times.worst)
     report.times("longest gap before the fault", "without_fault", times.before)
     if kind == .term { report.times("from signal to exit", "exit", times.toExit) }
     report.times("from restart to caught up", "caught_up", times.caughtUp)
-    report.say(
+    report.addLine(
       "caught up by log \(times.caughtUp.count - times.bySnapshot) times, by snapshot "
         + "\(times.bySnapshot)")
     report.fact("by_snapshot", .integer(times.bySnapshot))
-    report.say("probe: \(times.probed) operations, \(times.failed) failed")
+    report.addLine("probe: \(times.probed) operations, \(times.failed) failed")
     report.fact("probe_operations", .integer(times.probed))
     report.fact("probe_failed", .integer(times.failed))
     report.add(crew)
-    for text in times.failures { report.say("  failed probe: \(text)") }
+    for text in times.failures { report.addLine("  failed probe: \(text)") }
     for violation in crew.violations { report.violated(violation) }
     let failures = times.failed + crew.refused + crew.unknown
     if kind == .term, failures > 0 {
@@ -197,11 +199,11 @@ enum LeaderFault {
 
 extension CrashReport {
   /// Adds the background writers' statistics to the report.
-  mutating func add(_ crew: WriterCrew) {
-    say(
+  mutating func add(_ crew: BackgroundWriters) {
+    addLine(
       "writers: \(crew.acknowledged) writes acknowledged, \(crew.reads) reads, \(crew.refused) "
         + "refused, \(crew.unknown) unknown")
-    for text in crew.failures.prefix(4) { say("  failed call: \(text)") }
+    for text in crew.failures.prefix(4) { addLine("  failed call: \(text)") }
     fact("acknowledged", .integer(crew.acknowledged))
     fact("reads", .integer(crew.reads))
     fact("refused", .integer(crew.refused))

@@ -164,17 +164,17 @@ final class Probe: @unchecked Sendable {
       default: .unknown("the response does not match the request")
       }
     pending -= 1
-    handOver()
+    deliverIfDone()
   }
 
   private func finish(_ body: @escaping ([Operation]) -> Void) {
     timer?.close()
     timer = nil
     onDone = body
-    handOver()
+    deliverIfDone()
   }
 
-  private func handOver() {
+  private func deliverIfDone() {
     guard pending == 0, let body = onDone else { return }
     onDone = nil
     let done = operations

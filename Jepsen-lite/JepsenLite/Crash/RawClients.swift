@@ -8,7 +8,7 @@ internal import KVWire
 /// client library.
 struct RawClients: Sendable {
   /// The partition's replies, in request order. An element is `nil` if no reply arrived.
-  struct Answers: Sendable {
+  struct Responses: Sendable {
     var replies: [Reply?]
 
     func count(_ isWanted: (Reply) -> Bool) -> Int {
@@ -55,22 +55,23 @@ struct RawClients: Sendable {
   /// Sends one increment per stamp. Retries with the same stamp, switching nodes to find the
   /// leader, until each command has been applied or rejected for its creation time. Blocks the
   /// thread.
-  mutating func addEach(_ stamps: [SessionStamp], within milliseconds: UInt64 = 30_000) -> Answers {
-    var answers = Answers(replies: Array(repeating: nil, count: stamps.count))
+  mutating func addEach(_ stamps: [SessionStamp], within milliseconds: UInt64 = 30_000) -> Responses
+  {
+    var answers = Responses(replies: Array(repeating: nil, count: stamps.count))
     var open = Array(stamps.indices)
     let deadline = SystemClock.instant() + .milliseconds(milliseconds)
     while !open.isEmpty, SystemClock.instant() < deadline {
       let found = add(open.map { stamps[$0] })
       for (at, reply) in zip(open, found.replies) { answers.replies[at] = reply }
       let before = open.count
-      open.removeAll { Self.isAnswer(answers.replies[$0]) }
+      open.removeAll { Self.isFinal(answers.replies[$0]) }
       if open.count == before { cluster.leader = (cluster.leader + 1) % cluster.ports.count }
       if !open.isEmpty { usleep(20_000) }
     }
     return answers
   }
 
-  private static func isAnswer(_ reply: Reply?) -> Bool {
+  private static func isFinal(_ reply: Reply?) -> Bool {
     switch reply {
     case .applied: true
     case .failed(let failure): failure.reason == .createdAhead
@@ -80,8 +81,8 @@ struct RawClients: Sendable {
 
   /// Increments the key's counter once per stamp, with all requests in flight at once. Blocks the
   /// thread.
-  private func add(_ stamps: [SessionStamp], within milliseconds: UInt64 = 10_000) -> Answers {
-    var answers = Answers(replies: Array(repeating: nil, count: stamps.count))
+  private func add(_ stamps: [SessionStamp], within milliseconds: UInt64 = 10_000) -> Responses {
+    var answers = Responses(replies: Array(repeating: nil, count: stamps.count))
     guard let socket = RawSocket(port: cluster.ports[cluster.leader]) else { return answers }
     var bytes = BadBytes.hello()
     for (stream, stamp) in stamps.enumerated() {

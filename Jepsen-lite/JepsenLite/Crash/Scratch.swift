@@ -105,7 +105,7 @@ enum Scratch {
   }
 
   /// The directory that contains this executable.
-  static var ownFolder: String {
+  static var executableDirectory: String {
     var buffer = [CChar](repeating: 0, count: 4096)
     let count = unsafe readlink("/proc/self/exe", &buffer, buffer.count)
     guard count > 0 else { return "." }

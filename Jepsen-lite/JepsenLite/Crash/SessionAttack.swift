@@ -27,7 +27,7 @@ enum SessionAttack {
         var raw = raw
         return raw.addEach(stamps)
       }
-      report.say(
+      report.addLine(
         "\(sessions) sessions created \(ahead) ms in the future: \(answers.written) written, "
           + "\(answers.refusedUnstarted) rejected before being proposed, "
           + "\(answers.refusedApplied) rejected when applied")
@@ -59,10 +59,10 @@ enum SessionAttack {
     for node in CrashCluster.nodes {
       let process = try cluster.process(node)
       process.send(SIGKILL)
-      _ = await process.waitForEnd(within: HarnessLimits.processEnd)
+      _ = await process.waitForExit(within: HarnessLimits.processExit)
     }
     for node in CrashCluster.nodes { try await cluster.start(node) }
-    try await cluster.waitUntilLed()
+    try await cluster.waitForLeaders()
   }
 
   /// Checks that the attacked partition still serves new clients.
@@ -75,7 +75,7 @@ enum SessionAttack {
       do {
         let client = try Client(endpoints: cluster.endpoints)
         let value = "\(when) \(turn)"
-        try await putPatiently(client, key, value)
+        try await putWithRetries(client, key, value)
         let found = try await client.get(key)
         await client.close()
         if found?.text != value {
@@ -90,7 +90,7 @@ enum SessionAttack {
   }
 
   /// Writes a value, retrying while the partition is unavailable because it has no leader.
-  private static func putPatiently(
+  private static func putWithRetries(
     _ client: Client, _ key: String, _ value: String
   ) async throws(KVError) {
     for attempt in 0... {
@@ -126,7 +126,7 @@ enum SessionAttack {
             // Like kvctl, run one command and exit. Retry because a busy machine can trigger
             // elections.
             let client = try Client(endpoints: endpoints)
-            try await putPatiently(client, "\(key)-\(worker)", "\(turn)")
+            try await putWithRetries(client, "\(key)-\(worker)", "\(turn)")
             await client.close()
             progress.withLock { $0.served += 1 }
           } catch {
@@ -142,7 +142,7 @@ enum SessionAttack {
     }
     let (served, failures) = progress.withLock { ($0.served, $0.failures) }
     let seconds = (SystemClock.instant() - began).milliseconds / 1000
-    report.say(
+    report.addLine(
       "\(served) short-lived clients in \(seconds) s; "
         + "the active client ran \(active.sequence) commands")
     report.fact("short_clients", .integer(served))
@@ -159,7 +159,7 @@ enum SessionAttack {
       }
       await active.add()
     }
-    report.say(
+    report.addLine(
       "\(sessions) abandoned sessions; the active client ran \(active.sequence) commands in total")
     report.fact("commands_of_the_active", .integer(Int(active.sequence)))
     for problem in active.problems { report.violated(problem) }

@@ -10,7 +10,7 @@ enum TwoDown {
   /// Twice the maximum election timeout, in nanoseconds.
   private static let bound: UInt64 = 1_200_000_000
 
-  private struct Answer: Sendable {
+  private struct TimedCall: Sendable {
     var isPut: Bool
     var began: UInt64
     var ended: UInt64
@@ -21,7 +21,7 @@ enum TwoDown {
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport
   ) async throws {
     try await cluster.startAll()
-    let crew = try WriterCrew(arguments, endpoints: cluster.endpoints)
+    let crew = try BackgroundWriters(arguments, endpoints: cluster.endpoints)
     crew.start()
     try await Task.sleep(for: .seconds(1))
     var puts: [UInt64] = []
@@ -39,15 +39,15 @@ enum TwoDown {
       let processes = try down.map { try cluster.process($0) }
       for process in processes { process.send(SIGKILL) }
       let killedAt = SystemClock.instant()
-      for process in processes { _ = await process.waitForEnd(within: HarnessLimits.processEnd) }
-      let answers = await ask(client, since: killedAt)
-      judge(answers, round, &puts, &gets, &report)
+      for process in processes { _ = await process.waitForExit(within: HarnessLimits.processExit) }
+      let answers = await issueCalls(client, since: killedAt)
+      check(answers, round, &puts, &gets, &report)
       stale += await readStale(client, &report)
       await client.close()
 
       let restartedAt = SystemClock.instant()
       for node in down { try await cluster.start(node) }
-      try await cluster.waitUntilLed()
+      try await cluster.waitForLeaders()
       recovered.append((SystemClock.instant() - restartedAt).nanoseconds)
       try await cluster.waitUntilBalanced()
     }
@@ -59,34 +59,34 @@ enum TwoDown {
     report.times("kill to UNAVAILABLE, put", "put_unavailable", puts)
     report.times("kill to UNAVAILABLE, get", "get_unavailable", gets)
     report.times("restart to all leaders elected", "recovered", recovered)
-    report.say("stale reads served by the surviving node: \(stale)")
+    report.addLine("stale reads served by the surviving node: \(stale)")
     report.fact("stale_reads", .integer(stale))
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }
   }
 
   /// Issues a put and a linearizable get every 50 ms for two seconds, cycling through the keys.
-  private static func ask(_ client: Client, since killedAt: Instant) async -> [Answer] {
-    await withTaskGroup(of: Answer.self) { group in
+  private static func issueCalls(_ client: Client, since killedAt: Instant) async -> [TimedCall] {
+    await withTaskGroup(of: TimedCall.self) { group in
       for turn in 0..<40 {
         for isPut in [true, false] {
-          group.addTask { await one(client, turn, isPut, since: killedAt) }
+          group.addTask { await issueCall(client, turn, isPut, since: killedAt) }
         }
         try? await Task.sleep(for: .milliseconds(50))
       }
-      var answers: [Answer] = []
+      var answers: [TimedCall] = []
       for await answer in group { answers.append(answer) }
       return answers.sorted { $0.ended < $1.ended }
     }
   }
 
   @concurrent
-  private static func one(
+  private static func issueCall(
     _ client: Client, _ turn: Int, _ isPut: Bool, since killedAt: Instant
-  ) async -> Answer {
+  ) async -> TimedCall {
     let key = "two-down-\(turn % 32)"
     let began = (SystemClock.instant() - killedAt).nanoseconds
-    var answer = Answer(isPut: isPut, began: began, ended: began)
+    var answer = TimedCall(isPut: isPut, began: began, ended: began)
     do {
       if isPut {
         try await client.put(key, "without quorum")
@@ -100,8 +100,8 @@ enum TwoDown {
     return answer
   }
 
-  private static func judge(
-    _ answers: [Answer], _ round: Int, _ puts: inout [UInt64], _ gets: inout [UInt64],
+  private static func check(
+    _ answers: [TimedCall], _ round: Int, _ puts: inout [UInt64], _ gets: inout [UInt64],
     _ report: inout CrashReport
   ) {
     for isPut in [true, false] {
@@ -114,14 +114,15 @@ enum TwoDown {
       }
       let refused = mine.filter { $0.error?.kind == .unavailable && $0.error?.isNoQuorum == true }
       guard let first = refused.first, let error = first.error else {
-        let said = mine.first { $0.error != nil }?.error?.message ?? "none"
-        report.violated("round \(round): no \(name) failed with UNAVAILABLE; first error: \(said)")
+        let output = mine.first { $0.error != nil }?.error?.message ?? "none"
+        report.violated(
+          "round \(round): no \(name) failed with UNAVAILABLE; first error: \(output)")
         continue
       }
       if isPut { puts.append(first.ended) } else { gets.append(first.ended) }
       if first.ended > bound {
         report.violated(
-          "round \(round): the first \(name) failed with UNAVAILABLE \(Spread.text(first.ended)) "
+          "round \(round): the first \(name) failed with UNAVAILABLE \(DurationSummary.text(first.ended)) "
             + "ms after the kill; the limit is 1200 ms (two election timeouts)")
       }
       let late = refused.filter { $0.ended - $0.began > bound }
@@ -132,11 +133,11 @@ enum TwoDown {
         $0.error?.outcome == .unknown && (!isPut || $0.began > bound)
       }) {
         report.violated(
-          "round \(round): a \(name) started \(Spread.text(unsure.began)) ms after the kill has "
+          "round \(round): a \(name) started \(DurationSummary.text(unsure.began)) ms after the kill has "
             + "an unknown outcome instead of a definite failure")
       }
       if round == 1, let last = refused.last?.error {
-        report.say("error message for \(name): \(last.message)")
+        report.addLine("error message for \(name): \(last.message)")
         report.fact("\(name)_sentence", .text(last.message))
       }
       if !error.message.contains("quorum") || !error.message.contains("retry") {

@@ -10,13 +10,13 @@ enum Wipe {
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport
   ) async throws {
     try await cluster.startAll()
-    let crew = try WriterCrew(arguments, endpoints: cluster.endpoints)
+    let crew = try BackgroundWriters(arguments, endpoints: cluster.endpoints)
     crew.start()
     try await Task.sleep(for: .seconds(1))
     let victim: UInt32 = 2
     let process = try cluster.process(victim)
     process.send(SIGTERM)
-    guard await process.waitForEnd(within: .seconds(20)) != nil else {
+    guard await process.waitForExit(within: .seconds(20)) != nil else {
       throw CrashFailure("node \(victim) did not stop")
     }
     Scratch.remove(cluster.dataDirectory(of: victim))
@@ -27,21 +27,21 @@ enum Wipe {
     let restartedAt = SystemClock.instant()
     try await cluster.start(victim)
     let wiped = try cluster.process(victim)
-    let status = await wiped.waitForEnd(within: HarnessLimits.processEnd)
+    let status = await wiped.waitForExit(within: HarnessLimits.processExit)
     let elapsed = (SystemClock.instant() - restartedAt).nanoseconds
-    let said = Scratch.read(cluster.log(of: victim), from: logAt).split(separator: "\n")
-    let advice = said.last { $0.contains("new id") }
+    let output = Scratch.read(cluster.log(of: victim), from: logAt).split(separator: "\n")
+    let advice = output.last { $0.contains("new id") }
     switch status {
     case nil: report.violated("the wiped node was still running after 10 s")
     case .code(0): report.violated("the wiped node exited with 0")
-    case .some(let status): report.say("the wiped node exited with \(status)")
+    case .some(let status): report.addLine("the wiped node exited with \(status)")
     }
     report.times("wiped node, start to exit", "refused_after", [elapsed])
     if let advice {
-      report.say("advice in its log: \(advice)")
+      report.addLine("advice in its log: \(advice)")
       report.fact("advice", .text(String(advice)))
     } else {
-      report.violated("the wiped node logged no advice; last log line: \(said.last ?? "none")")
+      report.violated("the wiped node logged no advice; last log line: \(output.last ?? "none")")
     }
     if status != nil { cluster.forget(victim) }
     await crew.stop()

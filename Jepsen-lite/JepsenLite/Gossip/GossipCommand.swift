@@ -80,7 +80,7 @@ package enum GossipCommand {
     }
     let parsed: Arguments
     do { parsed = try Arguments(arguments) } catch {
-      SimulationCommand.say(error.text + "\n" + usage)
+      SimulationCommand.printError(error.text + "\n" + usage)
       return .usage
     }
     SimulationCommand.show(GossipMeasurement.heading)

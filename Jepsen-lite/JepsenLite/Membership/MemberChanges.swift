@@ -25,25 +25,25 @@ struct MemberChanges: Hashable, Sendable {
     ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
   ]
   /// The cluster size is limited because each pair of nodes needs two proxies.
-  private static let mostNodes = 9
+  private static let maximumNodes = 9
 
   static func isNemesis(_ name: String) -> Bool { nemeses.contains { $0.name == name } }
 
   /// Number of nodes that bootstrap the cluster.
-  let founders: Int
+  let initialNodes: Int
   private(set) var all: [MemberChange]
 
   init(_ arguments: RunArguments) {
-    founders = arguments.nodes
+    initialNodes = arguments.nodes
     all = arguments.faults.compactMap(\.action.change)
     var random = SeededRandom(seed: arguments.seed)
-    var members = Array(1...founders)
+    var members = Array(1...initialNodes)
     for name in arguments.nemeses {
       for kind in Self.nemeses.first(where: { $0.name == name })?.kinds ?? []
       where !members.isEmpty {
         // Remove an initial node first. Otherwise the cluster might just return to its original
         // membership.
-        let candidates = all.contains { $0.kind == .remove } ? members.count : founders
+        let candidates = all.contains { $0.kind == .remove } ? members.count : initialNodes
         let node = kind == .join ? nodes + 1 : members[Int(random.below(UInt64(candidates)))]
         let change = MemberChange(kind: kind, node: node)
         change.apply(to: &members)
@@ -53,17 +53,19 @@ struct MemberChanges: Hashable, Sendable {
   }
 
   /// Number of nodes that are members at any point in the run.
-  var nodes: Int { founders + all.count { $0.kind == .join } }
+  var nodes: Int { initialNodes + all.count { $0.kind == .join } }
 
   /// The reason why these changes are not possible, or `nil` if they are.
   var problem: String? {
     guard !all.isEmpty else { return nil }
-    guard founders >= 3 else { return "membership changes need at least 3 nodes: add --nodes 3" }
-    guard nodes <= Self.mostNodes else {
-      return "a run supports at most \(Self.mostNodes) nodes, including those that join"
+    guard initialNodes >= 3 else {
+      return "membership changes need at least 3 nodes: add --nodes 3"
     }
-    var members = Array(1...founders)
-    var next = founders + 1
+    guard nodes <= Self.maximumNodes else {
+      return "a run supports at most \(Self.maximumNodes) nodes, including those that join"
+    }
+    var members = Array(1...initialNodes)
+    var next = initialNodes + 1
     for change in all {
       if change.kind == .join {
         guard change.node == next else { return "\(change): the next node to join is n\(next)" }
@@ -72,8 +74,9 @@ struct MemberChanges: Hashable, Sendable {
         return "\(change): the node is not a member at that point"
       }
       change.apply(to: &members)
-      guard members.count >= founders else {
-        return "\(change) would shrink the cluster below its initial \(founders) nodes: grow first"
+      guard members.count >= initialNodes else {
+        return
+          "\(change) would shrink the cluster below its initial \(initialNodes) nodes: grow first"
       }
     }
     return nil
@@ -81,8 +84,8 @@ struct MemberChanges: Hashable, Sendable {
 
   /// The sequence of cluster sizes, such as `3 → 4 → 3`.
   var sizes: String {
-    var members = Array(1...founders)
-    var text = "\(founders)"
+    var members = Array(1...initialNodes)
+    var text = "\(initialNodes)"
     for change in all where change.kind != .replace {
       change.apply(to: &members)
       text += " → \(members.count)"

@@ -7,36 +7,38 @@ internal import JepsenFaults
 /// change took effect if both the cluster map and the node itself show its result.
 struct MemberOperation {
   private let change: MemberChange
-  private let stage: Stage
-  private let node: StageNode
+  private let cluster: LocalCluster
+  private let node: ClusterNode
   private let deadline: ContinuousClock.Instant
 
-  init(_ change: MemberChange, on stage: Stage, within limit: Duration = HarnessLimits.memberChange)
-  {
+  init(
+    _ change: MemberChange, on cluster: LocalCluster,
+    within limit: Duration = HarnessLimits.memberChange
+  ) {
     self.change = change
-    self.stage = stage
-    node = stage.node(change.node)
+    self.cluster = cluster
+    node = cluster.node(change.node)
     deadline = .now + limit
   }
 
-  func carryOut() async -> FaultEffect {
-    var effect = FaultEffect(what: "\(change)", nodes: [change.node], proof: "", didBite: false)
+  func execute() async -> FaultEffect {
+    var effect = FaultEffect(what: "\(change)", nodes: [change.node], proof: "", tookEffect: false)
     do {
-      guard let control = stage.system?.memberControl else {
-        throw StageFailure("the system under test does not support membership changes")
+      guard let control = cluster.system?.memberControl else {
+        throw ClusterFailure("the system under test does not support membership changes")
       }
-      let before = try await settled(control) { _ in true }
+      let before = try await waitUntilStable(control) { _ in true }
       let proof =
         switch change.kind {
         case .join: try await join(control, replacing: 0)
         case .remove: try await remove(control)
         case .replace: try await replace(control, before)
         }
-      let after = try await settled(control) { _ in true }
+      let after = try await waitUntilStable(control) { _ in true }
       effect.proof =
         "\(proof); \(after.moves - before.moves) moves, epoch \(before.epoch) to \(after.epoch); "
-        + "replicas before: \(before.shares); after: \(after.shares)"
-      effect.didBite = after.moves > before.moves
+        + "replicas before: \(before.replicaCounts); after: \(after.replicaCounts)"
+      effect.tookEffect = after.moves > before.moves
     } catch {
       effect.proof = "did not complete: \(error)"
     }
@@ -45,67 +47,73 @@ struct MemberOperation {
 
   private func join(_ control: any MemberControl, replacing lost: UInt64) async throws -> String {
     control.admit(node.number)
-    node.allow(memberEnds: control.endsOfFailedJoin)
+    node.allow(membershipExits: control.exitsAfterFailedJoin)
     node.isPresent = true
-    try await stage.launch(node)
+    try await cluster.launch(node)
     let replicas = try await retry {
-      if node.hasMetMemberEnd { try await stage.launch(node) }
+      if node.didExitForMembership { try await cluster.launch(node) }
       let view = await control.view()
-      guard let view, view.isSettled, let member = view.members[node.number],
-        ![0, lost].contains(member.incarnation), member.replicas > 0
-      else { throw Self.unsettled(view) }
+      guard let view, view.isStable, let member = view.members[node.number],
+        ![0, lost].contains(member.directoryID), member.replicas > 0
+      else { throw Self.unstableMapError(view) }
       guard await control.replicas(on: node.number) == member.replicas else {
-        throw StageFailure(
+        throw ClusterFailure(
           "n\(node.number) does not report the \(member.replicas) replicas assigned to it")
       }
       return member.replicas
     }
-    node.allow(memberEnds: [])
+    node.allow(membershipExits: [])
     return "n\(node.number) started empty and now reports \(replicas) replicas"
   }
 
   private func remove(_ control: any MemberControl) async throws -> String {
-    node.allow(memberEnds: control.endsAfterRemoval)
+    node.allow(membershipExits: control.exitsAfterRemoval)
     try await retry {
       // Check first, because an earlier attempt may have succeeded without returning a response.
       if await control.view()?.members[node.number] != nil { try await control.remove(node.number) }
     }
-    _ = try await settled(control) { $0.members[node.number] == nil }
+    _ = try await waitUntilStable(control) { $0.members[node.number] == nil }
     control.dismiss(node.number)
     defer { node.isPresent = false }
     try await retry {
-      guard node.hasMetMemberEnd else { throw StageFailure("n\(node.number) has not exited") }
+      guard node.didExitForMembership else {
+        throw ClusterFailure("n\(node.number) has not exited")
+      }
     }
     return "n\(node.number) was removed from the cluster map and exited on its own"
   }
 
   private func replace(_ control: any MemberControl, _ before: MemberView) async throws -> String {
-    guard let lost = before.members[node.number]?.incarnation else { throw Self.unsettled(before) }
+    guard let lost = before.members[node.number]?.directoryID else {
+      throw Self.unstableMapError(before)
+    }
     node.isPresent = false
-    _ = await node.end(by: SIGKILL)
+    _ = await node.terminate(by: SIGKILL)
     // Clear the journal of unsynced writes so that a later power loss cannot restore the old files.
     if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
-    let directory = stage.layout.directory(of: node.number)
+    let directory = cluster.layout.directory(of: node.number)
     for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
-    try await retry { try await control.giveUp(incarnation: lost, of: node.number) }
+    try await retry { try await control.declareLost(directoryID: lost, of: node.number) }
     return "killed, erased and replaced; \(try await join(control, replacing: lost))"
   }
 
   // MARK: Waiting
 
-  private func settled(
+  private func waitUntilStable(
     _ control: any MemberControl, where holds: (MemberView) -> Bool
   ) async throws -> MemberView {
     try await retry {
       let view = await control.view()
-      guard let view, view.isSettled, holds(view) else { throw Self.unsettled(view) }
+      guard let view, view.isStable, holds(view) else { throw Self.unstableMapError(view) }
       return view
     }
   }
 
-  private static func unsettled(_ view: MemberView?) -> StageFailure {
-    StageFailure(
-      view.map { "the cluster map is still at epoch \($0.epoch); replicas per node: \($0.shares)" }
+  private static func unstableMapError(_ view: MemberView?) -> ClusterFailure {
+    ClusterFailure(
+      view.map {
+        "the cluster map is still at epoch \($0.epoch); replicas per node: \($0.replicaCounts)"
+      }
         ?? "can't read the cluster map")
   }
 
@@ -116,7 +124,7 @@ struct MemberOperation {
       do {
         return try await attempt()
       } catch {
-        guard .now < deadline, !Task.isCancelled, stage.unexpectedEnds().isEmpty else {
+        guard .now < deadline, !Task.isCancelled, cluster.unexpectedExits().isEmpty else {
           throw error
         }
       }
@@ -127,7 +135,7 @@ struct MemberOperation {
 
 extension MemberView {
   /// The number of replicas on each node, formatted as `n1 24, n2 24`.
-  fileprivate var shares: String {
+  fileprivate var replicaCounts: String {
     members.sorted { $0.key < $1.key }.map { "n\($0) \($1.replicas)" }.joined(separator: ", ")
   }
 }

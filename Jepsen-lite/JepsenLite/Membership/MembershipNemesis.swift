@@ -10,24 +10,24 @@ internal import KVBase
 struct MembershipNemesis {
   /// Number of fault rounds after which a change may finish undisturbed, unless more rounds are
   /// needed for every nemesis to run.
-  private static let mostRounds = 3
+  private static let maximumRounds = 3
   /// The first fault round starts after at most this many replica moves.
-  private static let mostMovesBefore: UInt64 = 12
+  private static let maximumMovesBeforeFault: UInt64 = 12
   private static let longestFaultMilliseconds = 5_000
-  private static let calmNanoseconds: UInt64 = 2_000_000_000
+  private static let roundGapNanoseconds: UInt64 = 2_000_000_000
 
-  private let stage: Stage
+  private let cluster: LocalCluster
   private let clock: RunClock
-  private let abilities: StageAbilities
+  private let abilities: ClusterCapabilities
   private let others: [Nemesis]
   private var random: SeededRandom
   private var deck: [Nemesis] = []
-  private var turn = 0
+  private var nextNemesis = 0
 
-  init(_ names: [String], seed: UInt64, on stage: Stage, clock: RunClock) {
-    self.stage = stage
+  init(_ names: [String], seed: UInt64, on cluster: LocalCluster, clock: RunClock) {
+    self.cluster = cluster
     self.clock = clock
-    abilities = stage.abilities
+    abilities = cluster.capabilities
     others = names.filter { $0 != "none" }.compactMap(NemesisCatalog.named)
     random = SeededRandom(seed: seed)
   }
@@ -41,46 +41,46 @@ struct MembershipNemesis {
     var records: [FaultRecord] = []
     for (at, change) in changes.enumerated() {
       guard await clock.wait(until: interval * UInt64(at + 1)) else { break }
-      let done = await carryOut(change, leastRounds: leastRounds)
-      for record in done { stage.log(record) }
+      let done = await execute(change, leastRounds: leastRounds)
+      for record in done { cluster.log(record) }
       records += done
-      if done.contains(where: { $0.changesMembers && !$0.didBite }) { break }
-      _ = await stage.waitUntilHealthy(within: Stage.recoveryTimeout)
+      if done.contains(where: { $0.changesMembers && !$0.tookEffect }) { break }
+      _ = await cluster.waitUntilHealthy(within: LocalCluster.recoveryTimeout)
     }
     return records
   }
 
-  private mutating func carryOut(_ change: MemberChange, leastRounds: Int) async -> [FaultRecord] {
+  private mutating func execute(_ change: MemberChange, leastRounds: Int) async -> [FaultRecord] {
     // Fork the random source so that the number of rounds in this change does not affect the next
     // change.
     var random = random.fork()
-    let trigger = await moves() + 1 + Int(random.below(Self.mostMovesBefore))
+    let trigger = await moves() + 1 + Int(random.below(Self.maximumMovesBeforeFault))
     let isOver = StopFlag()
-    async let changed = { [stage, clock] in
+    async let changed = { [cluster, clock] in
       defer { isOver.set() }
       let plan = FaultPlan(
         nemesis: change.kind.rawValue, startMilliseconds: 0, lengthMilliseconds: 0,
         action: .members(change), seed: 0)
-      return await stage.carryOut(FaultRound(plans: [plan]), startingAt: clock.now, clock)
+      return await cluster.inject(FaultRound(plans: [plan]), startingAt: clock.now, clock)
     }()
     guard !others.isEmpty else { return await changed }
-    while !isOver.isSet, await moves() < trigger || !stage.node(change.node).isPresent {
+    while !isOver.isSet, await moves() < trigger || !cluster.node(change.node).isPresent {
       try? await Task.sleep(for: HarnessLimits.poll)
     }
     var records: [FaultRecord] = []
-    for number in 0..<max(leastRounds, Self.mostRounds) {
-      if number > 0 { _ = await clock.wait(until: clock.now + Self.calmNanoseconds) }
-      if number >= leastRounds, await stage.system?.memberControl?.view()?.isSettled ?? true {
+    for number in 0..<max(leastRounds, Self.maximumRounds) {
+      if number > 0 { _ = await clock.wait(until: clock.now + Self.roundGapNanoseconds) }
+      if number >= leastRounds, await cluster.system?.memberControl?.view()?.isStable ?? true {
         break
       }
       let round = FaultSchedule.round(
-        others[turn % others.count], from: 0, longest: Self.longestFaultMilliseconds,
-        stage.present, abilities, &deck, &random)
-      turn += 1
-      records += await stage.carryOut(round, startingAt: clock.now, clock)
+        others[nextNemesis % others.count], from: 0, longest: Self.longestFaultMilliseconds,
+        cluster.present, abilities, &deck, &random)
+      nextNemesis += 1
+      records += await cluster.inject(round, startingAt: clock.now, clock)
     }
     return await changed + records
   }
 
-  private func moves() async -> Int { await stage.system?.memberControl?.view()?.moves ?? 0 }
+  private func moves() async -> Int { await cluster.system?.memberControl?.view()?.moves ?? 0 }
 }

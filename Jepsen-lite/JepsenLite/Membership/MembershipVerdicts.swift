@@ -24,19 +24,19 @@ struct MembershipVerdicts {
     func verdict(_ status: Verdict.Status, _ text: String) -> Verdict {
       Verdict("members changed", status, method: "cluster map and node status", text: text)
     }
-    if let failed = changes.first(where: { !$0.didBite }) {
-      return verdict(.invalid, "\(failed.what): \(failed.proof)")
+    if let failed = changes.first(where: { !$0.tookEffect }) {
+      return verdict(.invalid, "\(failed.summary): \(failed.proof)")
     }
     guard changes.count == planned.all.count else {
       return verdict(.invalid, "only \(changes.count) of \(planned.all.count) changes were started")
     }
     let times = changes.map {
-      "\($0.what) in \(Tenths.text(Double($0.endNanoseconds - $0.startNanoseconds) / 1e9)) s"
+      "\($0.summary) in \(Tenths.text(Double($0.endNanoseconds - $0.startNanoseconds) / 1e9)) s"
     }
     let text = "\(planned.sizes) nodes: " + times.joined(separator: ", ")
     guard !others.isEmpty else { return verdict(.passed, text) }
     let hits = others.count { fault in
-      fault.didBite && changes.contains { $0.span.overlaps(fault.span) }
+      fault.tookEffect && changes.contains { $0.span.overlaps(fault.span) }
     }
     return verdict(
       hits == 0 && needsOverlap ? .invalid : .passed,
@@ -50,7 +50,7 @@ struct MembershipVerdicts {
     let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
     let moves = changes.filter { !kills.contains($0) }
     guard others.isEmpty, !moves.isEmpty, let first = changes.first else { return nil }
-    func begun(during changes: [FaultRecord]) -> Sample {
+    func started(during changes: [FaultRecord]) -> Sample {
       Sample(
         history.filter { done in changes.contains { $0.span.contains(done.startNanoseconds) } })
     }
@@ -59,23 +59,23 @@ struct MembershipVerdicts {
         $0.startNanoseconds >= Self.warmUpNanoseconds
           && $0.startNanoseconds < first.startNanoseconds
       })
-    let during = begun(during: moves)
+    let during = started(during: moves)
     guard before.p99 > 0 else { return nil }
     let slowdown = during.p99 / before.p99
     var text =
       "before: \(before); during joins and removals: \(during); "
       + "p99 is \(Tenths.text(slowdown)) times the baseline"
-    if !kills.isEmpty { text += "; during the kill and replacement: \(begun(during: kills))" }
-    let hasFailed = during.answered == 0 || during.refused + during.unknown > 0
+    if !kills.isEmpty { text += "; during the kill and replacement: \(started(during: kills))" }
+    let hasFailed = during.completed == 0 || during.refused + during.unknown > 0
     let isMet = slowdown <= Self.slowdownTarget && !hasFailed
     var verdict = Verdict(
       "service while replicas move", isMet ? .passed : .violated, method: "counting", text: text)
-    verdict.isPromised = hasFailed
+    verdict.isGuaranteed = hasFailed
     return verdict
   }
 
   private struct Sample: CustomStringConvertible {
-    let answered: Int
+    let completed: Int
     let refused: Int
     let unknown: Int
     /// In milliseconds; 0 if no operation completed.
@@ -84,14 +84,14 @@ struct MembershipVerdicts {
     init(_ operations: [HistoryOperation]) {
       let latencies = operations.filter { $0.outcome == .ok || $0.outcome == .mismatch }
         .map { ($0.endNanoseconds ?? $0.startNanoseconds) - $0.startNanoseconds }.sorted()
-      answered = latencies.count
+      completed = latencies.count
       unknown = operations.count { $0.outcome == .unknown }
-      refused = operations.count - answered - unknown
+      refused = operations.count - completed - unknown
       p99 = latencies.isEmpty ? 0 : Double(latencies[latencies.count * 99 / 100]) / 1e6
     }
 
     var description: String {
-      "p99 \(Tenths.text(p99)) ms, \(answered) completed, \(refused) refused, \(unknown) unknown"
+      "p99 \(Tenths.text(p99)) ms, \(completed) completed, \(refused) refused, \(unknown) unknown"
     }
   }
 }

@@ -49,19 +49,19 @@ extension FaultInjection {
   /// Stops the nodes, corrupts their files, restarts them and observes their reaction. Then
   /// restores the bits and restarts the nodes again.
   mutating func flipBits(_ victims: [Int], _ bits: Int) async -> FaultEffect {
-    let nodes = victims.map { stage.node($0) }
+    let nodes = victims.map { cluster.node($0) }
     // Stop gracefully. After SIGKILL, corruption of the last write would look like a torn write.
     // The node would drop that write and be rejected by peers that know of it, and restoring the
     // bit would not bring the write back.
-    _ = await Self.end(nodes, by: SIGTERM)
+    _ = await Self.terminate(nodes, by: SIGTERM)
     begin()
     var parts: [String] = []
     var damage: [[DamagedBit]] = []
     for node in nodes {
-      let backup = "\(stage.layout.folder)/before-flips-n\(node.number)"
+      let backup = "\(cluster.layout.folder)/before-flips-n\(node.number)"
       do {
         let rot = try BitRot.flip(
-          below: stage.layout.directory(of: node.number), of: "", bits: bits, seed: random.next(),
+          below: cluster.layout.directory(of: node.number), of: "", bits: bits, seed: random.next(),
           backup: backup)
         Scratch.remove(backup)
         damage.append(rot.flips.map(DamagedBit.init))
@@ -69,8 +69,8 @@ extension FaultInjection {
         damage.append([])
         parts.append("n\(node.number): \(error)")
       }
-      node.excuse(
-        "bits were flipped in its files", expecting: stage.expectedEnds(under: .flippedBits))
+      node.allowExits(
+        "bits were flipped in its files", expecting: cluster.expectedExits(under: .flippedBits))
     }
     parts += await start(nodes)
     await hold()
@@ -81,19 +81,19 @@ extension FaultInjection {
     finish()
     return FaultEffect(
       what: "\(bits) bits flipped in files of \(NodeChoice.list(victims))", nodes: victims,
-      proof: parts.joined(separator: "; "), didBite: damage.allSatisfy { $0.count == bits })
+      proof: parts.joined(separator: "; "), tookEffect: damage.allSatisfy { $0.count == bits })
   }
 
   /// Kills the node and restores the flipped bits. Returns a description of the node's reaction and
   /// of the repair.
-  private func repair(_ node: StageNode, _ damage: [DamagedBit]) async -> String {
-    node.notice()
+  private func repair(_ node: ClusterNode, _ damage: [DamagedBit]) async -> String {
+    node.checkForExit()
     let reaction =
-      node.excusedEnd.map { "refused to run (\($0): \(node.lastWords))" }
+      node.allowedExitStatus.map { "refused to run (\($0): \(node.lastLogLine))" }
       ?? "kept running with the corruption"
-    _ = await node.end(by: SIGKILL)
-    node.endExcuse()
-    let root = stage.layout.directory(of: node.number) + "/"
+    _ = await node.terminate(by: SIGKILL)
+    node.disallowExits()
+    let root = cluster.layout.directory(of: node.number) + "/"
     let flips = damage.map { bit in
       let path = bit.flip.file
       let short = path.hasPrefix(root) ? String(path.dropFirst(root.count)) : path

@@ -5,17 +5,17 @@ internal import KVCommandLine
 
 extension FaultInjection {
   private func handles(_ nodes: [Int]) -> [(node: Int, handle: FaultHandle)] {
-    nodes.compactMap { node in stage.node(node).faults.map { (node, $0) } }
+    nodes.compactMap { node in cluster.node(node).faults.map { (node, $0) } }
   }
 
   private func noHandle(_ what: String, _ nodes: [Int]) -> FaultEffect {
     FaultEffect(
-      what: what, nodes: nodes, proof: "the nodes run without the fault library", didBite: false)
+      what: what, nodes: nodes, proof: "the nodes run without the fault library", tookEffect: false)
   }
 
   // MARK: Wall clock
 
-  mutating func turnClocks(_ victims: [Int], _ fault: ClockFault) async -> FaultEffect {
+  mutating func skewWallClocks(_ victims: [Int], _ fault: ClockFault) async -> FaultEffect {
     let hit = handles(victims)
     let what = "\(NodeChoice.list(victims)): \(fault)"
     guard hit.count == victims.count else { return noHandle(what, victims) }
@@ -28,27 +28,27 @@ extension FaultInjection {
         handle.strobeWall(milliseconds: milliseconds, periodMilliseconds: period)
       }
     }
-    let looks = await watchClocks(hit.map(\.handle), fault, since: since)
+    let looks = await sampleClocks(hit.map(\.handle), fault, since: since)
     var parts: [String] = []
-    var didBite = true
+    var tookEffect = true
     for (at, (node, handle)) in hit.enumerated() {
       let changed = handle.counters.clockReadsChanged - before[at]
       let text = "n\(node): clock read back \(looks[at].text), \(Measure.grouped(changed)) reads"
       parts.append(text + " returned a skewed time")
-      if changed == 0 || !looks[at].isAsExpected(fault) { didBite = false }
+      if changed == 0 || !looks[at].isAsExpected(fault) { tookEffect = false }
       handle.healClocks()
     }
     finish()
     return FaultEffect(
-      what: what, nodes: victims, proof: parts.joined(separator: "; "), didBite: didBite)
+      what: what, nodes: victims, proof: parts.joined(separator: "; "), tookEffect: tookEffect)
   }
 
   /// Samples the wall clock values that the processes read, for the duration of the fault.
-  private func watchClocks(
+  private func sampleClocks(
     _ handles: [FaultHandle], _ fault: ClockFault, since: UInt64
-  ) async -> [ClockLooks] {
+  ) async -> [ClockSamples] {
     let end = startNanoseconds + nanoseconds(1000)
-    var looks = [ClockLooks](repeating: ClockLooks(), count: handles.count)
+    var looks = [ClockSamples](repeating: ClockSamples(), count: handles.count)
     while clock.now < end, !Task.isCancelled {
       _ = await clock.wait(until: min(end, clock.now + 20_000_000))
       for (at, handle) in handles.enumerated() {
@@ -61,34 +61,34 @@ extension FaultInjection {
 }
 
 /// Samples of the offset that a process observed on its wall clock.
-struct ClockLooks {
-  private var looks = 0
-  private var off = 0
-  private var right = 0
+struct ClockSamples {
+  private var samples = 0
+  private var skewed = 0
+  private var correct = 0
   private var furthest: Int64 = 0
 
   /// - Parameter nanoseconds: The observed offset, or `nil` if the process has not read its clock
   ///   since the fault started. A reading from an earlier fault is not evidence for this one.
   mutating func add(_ nanoseconds: Int64?, _ fault: ClockFault) {
-    looks += 1
+    samples += 1
     guard let nanoseconds else { return }
     if abs(nanoseconds) > abs(furthest) { furthest = nanoseconds }
-    if abs(nanoseconds / 1_000_000 - Int64(fault.milliseconds)) <= 50 { off += 1 }
-    if abs(nanoseconds) < 1_000_000 { right += 1 }
+    if abs(nanoseconds / 1_000_000 - Int64(fault.milliseconds)) <= 50 { skewed += 1 }
+    if abs(nanoseconds) < 1_000_000 { correct += 1 }
   }
 
   /// A strobe must show both the skewed and the correct time. A jump needs only one skewed sample,
   /// because the node may also be paused or down and read its clock late.
   func isAsExpected(_ fault: ClockFault) -> Bool {
     switch fault {
-    case .jump: off > 0
-    case .strobe: off > 0 && right > 0
+    case .jump: skewed > 0
+    case .strobe: skewed > 0 && correct > 0
     }
   }
 
   var text: String {
     let seconds = Tenths.text(Double(furthest) / 1e9)
-    return "\(furthest < 0 ? "" : "+")\(seconds) s off in \(off) of \(looks) samples"
+    return "\(furthest < 0 ? "" : "+")\(seconds) s off in \(skewed) of \(samples) samples"
   }
 }
 
@@ -98,24 +98,25 @@ extension FaultInjection {
   /// Runs each node's clocks at its own rate. In the second part of the fault, also isolates the
   /// node that `choice` selects. This is normally the leader, whose reads then depend on its lease
   /// alone for correctness.
-  mutating func driftApart(
+  mutating func driftClocks(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {
     let nodes = present.filter { $0 <= rates.count }
     let text = nodes.map { "n\($0) at \(rates[$0 - 1])/1000" }.joined(separator: ", ")
     let hit = handles(nodes)
     guard hit.count == nodes.count else { return noHandle("clocks of \(text)", nodes) }
-    let before = hit.map { RateLook($0.handle) }
+    let before = hit.map { DriftSample($0.handle) }
     for (node, handle) in hit {
       handle.setRate(partsPerMillion: (rates[node - 1] - 1000) * 1000, scalesWaits: true)
     }
     await hold(forThousandths: 400)
     victimOfDrift =
       choice == .leader
-      ? await stage.askForLeader()?.leader ?? leader
+      ? await cluster.queryLeader()?.leader ?? leader
       : choice.nodes(among: nodes, leader: leader).first
     let victim = victimOfDrift
-    let cuts = Partition.isolate(.leader).cuts(nodes: stage.layout.nodes, leader: victim).sorted()
+    let cuts = NetworkPartition.isolate(.leader).cuts(nodes: cluster.layout.nodes, leader: victim)
+      .sorted()
     let blocked = await block(cuts)
     let clocks = Self.readBack(hit, rates, before)
     for (_, handle) in hit { handle.healClocks() }
@@ -125,7 +126,7 @@ extension FaultInjection {
         "clock rates changed (\(text)), then \(victim.map { "n\($0)" } ?? "no node") was "
         + "isolated",
       nodes: nodes, proof: "\(clocks.text); \(Measure.grouped(blocked)) bytes blocked",
-      didBite: clocks.didBite && blocked > 0)
+      tookEffect: clocks.tookEffect && blocked > 0)
   }
 
   /// Slows a node's clocks and isolates it at the same moment. If the node is the leader, its lease
@@ -136,13 +137,14 @@ extension FaultInjection {
     let hit = handles([victim])
     guard !hit.isEmpty else { return noHandle(what, [victim]) }
     begin()
-    let before = hit.map { RateLook($0.handle) }
+    let before = hit.map { DriftSample($0.handle) }
     for (_, handle) in hit {
       handle.setRate(partsPerMillion: (rate - 1000) * 1000, scalesWaits: true)
     }
-    let cuts = Partition.isolate(.these([victim])).cuts(nodes: stage.layout.nodes, leader: nil)
+    let cuts = NetworkPartition.isolate(.explicit([victim])).cuts(
+      nodes: cluster.layout.nodes, leader: nil)
     let blocked = await block(cuts.sorted())
-    var rates = [Int](repeating: 1000, count: stage.layout.nodes)
+    var rates = [Int](repeating: 1000, count: cluster.layout.nodes)
     rates[victim - 1] = rate
     let clocks = Self.readBack(hit, rates, before)
     for (_, handle) in hit { handle.healClocks() }
@@ -150,7 +152,7 @@ extension FaultInjection {
     return FaultEffect(
       what: what, nodes: [victim],
       proof: "\(clocks.text); \(Measure.grouped(blocked)) bytes blocked",
-      didBite: clocks.didBite && blocked > 0)
+      tookEffect: clocks.tookEffect && blocked > 0)
   }
 
   /// Cuts links for the rest of the fault.
@@ -158,10 +160,11 @@ extension FaultInjection {
   /// - Returns: The number of bytes blocked.
   private func block(_ cuts: [NodeLink]) async -> UInt64 {
     let links = cuts.map(Link.init)
-    let traffic = LinkTraffic(links, on: stage.board)
-    let token = stage.board.lay(Dictionary(uniqueKeysWithValues: links.map { ($0, .cut) }))
+    let traffic = LinkTraffic(links, on: cluster.linkRules)
+    let token = cluster.linkRules.addLayer(
+      Dictionary(uniqueKeysWithValues: links.map { ($0, .cut) }))
     await hold()
-    stage.board.lift(token)
+    cluster.linkRules.removeLayer(token)
     return traffic.total(\.blockedBytes)
   }
 
@@ -169,16 +172,16 @@ extension FaultInjection {
   /// implies. Only the difference counts, because an offset left by an earlier fault is not
   /// evidence for this one.
   private static func readBack(
-    _ hit: [(node: Int, handle: FaultHandle)], _ rates: [Int], _ before: [RateLook]
-  ) -> (text: String, didBite: Bool) {
+    _ hit: [(node: Int, handle: FaultHandle)], _ rates: [Int], _ before: [DriftSample]
+  ) -> (text: String, tookEffect: Bool) {
     var parts: [String] = []
     var bitten = 0
     var asked = 0
     for (at, (node, handle)) in hit.enumerated() where rates[node - 1] != 1000 {
-      let drift = RateLook(handle).since(before[at])
+      let drift = DriftSample(handle).since(before[at])
       asked += 1
       parts.append(
-        "n\(node): clock read back \(drift.shown / 1_000_000) ms off, "
+        "n\(node): clock read back \(drift.observed / 1_000_000) ms off, "
           + "expected \(drift.expected / 1_000_000) ms")
       if drift.isAsExpected { bitten += 1 }
     }
@@ -188,29 +191,30 @@ extension FaultInjection {
 
 /// The offset of a process's monotonic clocks in nanoseconds, both as the process last observed it
 /// and as expected from the settings.
-struct RateLook: Hashable, Sendable {
-  var shown: Int64
+struct DriftSample: Hashable, Sendable {
+  var observed: Int64
   var expected: Int64
 
-  init(shown: Int64, expected: Int64) {
-    self.shown = shown
+  init(observed: Int64, expected: Int64) {
+    self.observed = observed
     self.expected = expected
   }
 
   init(_ handle: FaultHandle) {
     let reading = handle.clockReading
     let (boot, monotonic) = (reading.bootOffsetNanoseconds, reading.monotonicOffsetNanoseconds)
-    shown = abs(boot) > abs(monotonic) ? boot : monotonic
+    observed = abs(boot) > abs(monotonic) ? boot : monotonic
     expected = handle.monotonicOffsetNanoseconds
   }
 
-  func since(_ before: RateLook) -> RateLook {
-    RateLook(shown: shown - before.shown, expected: expected - before.expected)
+  func since(_ before: DriftSample) -> DriftSample {
+    DriftSample(observed: observed - before.observed, expected: expected - before.expected)
   }
 
   /// Whether the observed offset has the expected sign and at least half the expected size. The
   /// tolerance is needed because an idle process may not have read its clock recently.
   var isAsExpected: Bool {
-    shown != 0 && expected != 0 && (shown < 0) == (expected < 0) && abs(shown) * 2 >= abs(expected)
+    observed != 0 && expected != 0 && (observed < 0) == (expected < 0)
+      && abs(observed) * 2 >= abs(expected)
   }
 }

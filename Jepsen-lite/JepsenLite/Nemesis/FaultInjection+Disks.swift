@@ -6,34 +6,34 @@ internal import KVCommandLine
 extension FaultInjection {
   /// Maximum time for which syncs are stalled before a power loss. The stall ensures that some data
   /// has been written but not synced.
-  private static let gatherMilliseconds = 400
+  private static let stallMilliseconds = 400
   /// How early the stall starts. Under a write load, a sync is blocked within this time.
   private static let leadMilliseconds = 30
   /// A node must exit within this time after a failed sync.
-  private static let endTimeout = Duration.seconds(3)
+  private static let exitTimeout = Duration.seconds(3)
 
   // MARK: Power loss
 
   mutating func losePower(_ victims: [Int]) async -> FaultEffect {
-    let nodes = victims.map { stage.node($0) }
+    let nodes = victims.map { cluster.node($0) }
     let what = "power loss of \(NodeChoice.list(victims))"
     let handles = nodes.compactMap(\.faults)
     guard handles.count == nodes.count else {
       return FaultEffect(
         what: what, nodes: victims, proof: "the nodes run without the fault library",
-        didBite: false)
+        tookEffect: false)
     }
     // Stall just before the power loss, so that the last unsynced writes hold served data rather
     // than the system's own bookkeeping.
-    await reachStart(before: Self.leadMilliseconds)
-    for handle in handles { handle.stall(forMilliseconds: Self.gatherMilliseconds) }
-    for _ in 0..<Self.gatherMilliseconds / 5
+    await waitForStart(before: Self.leadMilliseconds)
+    for handle in handles { handle.stall(forMilliseconds: Self.stallMilliseconds) }
+    for _ in 0..<Self.stallMilliseconds / 5
     where handles.contains(where: { $0.counters.stalledNow == 0 }) {
       try? await Task.sleep(for: .milliseconds(5))
     }
-    await reachStart()
+    await waitForStart()
     begin()
-    let ends = await Self.end(nodes)
+    let ends = await Self.terminate(nodes)
     var parts: [String] = []
     var bites = 0
     for (at, handle) in handles.enumerated() {
@@ -41,11 +41,11 @@ extension FaultInjection {
       let mode = PowerLoss.Mode.allCases[Int(random.below(UInt64(PowerLoss.Mode.allCases.count)))]
       do {
         let report = try PowerLoss.apply(handle, mode: mode, seed: random.next())
-        let damagesData = stage.holdsServedData(report.files)
-        if report.didBite, damagesData { bites += 1 }
+        let damagesData = cluster.holdsServedData(report.files)
+        if report.tookEffect, damagesData { bites += 1 }
         parts.append(
           "n\(victims[at]) (\(mode.rawValue)): \(report)"
-            + (report.didBite && !damagesData ? " (no served data was affected)" : ""))
+            + (report.tookEffect && !damagesData ? " (no served data was affected)" : ""))
       } catch {
         parts.append("n\(victims[at]): \(error)")
       }
@@ -55,25 +55,25 @@ extension FaultInjection {
     finish()
     return FaultEffect(
       what: what, nodes: victims, proof: (parts + problems).joined(separator: "; "),
-      didBite: bites > 0 && ends.allSatisfy { $0 == .signal(SIGKILL) })
+      tookEffect: bites > 0 && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
   // MARK: Disk faults
 
-  mutating func spoilDisk(_ victims: [Int], _ fault: DiskFault) async -> FaultEffect {
-    guard let victim = victims.first, let handle = stage.node(victim).faults else {
+  mutating func injectDiskFault(_ victims: [Int], _ fault: DiskFault) async -> FaultEffect {
+    guard let victim = victims.first, let handle = cluster.node(victim).faults else {
       return FaultEffect(
         what: "\(fault)", nodes: victims, proof: "the nodes run without the fault library",
-        didBite: false)
+        tookEffect: false)
     }
-    let node = stage.node(victim)
+    let node = cluster.node(victim)
     let before = handle.counters
     switch fault {
     case .failSync:
-      node.excuse("its fsync failed", expecting: stage.expectedEnds(under: .failedSync))
+      node.allowExits("its fsync failed", expecting: cluster.expectedExits(under: .failedSync))
       handle.failSyncs(1_000_000)
     case .full:
-      node.excuse("its disk was full", expecting: stage.expectedEnds(under: .fullDisk))
+      node.allowExits("its disk was full", expecting: cluster.expectedExits(under: .fullDisk))
       // Leave little space, so that even a node with few writes runs out.
       handle.limitSpace(toBytes: 4 << 10, countsOverwrites: true)
     case .slow(let milliseconds):
@@ -85,42 +85,42 @@ extension FaultInjection {
     await hold()
     // Give a node whose first sync has only just failed some time to exit.
     if case .failSync = fault, handle.counters.syncsFailed > before.syncsFailed {
-      _ = await node.process?.waitForEnd(within: Self.endTimeout)
+      _ = await node.process?.waitForExit(within: Self.exitTimeout)
     }
-    node.notice()
+    node.checkForExit()
     let after = handle.counters
     let hasEnded = !node.isRunning
     var text: String
-    let didBite: Bool
+    let tookEffect: Bool
     switch fault {
     case .failSync:
       let failed = after.syncsFailed - before.syncsFailed
-      (text, didBite) = ("\(failed) fsync errors injected", failed > 0)
-      if didBite, !hasEnded {
-        node.find(
+      (text, tookEffect) = ("\(failed) fsync errors injected", failed > 0)
+      if tookEffect, !hasEnded {
+        node.addFinding(
           NodeFinding(
             text: "n\(victim) kept running after \(failed) failed fsyncs: data that it "
               + "acknowledged may not be on its disk", isViolation: true))
       }
     case .full:
       let refused = after.spaceRefusals - before.spaceRefusals
-      (text, didBite) = ("ENOSPC returned \(refused) times", refused > 0)
+      (text, tookEffect) = ("ENOSPC returned \(refused) times", refused > 0)
     case .slow:
       let delays = after.delays - before.delays
       let seconds = Double(after.delayNanoseconds - before.delayNanoseconds) / 1e9
-      (text, didBite) = (
+      (text, tookEffect) = (
         "\(Measure.grouped(delays)) calls delayed, \(Tenths.text(seconds)) s in total", delays > 0
       )
     case .stalled:
       let stalls = after.stalls - before.stalls
-      (text, didBite) = ("\(stalls) calls stalled", stalls > 0)
+      (text, tookEffect) = ("\(stalls) calls stalled", stalls > 0)
     }
     if case .failSync = fault, hasEnded { text += "; " + afterFailedSync(handle) }
     handle.healDisk()
     text += "; " + (await restart(node))
     finish()
     return FaultEffect(
-      what: "n\(victim): \(fault)", nodes: victims, proof: text, didBite: didBite)
+      what: "n\(victim): \(fault)", nodes: victims, proof: text, tookEffect: tookEffect)
   }
 
   /// After a failed sync, the data may or may not be on disk, so discard it half of the time.
@@ -136,11 +136,11 @@ extension FaultInjection {
   /// Stops tolerating exits of the node, and restarts it if it has exited.
   ///
   /// - Returns: A description of how the node reacted to the fault.
-  private func restart(_ node: StageNode) async -> String {
-    node.notice()
-    let status = node.excusedEnd
-    let words = node.lastWords
-    node.endExcuse()
+  private func restart(_ node: ClusterNode) async -> String {
+    node.checkForExit()
+    let status = node.allowedExitStatus
+    let words = node.lastLogLine
+    node.disallowExits()
     guard let status else { return "the node kept running" }
     let problems = await start([node])
     return (["the node exited (\(status): \(words)) and was restarted"] + problems)

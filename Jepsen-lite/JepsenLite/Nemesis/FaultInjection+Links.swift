@@ -5,11 +5,11 @@ internal import KVCommandLine
 
 /// Measures how the counters of a set of links have changed since this value was created.
 struct LinkTraffic: Sendable {
-  private let board: LinkBoard
+  private let board: LinkRuleStack
   private let links: [Link]
   private let before: [LinkCounters]
 
-  init(_ links: [Link], on board: LinkBoard) {
+  init(_ links: [Link], on board: LinkRuleStack) {
     self.links = links
     self.board = board
     before = links.map { board.counters($0) }
@@ -27,38 +27,39 @@ struct LinkTraffic: Sendable {
 
 extension FaultInjection {
   /// How long traffic is observed before links are cut, to determine which links are in use.
-  private static let watchMilliseconds = 400
+  private static let observeMilliseconds = 400
   /// Grace period after a cut, during which bytes already in flight may still arrive.
   private static let effectDelayMilliseconds = 100
 
   // MARK: Network partitions
 
-  mutating func cut(_ partition: Partition, _ leader: Int?) async -> FaultEffect {
-    let cuts = partition.cuts(nodes: stage.layout.nodes, leader: leader).sorted()
-    let text = partition.text(nodes: stage.layout.nodes, leader: leader)
-    let nodes = partition.nodes(of: stage.layout.nodes, leader: leader)
+  mutating func cut(_ partition: NetworkPartition, _ leader: Int?) async -> FaultEffect {
+    let cuts = partition.cuts(nodes: cluster.layout.nodes, leader: leader).sorted()
+    let text = partition.text(nodes: cluster.layout.nodes, leader: leader)
+    let nodes = partition.nodes(of: cluster.layout.nodes, leader: leader)
     // If only one direction of a link is cut, traffic must continue in the other direction.
     let open = cuts.map { NodeLink(from: $0.to, to: $0.from) }.filter { !cuts.contains($0) }
     let proof = await hold(cuts, open)
-    return FaultEffect(what: text, nodes: nodes, proof: proof.text, didBite: proof.didBite)
+    return FaultEffect(what: text, nodes: nodes, proof: proof.text, tookEffect: proof.tookEffect)
   }
 
   /// Cuts links for the duration of the fault, and checks that the `open` links still carry
   /// traffic.
   mutating func hold(
     _ cuts: [NodeLink], _ open: [NodeLink]
-  ) async -> (text: String, didBite: Bool) {
+  ) async -> (text: String, tookEffect: Bool) {
     let links = cuts.map(Link.init)
-    let usual = LinkTraffic(links, on: stage.board)
-    try? await Task.sleep(for: .milliseconds(Self.watchMilliseconds))
+    let usual = LinkTraffic(links, on: cluster.linkRules)
+    try? await Task.sleep(for: .milliseconds(Self.observeMilliseconds))
     let inUse = zip(cuts, usual.since(\.forwardedBytes)).filter { $0.1 > 0 }.map(\.0)
-    await reachStart()
+    await waitForStart()
     begin()
-    let token = stage.board.lay(Dictionary(uniqueKeysWithValues: links.map { ($0, .cut) }))
-    let traffic = LinkTraffic(links, on: stage.board)
+    let token = cluster.linkRules.addLayer(
+      Dictionary(uniqueKeysWithValues: links.map { ($0, .cut) }))
+    let traffic = LinkTraffic(links, on: cluster.linkRules)
     try? await Task.sleep(for: .milliseconds(Self.effectDelayMilliseconds))
-    let leaks = LinkTraffic(links, on: stage.board)
-    let back = LinkTraffic(open.map(Link.init), on: stage.board)
+    let leaks = LinkTraffic(links, on: cluster.linkRules)
+    let back = LinkTraffic(open.map(Link.init), on: cluster.linkRules)
     await hold()
     let passed = leaks.total(\.forwardedBytes)
     let leaked = leaks.total(\.forwardedDatagrams)
@@ -66,7 +67,7 @@ extension FaultInjection {
     let stopped = zip(traffic.since(\.blockedBytes), traffic.since(\.refusedConnections)).map(+)
     let blocked = traffic.since(\.blockedBytes)
     let passedBack = back.total(\.forwardedBytes)
-    stage.board.lift(token)
+    cluster.linkRules.removeLayer(token)
     finish()
     let silent = silentPairs(inUse, cuts, stopped)
     var text =
@@ -94,7 +95,7 @@ extension FaultInjection {
   ) -> [NodeLink] {
     let speaking = zip(cuts, stopped).filter { $0.1 > 0 }.map(\.0)
     return inUse.filter { link in
-      guard stage.node(link.from).isRunning, stage.node(link.to).isRunning else { return false }
+      guard cluster.node(link.from).isRunning, cluster.node(link.to).isRunning else { return false }
       return !speaking.contains {
         $0 == link || $0 == NodeLink(from: link.to, to: link.from)
       }
@@ -102,14 +103,14 @@ extension FaultInjection {
   }
 
   mutating func swizzle(_ order: [NodeLink], _ heal: [NodeLink]) async -> FaultEffect {
-    let traffic = LinkTraffic(order.map(Link.init), on: stage.board)
-    let token = stage.board.lay([:])
+    let traffic = LinkTraffic(order.map(Link.init), on: cluster.linkRules)
+    let token = cluster.linkRules.addLayer([:])
     var cut: [Link: LinkRule] = [:]
     let step = nanoseconds(450) / UInt64(max(order.count, 1))
     var next = startNanoseconds
     for link in order {
       cut[Link(link)] = .cut
-      stage.board.replace(token, with: cut)
+      cluster.linkRules.replace(token, with: cut)
       next += step
       _ = await clock.wait(until: next)
     }
@@ -117,11 +118,11 @@ extension FaultInjection {
     for link in heal {
       _ = await clock.wait(until: next)
       cut[Link(link)] = nil
-      stage.board.replace(token, with: cut)
+      cluster.linkRules.replace(token, with: cut)
       next += step
     }
     await hold()
-    stage.board.lift(token)
+    cluster.linkRules.removeLayer(token)
     finish()
     let blocked = traffic.since(\.blockedBytes)
     let total = blocked.reduce(0, +)
@@ -130,51 +131,52 @@ extension FaultInjection {
       nodes: present,
       proof: "bytes blocked: "
         + zip(order, blocked).map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", "),
-      didBite: total > 0)
+      tookEffect: total > 0)
   }
 
   mutating func flap(
-    _ partition: Partition, _ leader: Int?, _ period: Int
+    _ partition: NetworkPartition, _ leader: Int?, _ period: Int
   ) async -> FaultEffect {
-    let cuts = partition.cuts(nodes: stage.layout.nodes, leader: leader).sorted()
+    let cuts = partition.cuts(nodes: cluster.layout.nodes, leader: leader).sorted()
     let links = cuts.map(Link.init)
-    let traffic = LinkTraffic(links, on: stage.board)
+    let traffic = LinkTraffic(links, on: cluster.linkRules)
     let rules = Dictionary(uniqueKeysWithValues: links.map { ($0, LinkRule.cut) })
     let end = startNanoseconds + nanoseconds(1000)
     var times = 0
     while clock.now < end, !Task.isCancelled {
-      let token = stage.board.lay(rules)
+      let token = cluster.linkRules.addLayer(rules)
       _ = await clock.wait(until: clock.now + UInt64(period) * 1_000_000)
-      stage.board.lift(token)
+      cluster.linkRules.removeLayer(token)
       times += 1
       _ = await clock.wait(until: min(end, clock.now + UInt64(period) * 1_000_000))
     }
     finish()
     let blocked = traffic.total(\.blockedBytes)
     return FaultEffect(
-      what: partition.text(nodes: stage.layout.nodes, leader: leader)
+      what: partition.text(nodes: cluster.layout.nodes, leader: leader)
         + ", toggled every \(period) ms",
-      nodes: partition.nodes(of: stage.layout.nodes, leader: leader),
+      nodes: partition.nodes(of: cluster.layout.nodes, leader: leader),
       proof:
         "cut \(times) times; \(Measure.grouped(blocked)) bytes blocked on \(links.count) links",
-      didBite: blocked > 0)
+      tookEffect: blocked > 0)
   }
 
   // MARK: Degraded links
 
-  mutating func disturb(_ fault: TrafficFault) async -> FaultEffect {
+  mutating func degradeLinks(_ fault: TrafficFault) async -> FaultEffect {
     if case .reset(let period) = fault { return await reset(every: period, fault.rule) }
-    var links = NodeLink.all(stage.layout.nodes).map(Link.init)
-    if case .flip = fault { links += (1...stage.layout.nodes).flatMap(Link.clients) }
-    let traffic = LinkTraffic(links, on: stage.board)
+    var links = NodeLink.all(cluster.layout.nodes).map(Link.init)
+    if case .flip = fault { links += (1...cluster.layout.nodes).flatMap(Link.clients) }
+    let traffic = LinkTraffic(links, on: cluster.linkRules)
     let rule = fault.rule
-    let token = stage.board.lay(Dictionary(uniqueKeysWithValues: links.map { ($0, rule) }))
+    let token = cluster.linkRules.addLayer(
+      Dictionary(uniqueKeysWithValues: links.map { ($0, rule) }))
     await hold()
-    stage.board.lift(token)
+    cluster.linkRules.removeLayer(token)
     finish()
-    let (text, didBite) = Self.proof(of: fault, traffic)
+    let (text, tookEffect) = Self.proof(of: fault, traffic)
     return FaultEffect(
-      what: "\(fault)", nodes: present, proof: text, didBite: didBite)
+      what: "\(fault)", nodes: present, proof: text, tookEffect: tookEffect)
   }
 
   private static func proof(of fault: TrafficFault, _ traffic: LinkTraffic) -> (String, Bool) {
@@ -192,17 +194,18 @@ extension FaultInjection {
   }
 
   private mutating func reset(every period: Int, _ rule: LinkRule) async -> FaultEffect {
-    let count = stage.layout.nodes
+    let count = cluster.layout.nodes
     let all = NodeLink.all(count).map(Link.init) + (1...count).flatMap(Link.clients)
-    let traffic = LinkTraffic(all, on: stage.board)
+    let traffic = LinkTraffic(all, on: cluster.linkRules)
     let end = startNanoseconds + nanoseconds(1000)
     var times = 0
     while clock.now < end, !Task.isCancelled {
       let endpoint = Endpoint.node(present[Int(random.below(UInt64(present.count)))])
       let hit = all.filter { $0.from == endpoint || $0.to == endpoint }
-      let token = stage.board.lay(Dictionary(uniqueKeysWithValues: hit.map { ($0, rule) }))
+      let token = cluster.linkRules.addLayer(
+        Dictionary(uniqueKeysWithValues: hit.map { ($0, rule) }))
       _ = await clock.wait(until: clock.now + 30_000_000)
-      stage.board.lift(token)
+      cluster.linkRules.removeLayer(token)
       times += 1
       _ = await clock.wait(until: min(end, clock.now + UInt64(period) * 1_000_000))
     }
@@ -212,6 +215,6 @@ extension FaultInjection {
     )
     return FaultEffect(
       what: "all connections of a random node reset, \(times) times", nodes: present,
-      proof: "\(resets) connections reset, \(refused) refused", didBite: resets > 0)
+      proof: "\(resets) connections reset, \(refused) refused", tookEffect: resets > 0)
   }
 }

@@ -3,9 +3,9 @@ internal import JepsenHistory
 
 extension FaultInjection {
   mutating func kill(_ victims: [Int]) async -> FaultEffect {
-    let nodes = victims.map { stage.node($0) }
+    let nodes = victims.map { cluster.node($0) }
     let pids = nodes.map(\.pid)
-    let ends = await Self.end(nodes)
+    let ends = await Self.terminate(nodes)
     let downAt = clock.now
     await hold()
     let stayedDown = nodes.allSatisfy { !$0.isRunning }
@@ -23,14 +23,14 @@ extension FaultInjection {
     return FaultEffect(
       what: "\(NodeChoice.list(victims)) killed", nodes: victims,
       proof: (parts + problems).joined(separator: "; "),
-      didBite: stayedDown && ends.allSatisfy { $0 == .signal(SIGKILL) })
+      tookEffect: stayedDown && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
   /// Sends `signal` to all of the nodes concurrently and returns their exit statuses.
-  static func end(_ nodes: [StageNode], by signal: Int32 = SIGKILL) async -> [ExitStatus?] {
+  static func terminate(_ nodes: [ClusterNode], by signal: Int32 = SIGKILL) async -> [ExitStatus?] {
     await withTaskGroup(of: (Int, ExitStatus?).self) { group in
       for (at, node) in nodes.enumerated() {
-        group.addTask { (at, await node.end(by: signal)) }
+        group.addTask { (at, await node.terminate(by: signal)) }
       }
       var ends = [ExitStatus?](repeating: nil, count: nodes.count)
       for await (at, status) in group { ends[at] = status }
@@ -39,11 +39,11 @@ extension FaultInjection {
   }
 
   /// Starts the nodes. Returns an error message for each node that could not be started.
-  func start(_ nodes: [StageNode]) async -> [String] {
+  func start(_ nodes: [ClusterNode]) async -> [String] {
     var problems: [String] = []
     for node in nodes {
       do {
-        try await stage.launch(node)
+        try await cluster.launch(node)
       } catch {
         problems.append("can't start n\(node.number): \(error)")
       }
@@ -52,7 +52,7 @@ extension FaultInjection {
   }
 
   mutating func pause(_ victims: [Int]) async -> FaultEffect {
-    let nodes = victims.map { stage.node($0) }
+    let nodes = victims.map { cluster.node($0) }
     for node in nodes { node.pause() }
     for _ in 0..<100 where !nodes.allSatisfy({ $0.processState == "T" }) {
       try? await Task.sleep(for: .milliseconds(5))
@@ -79,6 +79,6 @@ extension FaultInjection {
     proof += still.isEmpty ? ", then resumed" : "; still stopped: \(NodeChoice.list(still))"
     return FaultEffect(
       what: "\(NodeChoice.list(victims)) stopped by SIGSTOP", nodes: victims, proof: proof,
-      didBite: looks > 0 && stopped == looks && still.isEmpty)
+      tookEffect: looks > 0 && stopped == looks && still.isEmpty)
   }
 }

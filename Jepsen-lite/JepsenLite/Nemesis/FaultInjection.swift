@@ -7,11 +7,11 @@ struct FaultEffect: Sendable {
   var what: String
   var nodes: [Int]
   var proof: String
-  var didBite: Bool
+  var tookEffect: Bool
 }
 
 /// The leader at the start of a fault, with a description of how it was determined.
-struct LeaderSighting: Hashable, Sendable {
+struct ObservedLeader: Hashable, Sendable {
   var leader: Int
   var text: String
 }
@@ -19,7 +19,7 @@ struct LeaderSighting: Hashable, Sendable {
 /// Injects one planned fault: starts it, keeps it active for the planned time, ends it, and
 /// measures its effect.
 struct FaultInjection: Sendable {
-  let stage: Stage
+  let cluster: LocalCluster
   let plan: FaultPlan
   let clock: RunClock
   var random: SeededRandom
@@ -32,63 +32,63 @@ struct FaultInjection: Sendable {
   private(set) var startNanoseconds: UInt64 = 0
   private var endNanoseconds: UInt64 = 0
 
-  init(stage: Stage, plan: FaultPlan, clock: RunClock) {
-    self.stage = stage
+  init(cluster: LocalCluster, plan: FaultPlan, clock: RunClock) {
+    self.cluster = cluster
     self.plan = plan
     self.clock = clock
     random = SeededRandom(seed: plan.seed)
   }
 
-  mutating func carryOut() async -> FaultRecord {
-    let sighting = await sighting()
+  mutating func execute() async -> FaultRecord {
+    let sighting = await findLeader()
     switch plan.action {
     // These faults need preparation and wait for the start time themselves.
     case .partition, .powerLoss: break
-    default: await reachStart()
+    default: await waitForStart()
     }
     begin()
     let choice = plan.action.choice
     let leader = sighting?.leader
-    present = stage.present
+    present = cluster.present
     if let obstacle = obstacle(leader) {
       return FaultRecord(
-        nemesis: plan.nemesis, what: "skipped: \(plan.action)", nodes: [], reason: obstacle,
+        nemesis: plan.nemesis, summary: "skipped: \(plan.action)", nodes: [], reason: obstacle,
         startNanoseconds: startNanoseconds, endNanoseconds: clock.now,
-        proof: "the fault was not injected", didBite: false)
+        proof: "the fault was not injected", tookEffect: false)
     }
     let effect: FaultEffect
     switch plan.action {
-    case .members(let change): effect = await MemberOperation(change, on: stage).carryOut()
+    case .members(let change): effect = await MemberOperation(change, on: cluster).execute()
     case .partition(let partition):
-      effect = await cut(partition.naming(among: present, leader: leader), leader)
+      effect = await cut(partition.resolved(among: present, leader: leader), leader)
     case .swizzle(let order, let heal): effect = await swizzle(order, heal)
     case .flapping(let partition, let period):
-      effect = await flap(partition.naming(among: present, leader: leader), leader, period)
-    case .traffic(let fault): effect = await disturb(fault)
+      effect = await flap(partition.resolved(among: present, leader: leader), leader, period)
+    case .traffic(let fault): effect = await degradeLinks(fault)
     case .kill(let choice): effect = await kill(nodes(choice, leader))
     case .pause(let choice): effect = await pause(nodes(choice, leader))
-    case .clock(let choice, let fault): effect = await turnClocks(nodes(choice, leader), fault)
-    case .rates(let rates, let choice): effect = await driftApart(rates, choice, leader)
+    case .clock(let choice, let fault): effect = await skewWallClocks(nodes(choice, leader), fault)
+    case .rates(let rates, let choice): effect = await driftClocks(rates, choice, leader)
     case .slowClocks(let choice, let rate): effect = await slowClocks(nodes(choice, leader), rate)
     case .powerLoss(let choice): effect = await losePower(nodes(choice, leader))
-    case .disk(let choice, let fault): effect = await spoilDisk(nodes(choice, leader), fault)
+    case .disk(let choice, let fault): effect = await injectDiskFault(nodes(choice, leader), fault)
     case .flipBits(let choice, let bits): effect = await flipBits(nodes(choice, leader), bits)
     }
     if endNanoseconds == 0 { finish() }
     var record = FaultRecord(
-      nemesis: plan.nemesis, what: effect.what, nodes: effect.nodes,
-      reason: plan.isOrdered && !(choice?.needsLeader ?? false)
+      nemesis: plan.nemesis, summary: effect.what, nodes: effect.nodes,
+      reason: plan.isFromSchedule && !(choice?.needsLeader ?? false)
         ? "named by the schedule" : choice?.reason(sighting?.text ?? "") ?? "chosen at random",
       startNanoseconds: startNanoseconds, endNanoseconds: endNanoseconds, proof: effect.proof,
-      didBite: effect.didBite)
+      tookEffect: effect.tookEffect)
     record.changesMembers = plan.action.change != nil
     let lasted = 1 + Int((endNanoseconds - startNanoseconds) / 1_000_000)
-    record.order =
+    record.scheduleLine =
       ScheduledFault(
         startMilliseconds: Int((startNanoseconds + 500_000) / 1_000_000),
         lengthMilliseconds: record.changesMembers ? lasted : plan.lengthMilliseconds,
         action: plan.action.resolved(
-          of: stage.layout.nodes, among: present, leader: victimOfDrift ?? leader),
+          of: cluster.layout.nodes, among: present, leader: victimOfDrift ?? leader),
         seed: plan.seed
       ).description
     return record
@@ -104,7 +104,7 @@ struct FaultInjection: Sendable {
   }
 
   /// Waits until `milliseconds` before the planned start time.
-  func reachStart(before milliseconds: Int = 0) async {
+  func waitForStart(before milliseconds: Int = 0) async {
     guard let planned = plannedNanoseconds else { return }
     _ = await clock.wait(until: planned - min(planned, UInt64(milliseconds) * 1_000_000))
   }
@@ -134,17 +134,17 @@ struct FaultInjection: Sendable {
 
   /// Asks the system for the current leader, retrying for a while if none is known. Picks a random
   /// node if the system has no leaders.
-  private mutating func sighting() async -> LeaderSighting? {
-    guard stage.system?.hasLeaders ?? true else {
-      let nodes = stage.present
+  private mutating func findLeader() async -> ObservedLeader? {
+    guard cluster.system?.hasLeaders ?? true else {
+      let nodes = cluster.present
       let drawn = nodes[Int(random.below(UInt64(nodes.count)))]
-      return LeaderSighting(leader: drawn, text: "leaderless mode: n\(drawn) was chosen at random")
+      return ObservedLeader(leader: drawn, text: "leaderless mode: n\(drawn) was chosen at random")
     }
     guard plan.action.choice?.needsLeader ?? false else { return nil }
     for _ in 0..<30 {
       let asked = clock.now
-      if let sighting = await stage.askForLeader() {
-        return LeaderSighting(
+      if let sighting = await cluster.queryLeader() {
+        return ObservedLeader(
           leader: sighting.leader,
           text: "n\(sighting.leader) led the group of key \(sighting.key), as reported at most "
             + "\((clock.now - asked) / 1_000_000) ms earlier")

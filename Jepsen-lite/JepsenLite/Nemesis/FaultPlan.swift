@@ -12,7 +12,7 @@ struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
   /// Seed for the random choices made while the fault runs.
   var seed: UInt64
   /// Whether the fault and its targets come from an explicit schedule.
-  var isOrdered = false
+  var isFromSchedule = false
 
   var description: String {
     "\(seconds(startMilliseconds)) s +\(seconds(lengthMilliseconds)) s \(nemesis): \(action)"
@@ -25,11 +25,11 @@ struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
 
 /// The kind of a fault and its parameters.
 enum FaultAction: Hashable, Sendable, CustomStringConvertible {
-  case partition(Partition)
+  case partition(NetworkPartition)
   /// Links are cut one by one and then healed in a different order.
   case swizzle(cut: [NodeLink], heal: [NodeLink])
   /// The network partition is repeatedly applied and healed.
-  case flapping(Partition, periodMilliseconds: Int)
+  case flapping(NetworkPartition, periodMilliseconds: Int)
   case traffic(TrafficFault)
   case kill(NodeChoice)
   case pause(NodeChoice)

@@ -16,15 +16,16 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
   var seed: UInt64 = 1
 
   var description: String {
-    let seed = action.hasDice ? " seed \(seed)" : ""
-    return "at \(Self.time(startMilliseconds)): \(action.order) for "
+    let seed = action.isRandomized ? " seed \(seed)" : ""
+    return "at \(Self.time(startMilliseconds)): \(action.scheduleText) for "
       + Self.time(lengthMilliseconds) + seed
   }
 
   var plan: FaultPlan {
     FaultPlan(
-      nemesis: String(action.order.prefix { $0 != " " }), startMilliseconds: startMilliseconds,
-      lengthMilliseconds: lengthMilliseconds, action: action, seed: seed, isOrdered: true)
+      nemesis: String(action.scheduleText.prefix { $0 != " " }),
+      startMilliseconds: startMilliseconds,
+      lengthMilliseconds: lengthMilliseconds, action: action, seed: seed, isFromSchedule: true)
   }
 
   var endMilliseconds: Int { startMilliseconds + lengthMilliseconds }
@@ -36,7 +37,8 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
       !action.families.intersection(other.action.families).subtracting([.network]).isEmpty
     else { return false }
     // A target such as "leader" could be any node, so assume a conflict.
-    guard case .these(let own)? = action.choice, case .these(let others)? = other.action.choice
+    guard case .explicit(let own)? = action.choice,
+      case .explicit(let others)? = other.action.choice
     else { return true }
     return !Set(own).isDisjoint(with: others)
   }
@@ -54,13 +56,13 @@ extension FaultSchedule {
 
   /// Earliest start of a fault. Clients must already be running, and links must be observed before
   /// they are cut.
-  static let leastStartMilliseconds = 1_000
+  static let minimumStartMilliseconds = 1_000
 
   static func parse(_ text: String) throws(Problem) -> [ScheduledFault] {
     var faults: [ScheduledFault] = []
     for (number, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
     {
-      var words = ScheduleWords(line.prefix { $0 != "#" })
+      var words = ScheduleTokenizer(line.prefix { $0 != "#" })
       if words.isEmpty { continue }
       do throws(Problem) {
         faults.append(try fault(&words))
@@ -72,15 +74,15 @@ extension FaultSchedule {
     return faults
   }
 
-  private static func fault(_ words: inout ScheduleWords) throws(Problem) -> ScheduledFault {
+  private static func fault(_ words: inout ScheduleTokenizer) throws(Problem) -> ScheduledFault {
     guard words.skip("at") else {
       throw Problem(text: "a line must start with 'at', as in 'at 10 s: cut n3 for 5 s'")
     }
     let start = try words.time()
-    guard start >= leastStartMilliseconds else {
+    guard start >= minimumStartMilliseconds else {
       throw Problem(text: "a fault can't start before 1 s, because the clients must be running")
     }
-    let (action, length) = try order(&words)
+    let (action, length) = try parseAction(&words)
     guard length > 0 else { throw Problem(text: "a fault's duration must be greater than zero") }
     var fault = ScheduledFault(
       startMilliseconds: start, lengthMilliseconds: length, action: action)
@@ -96,13 +98,13 @@ extension FaultSchedule {
 
 extension FaultSchedule {
   /// Parses a fault's action and its duration in milliseconds.
-  private static func order(
-    _ words: inout ScheduleWords
+  private static func parseAction(
+    _ words: inout ScheduleTokenizer
   ) throws(Problem) -> (FaultAction, length: Int) {
     let example = words.next.flatMap { FaultAction.example(of: $0) }
     do throws(Problem) {
-      let action = try FaultAction(order: &words)
-      try words.take("for")
+      let action = try FaultAction(scheduleText: &words)
+      try words.expect("for")
       return (action, try words.time())
     } catch {
       guard let example else { throw error }
@@ -112,7 +114,7 @@ extension FaultSchedule {
 }
 
 /// Tokenizer for one line of a schedule.
-struct ScheduleWords {
+struct ScheduleTokenizer {
   private var words: ArraySlice<Substring>
 
   init(_ line: some StringProtocol) {
@@ -138,7 +140,7 @@ struct ScheduleWords {
     return true
   }
 
-  mutating func take(_ expected: String) throws(FaultSchedule.Problem) {
+  mutating func expect(_ expected: String) throws(FaultSchedule.Problem) {
     guard !skip(expected) else { return }
     throw FaultSchedule.Problem(
       text: "expected '\(expected)' \(words.first.map { "before '\($0)'" } ?? "at end of line")")

@@ -17,12 +17,12 @@ enum FaultSchedule {
   /// length instead.
   static let quietEndMilliseconds = 5_000
   /// Minimum length to which time slots are shortened so that every nemesis gets a slot.
-  private static let leastSlotMilliseconds = 8_000
+  private static let minimumSlotMilliseconds = 8_000
 
   /// Returns an error message if the run is too short for every nemesis to get a time slot.
   static func problem(_ names: [String], seconds: Double) -> String? {
     let turns = names.count { $0 != "none" }
-    let least = (turns * leastSlotMilliseconds + quietEndMilliseconds) / 1000
+    let least = (turns * minimumSlotMilliseconds + quietEndMilliseconds) / 1000
     guard turns > 1, seconds < Double(least) else { return nil }
     return "\(turns) nemeses need a run of at least \(least) seconds: use --seconds \(least), "
       + "or fewer nemeses"
@@ -32,7 +32,7 @@ enum FaultSchedule {
   ///   - names: Nemeses from the catalog, used in rotation.
   ///   - groups: The sides for the `partition` nemesis. If `nil`, they are chosen at random.
   static func make(
-    _ names: [String], milliseconds: Int, seed: UInt64, _ abilities: StageAbilities,
+    _ names: [String], milliseconds: Int, seed: UInt64, _ abilities: ClusterCapabilities,
     groups: [[Int]]? = nil
   ) -> [FaultRound] {
     var random = SeededRandom(seed: seed)
@@ -41,7 +41,7 @@ enum FaultSchedule {
     let usable = milliseconds - min(quietEndMilliseconds, milliseconds / 4)
     // Each slot consists of a fault-free period, a fault, and time to recover.
     let slots = max(
-      usable / 17_000, usable >= 45_000 ? 3 : 1, min(turns.count, usable / leastSlotMilliseconds))
+      usable / 17_000, usable >= 45_000 ? 3 : 1, min(turns.count, usable / minimumSlotMilliseconds))
     let slot = usable / slots
     let nodes = Array(1...abilities.nodes)
     var rounds: [FaultRound] = []
@@ -63,7 +63,8 @@ enum FaultSchedule {
   /// Plans one round of a nemesis on the given nodes. `deck` is the queue of nemeses that `mix`
   /// uses next.
   static func round(
-    _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
+    _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int],
+    _ abilities: ClusterCapabilities,
     _ deck: inout [Nemesis], _ random: inout SeededRandom
   ) -> FaultRound {
     FaultRound(
@@ -86,7 +87,7 @@ enum FaultSchedule {
   /// Plans one to three faults of different families, with slightly staggered starts. The nemeses
   /// are taken from a shuffled deck so that every kind is used before any kind repeats.
   private static func mixture(
-    from start: Int, longest: Int, _ nodes: [Int], _ abilities: StageAbilities,
+    from start: Int, longest: Int, _ nodes: [Int], _ abilities: ClusterCapabilities,
     _ deck: inout [Nemesis],
     _ random: inout SeededRandom
   ) -> [FaultPlan] {

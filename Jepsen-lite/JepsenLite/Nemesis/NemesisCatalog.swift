@@ -1,7 +1,7 @@
 internal import KVBase
 
 /// The capabilities of a test cluster. Faults that need more are rejected before the run starts.
-struct StageAbilities: Hashable, Sendable {
+struct ClusterCapabilities: Hashable, Sendable {
   var nodes: Int
   var hasFramedLinks: Bool
   var usesFaultLibrary: Bool
@@ -19,7 +19,7 @@ struct Nemesis: Sendable {
   var needsFaultLibrary = false
   /// Whether `mix` excludes this nemesis, for example because it injects no fault or exceeds a
   /// bound that the system's guarantees depend on.
-  var isApart = false
+  var isExcludedFromMix = false
   /// Range of a fault's duration, in milliseconds.
   var length = 5_000...10_000
   /// Chooses one fault for a cluster of the given nodes, or returns `nil` for no fault.
@@ -34,7 +34,8 @@ enum NemesisCatalog {
       + MemberChanges.nemeses.map { ($0.name, $0.text, 3) }
   }
 
-  private static let fixedMembers = "membership changes require `jepsen-lite run` with kvnode"
+  private static let membershipUnsupported =
+    "membership changes require `jepsen-lite run` with kvnode"
   /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
   /// Nemesis name used for faults that come from a schedule file.
@@ -53,7 +54,7 @@ enum NemesisCatalog {
 
   /// Returns the reason why these faults cannot be injected into such a cluster, or `nil` if they
   /// can.
-  static func problem(with faults: [ScheduledFault], _ abilities: StageAbilities) -> String? {
+  static func problem(with faults: [ScheduledFault], _ abilities: ClusterCapabilities) -> String? {
     for (at, fault) in faults.enumerated() {
       if let problem = problem(fault.action, abilities) { return "\(problem): \(fault)" }
       let clash = faults[..<at].first { $0.clashes(with: fault) }
@@ -64,7 +65,7 @@ enum NemesisCatalog {
     return nil
   }
 
-  private static func problem(_ action: FaultAction, _ abilities: StageAbilities) -> String? {
+  private static func problem(_ action: FaultAction, _ abilities: ClusterCapabilities) -> String? {
     // Any node works as the assumed leader, because explicitly named nodes do not depend on it.
     let named = action.choice?.nodes(of: abilities.nodes, leader: 1) ?? []
     var links: [NodeLink] = []
@@ -75,7 +76,7 @@ enum NemesisCatalog {
         return "the network partition cuts no links"
       }
     case .swizzle(let cut, let heal): links = cut + heal
-    case .members where !abilities.changesMembers: return fixedMembers
+    case .members where !abilities.changesMembers: return membershipUnsupported
     case .disk, .slowClocks:
       if named.count > 1 { return "this fault takes a single node" }
     case .rates(let rates, _) where rates.count != abilities.nodes && !abilities.changesMembers:
@@ -100,16 +101,16 @@ enum NemesisCatalog {
   }
 
   /// Returns the nemeses that `mix` may use on such a cluster.
-  static func mixture(_ abilities: StageAbilities) -> [Nemesis] {
-    nemeses.filter { !$0.isApart && problem($0, abilities) == nil }
+  static func mixture(_ abilities: ClusterCapabilities) -> [Nemesis] {
+    nemeses.filter { !$0.isExcludedFromMix && problem($0, abilities) == nil }
   }
 
   /// Returns the reason why the named nemeses cannot be used, or `nil` if they can.
-  static func problem(_ names: [String], _ abilities: StageAbilities) -> String? {
+  static func problem(_ names: [String], _ abilities: ClusterCapabilities) -> String? {
     if names.isEmpty { return "specify at least one nemesis, or 'none' for no faults" }
     for name in names {
       if MemberChanges.isNemesis(name) {
-        guard abilities.changesMembers else { return fixedMembers }
+        guard abilities.changesMembers else { return membershipUnsupported }
         continue
       }
       guard let nemesis = named(name) else {
@@ -121,7 +122,7 @@ enum NemesisCatalog {
     return nil
   }
 
-  private static func problem(_ nemesis: Nemesis, _ abilities: StageAbilities) -> String? {
+  private static func problem(_ nemesis: Nemesis, _ abilities: ClusterCapabilities) -> String? {
     if abilities.nodes < nemesis.nodes {
       return "the nemesis \(nemesis.name) needs \(nemesis.nodes) nodes, but the cluster has "
         + "\(abilities.nodes): add --nodes \(nemesis.nodes)"
@@ -140,7 +141,7 @@ enum NemesisCatalog {
   // MARK: Nemeses
 
   private static let none = Nemesis(
-    name: "none", text: "no fault", isApart: true, make: { _, _ in nil })
+    name: "none", text: "no fault", isExcludedFromMix: true, make: { _, _ in nil })
 
   private static let partitions: [Nemesis] = [
     Nemesis(
@@ -151,17 +152,17 @@ enum NemesisCatalog {
       make: { nodes, random in .partition(.isolate(.follower(index(nodes.count - 1, &random)))) }),
     Nemesis(
       name: "halves", text: "split the network into a minority and a majority", nodes: 3,
-      make: { nodes, random in .partition(.halves(order: order(nodes, &random))) }),
+      make: { nodes, random in .partition(.halves(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: partition, text: "split the network as given by --groups, such as n1,n2/n3",
-      nodes: 2, isApart: true,
-      make: { nodes, random in .partition(.halves(order: order(nodes, &random))) }),
+      nodes: 2, isExcludedFromMix: true,
+      make: { nodes, random in .partition(.halves(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "bridge", text: "split the network in two, with one node that reaches both", nodes: 5,
-      make: { nodes, random in .partition(.bridge(order: order(nodes, &random))) }),
+      make: { nodes, random in .partition(.bridge(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "ring", text: "each node reaches only its two neighbours, so all majorities differ",
-      nodes: 5, make: { nodes, random in .partition(.ring(order: order(nodes, &random))) }),
+      nodes: 5, make: { nodes, random in .partition(.ring(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "one-way",
       text: "a node, usually the leader, can send but not receive, or the reverse",
@@ -217,24 +218,24 @@ enum NemesisCatalog {
   private static let processes: [Nemesis] = [
     Nemesis(
       name: "kill-one", text: "kill -9 a random node, then restart it", length: 1_000...6_000,
-      make: { nodes, random in .kill(.these([nodes[index(nodes.count, &random)]])) }),
+      make: { nodes, random in .kill(.explicit([nodes[index(nodes.count, &random)]])) }),
     Nemesis(
       name: "kill-leader", text: "kill -9 the leader", length: 1_000...6_000,
       make: { _, _ in .kill(.leader) }),
     Nemesis(
       name: "kill-majority", text: "kill -9 a majority that includes the leader",
       length: 1_000...6_000,
-      make: { nodes, random in .kill(.majority(order: order(nodes, &random))) }),
+      make: { nodes, random in .kill(.majority(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "kill-all", text: "kill -9 all nodes at once", length: 500...3_000,
-      make: { nodes, _ in .kill(.these(nodes)) }),
+      make: { nodes, _ in .kill(.explicit(nodes)) }),
     Nemesis(
       name: "pause-leader", text: "pause the leader for longer than an election, then resume it",
       length: 2_000...8_000, make: { _, _ in .pause(.leader) }),
     Nemesis(
       name: "pause-one", text: "pause a random node, then resume it",
       length: 2_000...8_000,
-      make: { nodes, random in .pause(.these([nodes[index(nodes.count, &random)]])) }),
+      make: { nodes, random in .pause(.explicit([nodes[index(nodes.count, &random)]])) }),
   ]
 
   private static let clocks: [Nemesis] = [
@@ -266,7 +267,7 @@ enum NemesisCatalog {
     Nemesis(
       name: "clock-rate-beyond",
       text: "almost stop the leader's clocks and isolate it; lease reads may be stale",
-      nodes: 2, needsFaultLibrary: true, isApart: true,
+      nodes: 2, needsFaultLibrary: true, isExcludedFromMix: true,
       make: { _, random in .slowClocks(.leader, [10, 20, 50][index(3, &random)]) }),
   ]
 
@@ -278,10 +279,10 @@ enum NemesisCatalog {
     Nemesis(
       name: "power-loss-majority", text: "power loss on a majority that includes the leader",
       needsFaultLibrary: true, length: 1_000...5_000,
-      make: { nodes, random in .powerLoss(.majority(order: order(nodes, &random))) }),
+      make: { nodes, random in .powerLoss(.majority(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "power-loss-all", text: "power loss on all nodes at once", needsFaultLibrary: true,
-      length: 500...3_000, make: { nodes, _ in .powerLoss(.these(nodes)) }),
+      length: 500...3_000, make: { nodes, _ in .powerLoss(.explicit(nodes)) }),
     Nemesis(
       name: "fsync-error", text: "make a node's fsync fail; it must exit, and is then restarted",
       needsFaultLibrary: true,
@@ -301,8 +302,8 @@ enum NemesisCatalog {
     Nemesis(
       name: "flip-bits", text: "stop a minority of nodes and flip bits in their files", nodes: 3,
       make: { nodes, random in
-        let some = order(nodes, &random).prefix(1 + index((nodes.count - 1) / 2, &random))
-        return .flipBits(.these(some.sorted()), bits: 1 + index(4, &random))
+        let some = shuffledNodes(nodes, &random).prefix(1 + index((nodes.count - 1) / 2, &random))
+        return .flipBits(.explicit(some.sorted()), bits: 1 + index(4, &random))
       }),
   ]
 
@@ -312,13 +313,13 @@ enum NemesisCatalog {
     Int(random.below(UInt64(max(bound, 1))))
   }
 
-  private static func order(_ nodes: [Int], _ random: inout SeededRandom) -> [Int] {
+  private static func shuffledNodes(_ nodes: [Int], _ random: inout SeededRandom) -> [Int] {
     nodes.shuffled(using: &random)
   }
 
   /// Chooses the leader two times out of three, because faults on the leader reveal more. Otherwise
   /// chooses a random node.
   private static func leaderOrAny(_ nodes: [Int], _ random: inout SeededRandom) -> NodeChoice {
-    random.chance(2, in: 3) ? .leader : .these([nodes[index(nodes.count, &random)]])
+    random.chance(2, in: 3) ? .leader : .explicit([nodes[index(nodes.count, &random)]])
   }
 }

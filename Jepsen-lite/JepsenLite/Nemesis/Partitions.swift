@@ -23,7 +23,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   case leader
   /// The follower at this zero-based index among the non-leader nodes, wrapping around.
   case follower(Int)
-  case these([Int])
+  case explicit([Int])
   /// The leader plus enough other nodes, taken in the given order, to form a majority.
   case majority(order: [Int])
 
@@ -31,7 +31,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   var needsLeader: Bool {
     switch self {
     case .leader, .follower, .majority: true
-    case .these: false
+    case .explicit: false
     }
   }
 
@@ -42,14 +42,14 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
   }
 
   func nodes(among present: [Int], leader: Int?) -> [Int] {
-    if case .these(let nodes) = self { return nodes }
+    if case .explicit(let nodes) = self { return nodes }
     guard let leading = present.count == 1 ? present[0] : leader else { return [] }
     switch self {
     case .leader: return [leading]
     case .follower(let number):
       let others = present.filter { $0 != leading }
       return others.isEmpty ? [leading] : [others[number % others.count]]
-    case .these(let nodes): return nodes
+    case .explicit(let nodes): return nodes
     case .majority(let order):
       let others = order.filter { $0 != leading && present.contains($0) }
       return ([leading] + others.prefix(present.count / 2)).sorted()
@@ -61,7 +61,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     switch self {
     case .leader: sighting
     case .follower(let number): "follower number \(number + 1): \(sighting)"
-    case .these: "chosen at random"
+    case .explicit: "chosen at random"
     case .majority(let order):
       "a majority including the leader, picked in the order \(Self.list(order)): \(sighting)"
     }
@@ -71,7 +71,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     switch self {
     case .leader: "the leader"
     case .follower(let number): "follower \(number + 1)"
-    case .these(let nodes): Self.list(nodes)
+    case .explicit(let nodes): Self.list(nodes)
     case .majority(let order): "a majority including the leader (order: \(Self.list(order)))"
     }
   }
@@ -82,7 +82,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// A network partition. The set of cut links is a pure function of the cluster size and the leader.
-enum Partition: Hashable, Sendable, CustomStringConvertible {
+enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
   /// Cuts the chosen nodes off from all other nodes, in both directions.
   case isolate(NodeChoice)
   /// Separates the first half of `order` from the rest. The rest is the larger side.
@@ -154,8 +154,8 @@ enum Partition: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// Returns this partition with its target resolved to explicit nodes from `present`.
-  func naming(among present: [Int], leader: Int?) -> Partition {
-    let victims = NodeChoice.these(choice?.nodes(among: present, leader: leader) ?? [])
+  func resolved(among present: [Int], leader: Int?) -> NetworkPartition {
+    let victims = NodeChoice.explicit(choice?.nodes(among: present, leader: leader) ?? [])
     return switch self {
     case .isolate: .isolate(victims)
     case .deaf: .deaf(victims)

@@ -6,14 +6,14 @@ internal import Synchronization
 enum Interrupt {
   private static let count = Atomic<Int>(0)
 
-  static var wasAsked: Bool { count.load(ordering: .relaxed) > 0 }
+  static var isRequested: Bool { count.load(ordering: .relaxed) > 0 }
 
   /// Call this after `ChildTable.install`, because it replaces the signal handlers installed there.
   static func install() {
     for number in [SIGINT, SIGTERM, SIGHUP] {
       signal(number) { number in
         guard Interrupt.count.add(1, ordering: .relaxed).newValue > 1 else { return }
-        ChildTable.endAll()
+        ChildTable.killAll()
         _exit(128 + number)
       }
     }

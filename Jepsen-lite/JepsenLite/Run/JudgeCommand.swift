@@ -18,27 +18,27 @@ package enum JudgeCommand {
     }
     guard arguments.count == 1, let folder = arguments.first, !folder.hasPrefix("-") else {
       let option = arguments.first { $0.hasPrefix("-") }
-      SimulationCommand.say(
+      SimulationCommand.printError(
         (option.map { "jepsen-lite judge has no option \($0)" }
           ?? "jepsen-lite judge takes one run directory") + "\n" + help)
       return .usage
     }
     do throws(SystemProblem) {
-      let verdicts = try judge(folder)
-      let isForPerson = isatty(STDOUT_FILENO) == 1
+      let verdicts = try check(folder)
+      let isTerminal = isatty(STDOUT_FILENO) == 1
       for verdict in verdicts {
-        SimulationCommand.show(RunCommand.line(verdict, isForPerson: isForPerson))
+        SimulationCommand.show(RunCommand.line(verdict, isTerminal: isTerminal))
       }
       let status = Verdict.Status(of: verdicts)
       SimulationCommand.show(status.rawValue.uppercased())
       return CheckCommand.exitCode(status)
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("jepsen-lite judge: \(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("jepsen-lite judge: \(error)"))
       return .usage
     }
   }
 
-  static func judge(_ folder: String) throws(SystemProblem) -> [Verdict] {
+  static func check(_ folder: String) throws(SystemProblem) -> [Verdict] {
     let stored = try StoredRun(folder: folder)
     guard let finalFrom = stored.finalNanoseconds else {
       throw SystemProblem("the run in \(folder) ended before its final reads: run it again")
@@ -49,7 +49,7 @@ package enum JudgeCommand {
     } catch {
       throw SystemProblem(error.text)
     }
-    return Judge(history.operations, finalFrom: finalFrom).verdicts(of: stored.workload.checks)
-      + stored.asked
+    return RunChecker(history.operations, finalFrom: finalFrom).verdicts(of: stored.workload.checks)
+      + stored.liveVerdicts
   }
 }

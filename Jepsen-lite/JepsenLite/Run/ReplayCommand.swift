@@ -36,9 +36,9 @@ package enum ReplayCommand {
         throw SystemProblem("\(request.folder)/\(StoredRun.schedule): \(error.text)")
       }
       return request.shrinks
-        ? try await shrink(stored, faults, request) : try await again(stored, faults, request)
+        ? try await shrink(stored, faults, request) : try await replay(stored, faults, request)
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("jepsen-lite replay: \(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("jepsen-lite replay: \(error)"))
       return .usage
     }
   }
@@ -86,7 +86,7 @@ package enum ReplayCommand {
     return arguments
   }
 
-  private static func again(
+  private static func replay(
     _ stored: StoredRun, _ faults: [ScheduledFault], _ request: Request
   ) async throws(SystemProblem) -> SimulationCommand.ExitCode {
     let arguments = try arguments(
@@ -95,14 +95,14 @@ package enum ReplayCommand {
     guard code != .usage,
       let done = try? FaultSchedule.parse(Scratch.read("\(request.out)/\(StoredRun.schedule)"))
     else { return code }
-    SimulationCommand.say(RunCommand.wrapped(difference(faults, done)))
+    SimulationCommand.printError(RunCommand.wrapped(difference(faults, done)))
     return code
   }
 
   /// Describes how the replayed faults differed from the original ones.
   static func difference(_ faults: [ScheduledFault], _ done: [ScheduledFault]) -> String {
     let before = faults.sorted { $0.startMilliseconds < $1.startMilliseconds }
-    guard before.map(\.action.order) == done.map(\.action.order) else {
+    guard before.map(\.action.scheduleText) == done.map(\.action.scheduleText) else {
       return "the replay injected other faults: \(done.map { "\($0)" }.joined(separator: "; "))"
     }
     let apart = zip(before, done).map { abs($0.startMilliseconds - $1.startMilliseconds) }.max()
@@ -117,20 +117,20 @@ package enum ReplayCommand {
     // Always keep membership changes, because later faults may refer to the nodes that they add.
     let changes = all.filter { $0.action.change != nil }
     let faults = all.filter { $0.action.change == nil }
-    if Verdict.Status(of: try JudgeCommand.judge(request.folder)) == .passed {
+    if Verdict.Status(of: try JudgeCommand.check(request.folder)) == .passed {
       SimulationCommand.show("nothing to shrink: the run in \(request.folder) passed")
       return .passed
     }
     var number = 0
     func run(_ some: [ScheduledFault]) async throws(SystemProblem) -> SimulationCommand.ExitCode {
       number += 1
-      SimulationCommand.say("run \(number): \(some.count) of \(faults.count) faults")
+      SimulationCommand.printError("run \(number): \(some.count) of \(faults.count) faults")
       return await RunCommand.run(
         try arguments(
           stored, changes + some, out: "\(request.out)-\(number)", replacing: request.replaces))
     }
     var first = SimulationCommand.ExitCode.passed
-    for _ in 0..<RealShrinker.tries where first != .violated && !Interrupt.wasAsked {
+    for _ in 0..<ScheduleShrinker.tries where first != .violated && !Interrupt.isRequested {
       first = try await run(faults)
       if first == .usage { return first }
     }
@@ -138,19 +138,19 @@ package enum ReplayCommand {
       SimulationCommand.show("nothing to shrink: replaying all faults reproduced no violation")
       return first
     }
-    var shrinker = RealShrinker(faults: faults)
-    while let candidate = shrinker.next(), !Interrupt.wasAsked {
+    var shrinker = ScheduleShrinker(faults: faults)
+    while let candidate = shrinker.next(), !Interrupt.isRequested {
       let code = try await run(candidate)
       if code == .usage { return code }
       // An invalid run gives no information about the fault that was removed.
-      shrinker.tried(isViolated: code == .violated, wasTest: code != .invalid)
+      shrinker.recordResult(isViolated: code == .violated, wasTest: code != .invalid)
     }
     let kept = shrinker.faults
     SimulationCommand.show(
-      Interrupt.wasAsked
+      Interrupt.isRequested
         ? "interrupted: \(kept.count) of \(faults.count) faults remain so far"
         : "\(kept.count) of \(faults.count) faults remain; without any one of them, the violation "
-          + "did not recur in \(RealShrinker.tries) attempts")
+          + "did not recur in \(ScheduleShrinker.tries) attempts")
     for fault in changes + kept { SimulationCommand.show("\(fault)") }
     return .violated
   }
@@ -159,7 +159,7 @@ package enum ReplayCommand {
 /// Minimizes the faults of a violating run by removing one at a time, as long as the violation
 /// still occurs. Each candidate is tried several times because runs on real processes are not
 /// deterministic.
-struct RealShrinker {
+struct ScheduleShrinker {
   static let tries = 3
 
   private(set) var faults: [ScheduledFault]
@@ -178,7 +178,7 @@ struct RealShrinker {
   }
 
   /// Records a candidate's result. Up to `tries` consecutive invalid runs do not count as attempts.
-  mutating func tried(isViolated: Bool, wasTest: Bool = true) {
+  mutating func recordResult(isViolated: Bool, wasTest: Bool = true) {
     if !wasTest, invalid < Self.tries {
       invalid += 1
       return

@@ -8,36 +8,36 @@ internal import JepsenNetwork
 struct ReplicaReads {
   static let name = "every node holds the same records"
   /// Maximum number of keys to read. The verdict reports how many were skipped.
-  private static let mostKeys = 5_000
+  private static let maximumKeys = 5_000
   /// Time limit for reading one node. It allows for replica lag and for the client to find the only
   /// reachable node.
   private static let timeout: Duration = .seconds(15)
   /// Delay before the replicas are read again if they differ.
   private static let pause: Duration = .seconds(2)
 
-  let stage: Stage
+  let cluster: LocalCluster
   /// The first unused client number.
   let firstClient: Int
   /// Creates a client with the given number that connects through the shared client proxies.
   let connect: (Int) async throws -> any SystemClient
   /// Time allowed for the replicas to converge. Even with no new writes, a follower applies the
   /// last committed entries slightly after the leader has responded.
-  var bound = ReplicaReads.pause
+  var convergenceTimeout = ReplicaReads.pause
   /// Read level. The default, `stale`, returns the node's local data.
   var level = Call.Level.stale
 
   /// One node's responses for the keys that it replicates. A value is `nil` if the node did not
   /// serve the read.
-  typealias Found = [String: Answer?]
+  typealias Found = [String: CallResult?]
 
   func verdict(_ history: [HistoryOperation]) async -> Verdict {
     let all = Set(history.lazy.filter { $0.kind != .scan && $0.kind != .transfer }.map(\.key))
       .sorted()
-    let keys = Array(all.prefix(Self.mostKeys))
+    let keys = Array(all.prefix(Self.maximumKeys))
     let began = ContinuousClock.now
     while true {
-      let isLast = ContinuousClock.now - began >= bound
-      var found = await look(at: keys, leftOut: all.count - keys.count)
+      let isLast = ContinuousClock.now - began >= convergenceTimeout
+      var found = await compareReplicas(at: keys, suppressed: all.count - keys.count)
       guard found.status == .violated, !isLast else {
         if found.status == .passed {
           let time = (ContinuousClock.now - began) / .seconds(1)
@@ -49,33 +49,33 @@ struct ReplicaReads {
     }
   }
 
-  private func look(at keys: [String], leftOut: Int) async -> Verdict {
+  private func compareReplicas(at keys: [String], suppressed: Int) async -> Verdict {
     var found: [(node: Int, records: Found)] = []
-    let control = stage.system?.memberControl
+    let control = cluster.system?.memberControl
     _ = await control?.view()
-    for node in stage.present {
+    for node in cluster.present {
       let held = keys.filter { control?.holders(of: $0)?.contains(node) ?? true }
       found.append((node, await read(held, from: node)))
     }
-    return Self.judge(found, keys: keys, leftOut: leftOut)
+    return Self.check(found, keys: keys, suppressed: suppressed)
   }
 
   private func read(_ keys: [String], from node: Int) async -> Found {
     var rule = LinkRule.cut
     rule.resets = true
     var rules: [Link: LinkRule] = [:]
-    for other in 1...stage.layout.nodes where other != node {
+    for other in 1...cluster.layout.nodes where other != node {
       for link in Link.clients(other) { rules[link] = rule }
     }
-    let token = stage.board.lay(rules)
-    defer { stage.board.lift(token) }
+    let token = cluster.linkRules.addLayer(rules)
+    defer { cluster.linkRules.removeLayer(token) }
     guard let client = try? await connect(firstClient + node) else {
       return Dictionary(uniqueKeysWithValues: keys.map { ($0, nil) })
     }
     var found: Found = [:]
     let deadline = ContinuousClock.now + Self.timeout
     for key in keys {
-      var answer: Answer?
+      var answer: CallResult?
       while ContinuousClock.now < deadline {
         let tried = await client.perform(.read(key: key, level), timeout: .seconds(1))
         if tried.outcome == .done, tried.node.map({ Int($0) == node }) ?? true {
@@ -90,8 +90,8 @@ struct ReplicaReads {
     return found
   }
 
-  static func judge(
-    _ found: [(node: Int, records: Found)], keys: [String], leftOut: Int
+  static func check(
+    _ found: [(node: Int, records: Found)], keys: [String], suppressed: Int
   ) -> Verdict {
     let method = "stale reads from each node separately"
     var unread = 0
@@ -117,7 +117,7 @@ struct ReplicaReads {
       }
     }
     let reads = found.reduce(0) { $0 + $1.records.count }
-    let remaining = leftOut > 0 ? "; \(leftOut) more keys were skipped" : ""
+    let remaining = suppressed > 0 ? "; \(suppressed) more keys were skipped" : ""
     guard unread == 0, !keys.isEmpty else {
       return Verdict(
         name, .unknown, method: method,

@@ -107,7 +107,7 @@ package struct RunArguments: Hashable, Sendable {
       throw Problem(text: "\(schedule): \(error.text)")
     }
     let end = Double(faults.map(\.endMilliseconds).max() ?? 0) / 1000
-    if !isLengthGiven { seconds = (end + Self.calmAfterSchedule).rounded(.up) }
+    if !isLengthGiven { seconds = (end + Self.secondsAfterSchedule).rounded(.up) }
     // A run with membership changes extends the load automatically, so any length is accepted.
     guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
       throw Problem(text: "the last fault ends at \(Self.short(end)) s: increase --seconds")
@@ -115,7 +115,7 @@ package struct RunArguments: Hashable, Sendable {
     nemeses = [NemesisCatalog.schedule]
   }
 
-  private static let calmAfterSchedule = 10.0
+  private static let secondsAfterSchedule = 10.0
 
   /// Returns an error message if the workload or a flag does not apply to the keyspace's mode.
   private func problemWithMode(_ given: [String]) -> String? {
@@ -123,8 +123,8 @@ package struct RunArguments: Hashable, Sendable {
       let flag = ["level", "conflict"].first { given.contains($0) }
       return flag.map { "--\($0) requires --mode ap" }
     }
-    guard WorkloadCatalog.named(workload)?.quorum != nil else {
-      let fitting = WorkloadCatalog.all.filter { $0.quorum != nil }.map(\.name)
+    guard WorkloadCatalog.named(workload)?.makeForAP != nil else {
+      let fitting = WorkloadCatalog.all.filter { $0.makeForAP != nil }.map(\.name)
       return "the workload \(workload) and its checks rely on consensus, which an ap keyspace does "
         + "not provide: use \(fitting.joined(separator: ", ")), or --mode cp"
     }
@@ -177,7 +177,7 @@ package struct RunArguments: Hashable, Sendable {
     case "schedule": schedule = value
     case "groups":
       do throws(FaultSchedule.Problem) {
-        groups = try Partition.groups(value[...])
+        groups = try NetworkPartition.groups(value[...])
       } catch {
         throw Problem(text: "\(source): \(error.text)")
       }
@@ -238,7 +238,7 @@ package struct RunArguments: Hashable, Sendable {
   // MARK: Derived settings
 
   /// A run that completes fewer operations per second than this is invalid.
-  package var leastRate: Double { minimumRate ?? (rate == 0 ? 10 : Double(rate) / 5) }
+  package var requiredRate: Double { minimumRate ?? (rate == 0 ? 10 : Double(rate) / 5) }
 
   /// The nemeses that inject faults, excluding those that only change membership.
   var faultNemeses: [String] {
@@ -248,7 +248,7 @@ package struct RunArguments: Hashable, Sendable {
 
   /// The keyspace that clients use.
   var keyspace: KVKeyspace {
-    mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .first
+    mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .defaultKeyspace
   }
 
   /// The command line that repeats this run.
@@ -261,7 +261,7 @@ package struct RunArguments: Hashable, Sendable {
     ]
     if system != .kvnode { words.append("--system \(system.rawValue)") }
     if let bin { words.append("--bin \(bin)") }
-    if let groups { words.append("--groups \(Partition.groups(groups).order)") }
+    if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
     if keepsSiblings { words.append("--conflict siblings") }
     if reads != "read-index" { words.append("--reads \(reads)") }

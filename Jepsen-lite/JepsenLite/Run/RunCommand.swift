@@ -12,7 +12,7 @@ package enum RunCommand {
     do throws(RunArguments.Problem) {
       return await run(try RunArguments(arguments, readFile: read))
     } catch {
-      SimulationCommand.say(wrapped(error.text) + "\nsee jepsen-lite run --help for usage")
+      SimulationCommand.printError(wrapped(error.text) + "\nsee jepsen-lite run --help for usage")
       return .usage
     }
   }
@@ -31,14 +31,14 @@ package enum RunCommand {
         arguments.out, command: arguments.command, replacing: arguments.replacesRun,
         schedule: arguments.schedule)
     } catch {
-      SimulationCommand.say(wrapped(error.description))
+      SimulationCommand.printError(wrapped(error.description))
       return .usage
     }
     let record: RunRecord
     do {
-      record = try await RunPlan(arguments, system, folder).carryOut()
+      record = try await RunPlan(arguments, system, folder).execute()
     } catch {
-      SimulationCommand.say(wrapped("\(error)"))
+      SimulationCommand.printError(wrapped("\(error)"))
       await system.close()
       return .invalid
     }
@@ -72,12 +72,12 @@ package enum RunCommand {
     _ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder
   ) -> SimulationCommand.ExitCode {
     let written = RunReports.write(record, folder)
-    let isForPerson = isatty(STDOUT_FILENO) == 1
+    let isTerminal = isatty(STDOUT_FILENO) == 1
     for verdict in record.verdicts {
-      SimulationCommand.show(line(verdict, isForPerson: isForPerson))
+      SimulationCommand.show(line(verdict, isTerminal: isTerminal))
     }
     SimulationCommand.show(record.status.rawValue.uppercased())
-    SimulationCommand.say(
+    SimulationCommand.printError(
       written ? "report: \(folder.file("report.html"))" : "the report could not be written")
     if record.status == .passed, !arguments.keepsData {
       for node in 1...MemberChanges(arguments).nodes {
@@ -111,11 +111,11 @@ package enum RunCommand {
 
   /// Formats a verdict, wrapped to 80 columns. A passed verdict stays on one line if the output is
   /// not a terminal.
-  static func line(_ verdict: Verdict, isForPerson: Bool = true) -> String {
-    let status = verdict.word
+  static func line(_ verdict: Verdict, isTerminal: Bool = true) -> String {
+    let status = verdict.statusLabel
     let text =
       status + String(repeating: " ", count: max(1, 9 - status.count)) + verdict.name + ": "
       + verdict.text
-    return verdict.status == .passed && !isForPerson ? text : wrapped(text, indent: 9)
+    return verdict.status == .passed && !isTerminal ? text : wrapped(text, indent: 9)
   }
 }

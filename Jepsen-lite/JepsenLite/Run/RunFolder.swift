@@ -2,7 +2,7 @@
 struct RunFolder: Sendable {
   let path: String
 
-  private static let mark = StoredRun.file
+  private static let markerFile = StoredRun.file
   private static let files = [
     "history.jsonl", "report.html", "report.txt", "summary.json", "junit.xml", "row.md",
     "faults.jsonl", StoredRun.schedule, RunReports.lostFile,
@@ -20,7 +20,7 @@ struct RunFolder: Sendable {
     self.path = path.count > 1 && path.hasSuffix("/") ? String(path.dropLast()) : path
     if Scratch.exists(self.path) {
       let names = Scratch.names(in: self.path)
-      guard names.isEmpty || names.contains(Self.mark) else {
+      guard names.isEmpty || names.contains(Self.markerFile) else {
         throw SystemProblem(
           "\(self.path) is not empty and is not from an earlier run: choose another --out")
       }
@@ -40,7 +40,7 @@ struct RunFolder: Sendable {
         Scratch.remove("\(self.path)/\(name)")
       }
     }
-    guard Self.make(self.path), write(Self.mark, command + "\n") else {
+    guard Self.make(self.path), write(Self.markerFile, command + "\n") else {
       throw SystemProblem("can't write to directory \(self.path)")
     }
   }

@@ -22,7 +22,7 @@ struct RunPlan {
   /// Returns the reason why the run is not possible, or `nil` if it is.
   static func problem(_ arguments: RunArguments, _ system: any SystemUnderTest) -> String? {
     let changes = MemberChanges(arguments)
-    var abilities = StageAbilities(
+    var abilities = ClusterCapabilities(
       nodes: arguments.nodes, hasFramedLinks: system.hasFramedLinks,
       usesFaultLibrary: usesFaultLibrary(arguments, system),
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
@@ -55,21 +55,21 @@ struct RunPlan {
   private var load: Load { Load(arguments) }
 
   /// Executes the run. Throws an error with a printable message if it cannot be completed.
-  func carryOut() async throws -> RunRecord {
-    let stage = try Stage.prepare(
+  func execute() async throws -> RunRecord {
+    let cluster = try LocalCluster.prepare(
       folder: folder.path, system: changes.nodes, hasDirectedPorts: system.hasDirectedPorts,
       hasFramedLinks: system.hasFramedLinks, hasSeparatePeerPorts: arguments.system == .etcd,
       usesFaultLibrary: Self.usesFaultLibrary(arguments, system))
-    return try await stage.endAfter { try await carryOut(on: stage) }
+    return try await cluster.shutDownAfter { try await execute(on: cluster) }
   }
 
-  private func carryOut(on stage: Stage) async throws -> RunRecord {
-    say("starting \(arguments.nodes) nodes")
-    try await stage.start(system)
+  private func execute(on cluster: LocalCluster) async throws -> RunRecord {
+    log("starting \(arguments.nodes) nodes")
+    try await cluster.start(system)
     try await system.prepare()
     var connections: [any SystemClient] = []
     for number in 0...arguments.clients {
-      connections.append(try await system.connect(client: number, stage.layout))
+      connections.append(try await system.connect(client: number, cluster.layout))
     }
     let own = connections.removeLast()
     var record = RunRecord(
@@ -83,47 +83,51 @@ struct RunPlan {
     let caller = load.caller(own, arguments.clients, recorder)
     await workload.prepare(caller)
     let stop = StopFlag()
-    record.faults = await disturb(stage, connections, recorder, stop)
+    record.faults = await runLoadAndFaults(cluster, connections, recorder, stop)
     record.loadEndNanoseconds = clock.now
     let loadCounts = recorder.counts
-    say("healing")
-    let healed = await stage.heal()
+    log("healing")
+    let healed = await cluster.heal()
     let finalFrom = clock.now
     record.finalNanoseconds = finalFrom
     var copies: [Verdict] = []
     if healed.status == .passed {
       // Compare the replicas first, because read repair during quorum reads would hide differences.
-      say("comparing the replicas on all nodes")
-      copies = await readCopies(stage, recorder.history())
-      say("running the final reads")
+      log("comparing the replicas on all nodes")
+      copies = await checkReplicas(cluster, recorder.history())
+      log("running the final reads")
       await workload.finish(caller, recorder.history())
     }
     recorder.flush()
-    record.nodeStates = stage.nodeStates
-    let inside = healed.status == .passed ? await system.inspect(stage.layout) : []
+    record.nodeStates = cluster.nodeStates
+    let inside = healed.status == .passed ? await system.inspect(cluster.layout) : []
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
-    say("checking \(record.history.count) operations")
-    record.verdicts = Judge(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
-    record.asked = [healed] + copies + inside.map { Verdict($0) }
-    if let ends = RunValidity.verdict(ofEnds: stage.unexpectedEnds()) { record.asked.append(ends) }
+    log("checking \(record.history.count) operations")
+    record.verdicts = RunChecker(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
+    record.liveVerdicts = [healed] + copies + inside.map { Verdict($0) }
+    if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
+      record.liveVerdicts.append(ends)
+    }
     if !changes.all.isEmpty {
       let members = MembershipVerdicts(changes, faults: record.faults)
-      record.asked.append(members.completion(needsOverlap: arguments.faults.isEmpty))
+      record.liveVerdicts.append(members.completion(needsOverlap: arguments.faults.isEmpty))
       if let service = members.service(record.history) { record.verdicts.append(service) }
     }
-    record.asked.append(
+    record.liveVerdicts.append(
       validity(recorder, loadCounts, record, finalFrom: finalFrom, stop).verdict)
-    record.verdicts += record.asked
+    record.verdicts += record.liveVerdicts
     return record
   }
 
-  private func readCopies(_ stage: Stage, _ history: [HistoryOperation]) async -> [Verdict] {
-    var reads = ReplicaReads(stage: stage, firstClient: arguments.clients + 1) { number in
-      try await system.connect(client: number, stage.layout)
+  private func checkReplicas(_ cluster: LocalCluster, _ history: [HistoryOperation]) async
+    -> [Verdict]
+  {
+    var reads = ReplicaReads(cluster: cluster, firstClient: arguments.clients + 1) { number in
+      try await system.connect(client: number, cluster.layout)
     }
     guard arguments.mode == .ap else { return [await reads.verdict(history)] }
-    reads.bound = HarnessLimits.convergence
+    reads.convergenceTimeout = HarnessLimits.convergence
     let copies = await reads.verdict(history)
     reads.level = .linearizable
     var served = await reads.verdict(history)
@@ -133,29 +137,30 @@ struct RunPlan {
   }
 
   /// Runs the load and injects the faults concurrently.
-  private func disturb(
-    _ stage: Stage, _ connections: [any SystemClient], _ recorder: Recorder, _ stop: StopFlag
+  private func runLoadAndFaults(
+    _ cluster: LocalCluster, _ connections: [any SystemClient], _ recorder: Recorder,
+    _ stop: StopFlag
   ) async -> [FaultRecord] {
     let clock = recorder.clock
     let end = UInt64(arguments.seconds * 1e9)
     let isOver = StopFlag()
     let faults = Task {
-      let records = await inject(on: stage, clock)
+      let records = await inject(on: cluster, clock)
       if !changes.all.isEmpty {
         // Keep the load running beyond the last membership change, so that it exercises the final
         // placement.
-        _ = await clock.wait(until: max(end, clock.now + Stage.leastCalmNanoseconds))
+        _ = await clock.wait(until: max(end, clock.now + LocalCluster.minimumGapNanoseconds))
         isOver.set()
       }
       return records
     }
     let watcher = Task {
-      var lastSaid: UInt64 = 0
+      var lastPrinted: UInt64 = 0
       var lastFlushed: UInt64 = 0
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
-        if Interrupt.wasAsked, !stop.isSet {
-          say("interrupted: healing, then checking the history so far (interrupt again to exit)")
+        if Interrupt.isRequested, !stop.isSet {
+          log("interrupted: healing, then checking the history so far (interrupt again to exit)")
           stop.set()
           isOver.set()
           faults.cancel()
@@ -166,11 +171,11 @@ struct RunPlan {
           // Flush every second, so that little history is lost if the harness is killed.
           recorder.flush()
         }
-        guard now - lastSaid >= 5_000_000_000 else { continue }
-        lastSaid = now
+        guard now - lastPrinted >= 5_000_000_000 else { continue }
+        lastPrinted = now
         let counts = recorder.counts
-        say(
-          "\(now / 1_000_000_000) s: \(counts.all) operations, \(counts.answered) completed, "
+        log(
+          "\(now / 1_000_000_000) s: \(counts.all) operations, \(counts.completed) completed, "
             + "\(counts.refused) refused, \(counts.unknown) unknown")
       }
     }
@@ -180,17 +185,17 @@ struct RunPlan {
     return records
   }
 
-  private func inject(on stage: Stage, _ clock: RunClock) async -> [FaultRecord] {
+  private func inject(on cluster: LocalCluster, _ clock: RunClock) async -> [FaultRecord] {
     guard arguments.faults.isEmpty else {
-      return await stage.carryOut(arguments.faults, clock: clock, hotKey: workload.hotKey)
+      return await cluster.inject(arguments.faults, clock: clock, hotKey: workload.hotKey)
     }
     guard changes.all.isEmpty else {
-      stage.beginWatch(clock: clock, hotKey: workload.hotKey)
+      cluster.startMonitor(clock: clock, hotKey: workload.hotKey)
       var nemesis = MembershipNemesis(
-        arguments.nemeses, seed: arguments.seed, on: stage, clock: clock)
+        arguments.nemeses, seed: arguments.seed, on: cluster, clock: clock)
       return await nemesis.run(changes.all, seconds: arguments.seconds)
     }
-    return await stage.runNemeses(
+    return await cluster.runNemeses(
       arguments.nemeses, groups: arguments.groups, seconds: arguments.seconds,
       seed: arguments.seed, clock: clock, hotKey: workload.hotKey)
   }
@@ -225,16 +230,16 @@ struct RunPlan {
     let lasted = Double(record.loadEndNanoseconds) / 1e9
     let seconds = changes.all.isEmpty ? min(arguments.seconds, lasted) : lasted
     return RunValidity(
-      counts: counts, seconds: seconds, leastRate: arguments.leastRate,
+      counts: counts, seconds: seconds, requiredRate: arguments.requiredRate,
       nemeses: arguments.faultNemeses, faults: record.faults.filter { !$0.changesMembers },
-      finalReadsFailed: Self.unread(record.history, from: finalFrom),
+      finalReadsFailed: Self.unreadKeyCount(record.history, from: finalFrom),
       wasInterrupted: stop.isSet, wasFull: recorder.isFull, otherProblems: problems,
       history: record.history.filter { $0.startNanoseconds < record.loadEndNanoseconds },
       kinds: workload.kinds)
   }
 
   /// Counts the keys for which no final read succeeded.
-  static func unread(_ history: [HistoryOperation], from finalFrom: UInt64) -> Int {
+  static func unreadKeyCount(_ history: [HistoryOperation], from finalFrom: UInt64) -> Int {
     let last = history.filter {
       $0.startNanoseconds >= finalFrom && ($0.kind == .read || $0.kind == .scan)
     }
@@ -242,14 +247,14 @@ struct RunPlan {
     return Set(last.map(\.key)).subtracting(read).count
   }
 
-  private func say(_ text: String) { SimulationCommand.say(text) }
+  private func log(_ text: String) { SimulationCommand.printError(text) }
 }
 
 extension Verdict {
   init(_ inspection: Inspection) {
     self.init(
       inspection.name,
-      inspection.isGood ? .passed : inspection.couldCheck ? .violated : .unknown,
+      inspection.isPassed ? .passed : inspection.couldCheck ? .violated : .unknown,
       method: "querying the nodes", text: inspection.text)
   }
 }

@@ -25,18 +25,18 @@ enum RunReports {
   /// Returns a JSON line for each acknowledged write that was lost, with the write that raced with
   /// it.
   private static func lostWrites(_ record: RunRecord) -> String {
-    let promises = Promises(record.history)
+    let guarantees = Guarantees(record.history)
     let lost =
-      promises.additions(finalFrom: record.finalNanoseconds).lost
-      + promises.lostWrites(finalFrom: record.finalNanoseconds)
+      guarantees.additions(finalFrom: record.finalNanoseconds).lost
+      + guarantees.lostWrites(finalFrom: record.finalNanoseconds)
     return lost.map { $0.jsonLine + "\n" }.joined()
   }
 
   /// Formats the injected faults as a schedule that can be replayed.
   static func schedule(_ faults: [FaultRecord]) -> String {
-    let done = faults.filter { !$0.order.isEmpty }.sorted {
+    let done = faults.filter { !$0.scheduleLine.isEmpty }.sorted {
       $0.startNanoseconds < $1.startNanoseconds
     }
-    return done.map { "\($0.order)\n" }.joined()
+    return done.map { "\($0.scheduleLine)\n" }.joined()
   }
 }

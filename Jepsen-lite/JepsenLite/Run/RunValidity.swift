@@ -5,7 +5,7 @@ internal import JepsenHistory
 struct RunValidity {
   var counts: RecordedCounts
   var seconds: Double
-  var leastRate: Double
+  var requiredRate: Double
   /// The requested nemeses, excluding `none`.
   var nemeses: [String]
   var faults: [FaultRecord]
@@ -22,18 +22,19 @@ struct RunValidity {
   var kinds: [HistoryOperation.Kind] = []
 
   /// Minimum percentage of operations that must have a definite outcome.
-  static let leastDefinitePercent = 50
+  static let minimumDefinitePercent = 50
 
   var verdict: Verdict {
     var problems: [String] = []
-    let rate = seconds > 0 ? Double(counts.answered) / seconds : 0
-    if rate < leastRate {
+    let rate = seconds > 0 ? Double(counts.completed) / seconds : 0
+    if rate < requiredRate {
       problems.append(
         "only \(Tenths.text(rate)) operations completed per second; the minimum is "
-          + "\(Tenths.text(leastRate))"
+          + "\(Tenths.text(requiredRate))"
       )
     }
-    if counts.all > 0, (counts.all - counts.unknown) * 100 < counts.all * Self.leastDefinitePercent
+    if counts.all > 0,
+      (counts.all - counts.unknown) * 100 < counts.all * Self.minimumDefinitePercent
     {
       problems.append("\(counts.unknown) of \(counts.all) operations have an unknown outcome")
     }
@@ -46,14 +47,14 @@ struct RunValidity {
     guard problems.isEmpty else {
       return Verdict(
         name, .invalid, method: "counting",
-        text: problems.joined(separator: "; ") + "." + missedText)
+        text: problems.joined(separator: "; ") + "." + ineffectiveFaultsText)
     }
-    let biting = faults.count(where: \.didBite)
+    let biting = faults.count(where: \.tookEffect)
     let text =
-      "\(counts.answered) of \(counts.all) operations completed (\(Tenths.text(rate)) per second), "
+      "\(counts.completed) of \(counts.all) operations completed (\(Tenths.text(rate)) per second), "
       + "\(counts.refused) refused, \(counts.unknown) unknown; \(biting) of \(faults.count) faults "
       + "took effect" + (wasFull ? "; the load ended early: the history was full" : "") + "."
-      + missedText
+      + ineffectiveFaultsText
     return Verdict(name, .passed, method: "counting", text: text)
   }
 
@@ -101,7 +102,7 @@ struct RunValidity {
   }
 
   private static func problem(_ name: String, _ tried: [FaultRecord]) -> String? {
-    let bitten = tried.count(where: \.didBite)
+    let bitten = tried.count(where: \.tookEffect)
     if bitten == 0 {
       return tried.isEmpty ? nil : "none of the \(tried.count) \(name) faults took effect"
     }
@@ -110,13 +111,13 @@ struct RunValidity {
   }
 
   /// A sentence that lists the faults with no demonstrable effect. Empty if there are none.
-  private var missedText: String {
-    let missed = faults.filter { !$0.didBite }
+  private var ineffectiveFaultsText: String {
+    let missed = faults.filter { !$0.tookEffect }
     guard !missed.isEmpty else { return "" }
     return " Faults without effect: "
       + missed.map { fault in
         "\(fault.nemesis) at \(Tenths.text(Double(fault.startNanoseconds) / 1e9)) s "
-          + "(\(fault.what): \(fault.proof))"
+          + "(\(fault.summary): \(fault.proof))"
       }.joined(separator: "; ") + "."
   }
 

@@ -12,13 +12,13 @@ struct StoredRun {
   /// Start time of the final reads, or `nil` if the run ended before them.
   var finalNanoseconds: UInt64?
   /// Verdicts that required the live nodes and cannot be recomputed from the history.
-  var asked: [Verdict] = []
+  var liveVerdicts: [Verdict] = []
 
   /// Formats the metadata file: the command line, the time of the final reads, and one verdict per
   /// line.
   static func text(_ record: RunRecord) -> String {
     var text = record.command + "\nfinal reads from \(record.finalNanoseconds) ns\n"
-    for verdict in record.asked {
+    for verdict in record.liveVerdicts {
       let words = [verdict.status.rawValue, verdict.name, verdict.method, verdict.text]
       text +=
         words.map { $0.replacing("\t", with: " ").replacing("\n", with: " ") }
@@ -53,7 +53,7 @@ struct StoredRun {
     for line in lines.dropFirst() {
       let parts = line.split(separator: "\t", omittingEmptySubsequences: false).map(String.init)
       if parts.count == 4, let status = Verdict.Status(rawValue: parts[0]) {
-        asked.append(Verdict(parts[1], status, method: parts[2], text: parts[3]))
+        liveVerdicts.append(Verdict(parts[1], status, method: parts[2], text: parts[3]))
       } else if line.hasPrefix("final reads from ") {
         finalNanoseconds = UInt64(line.split(separator: " ").dropFirst(3).first ?? "")
       }

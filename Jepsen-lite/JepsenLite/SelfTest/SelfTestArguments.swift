@@ -1,13 +1,13 @@
 /// The parsed arguments of `jepsen-lite self-test`.
 package struct SelfTestArguments: Hashable, Sendable {
-  package enum Ways: String, Hashable, Sendable { case all, sim, run }
+  package enum BackendFilter: String, Hashable, Sendable { case all, sim, run }
 
   /// Directory of the build with planted faults; `nil` means this program's directory.
   package var bin: String?
   package var builds = false
   /// Names of the faults to test; empty means all.
   package var only: [String] = []
-  package var ways = Ways.all
+  package var backendFilter = BackendFilter.all
   /// Duration of each run on real processes.
   package var seconds = 20
   /// Maximum number of runs on real processes per fault and backend, each with a different seed.
@@ -81,10 +81,10 @@ package struct SelfTestArguments: Hashable, Sendable {
             + SelfTestCatalogue.all.map(\.name).joined(separator: ", "))
       }
     case "--ways":
-      guard let known = Ways(rawValue: value) else {
+      guard let known = BackendFilter(rawValue: value) else {
         throw Problem(text: "--ways must be sim, run or all, not \(value)")
       }
-      ways = known
+      backendFilter = known
     case "--seconds": seconds = try Self.number(flag, value, 5...600)
     case "--tries": tries = try Self.number(flag, value, 1...100)
     case "--seeds": seeds = try Self.number(flag, value, 1...100_000)
@@ -103,10 +103,10 @@ package struct SelfTestArguments: Hashable, Sendable {
     return number
   }
 
-  /// Returns the backends of `fault` that `--ways` selects.
-  func ways(of fault: SelfTestFault) -> [SelfTestWay] {
-    fault.ways.filter { way in
-      switch ways {
+  /// Returns the backends of `fault` that `--backendFilter` selects.
+  func backends(of fault: SelfTestFault) -> [SelfTestBackend] {
+    fault.backends.filter { way in
+      switch backendFilter {
       case .all: true
       case .sim: way.isSimulation
       case .run: !way.isSimulation
@@ -117,7 +117,7 @@ package struct SelfTestArguments: Hashable, Sendable {
   /// The faults that `--only` selects and that have at least one selected backend.
   var faults: [SelfTestFault] {
     SelfTestCatalogue.all.filter {
-      (only.isEmpty || only.contains($0.name)) && !ways(of: $0).isEmpty
+      (only.isEmpty || only.contains($0.name)) && !backends(of: $0).isEmpty
     }
   }
 }

@@ -3,7 +3,7 @@
 enum SelfTestCatalogue {
   static let all: [SelfTestFault] =
     elections + commit + disk + members + reads + state + links
-    + quorums + moves + sagas
+    + apKeyspaces + moves + sagas
 
   private static let elections = [
     SelfTestFault(
@@ -218,7 +218,7 @@ enum SelfTestCatalogue {
       [.simulation(profile: "links")]),
   ]
 
-  private static let quorums = [
+  private static let apKeyspaces = [
     SelfTestFault(
       "hintCountedAsCopy", "a hint counts as a replica's acknowledgement of a write",
       [.simulation(profile: "ap-away")]),

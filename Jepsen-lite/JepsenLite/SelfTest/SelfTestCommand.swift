@@ -11,77 +11,82 @@ package enum SelfTestCommand {
     if arguments == ["--list"] {
       for fault in SelfTestCatalogue.all {
         SimulationCommand.show("\(fault.name): \(fault.text)")
-        for way in fault.ways { SimulationCommand.show("    \(way.text)") }
+        for way in fault.backends { SimulationCommand.show("    \(way.text)") }
       }
       return .passed
     }
     do throws(SelfTestArguments.Problem) {
       return await run(try SelfTestArguments(arguments))
     } catch {
-      SimulationCommand.say(error.text + "\nrun jepsen-lite self-test --help for the options")
+      SimulationCommand.printError(
+        error.text + "\nrun jepsen-lite self-test --help for the options")
       return .usage
     }
   }
 
   private static func run(_ arguments: SelfTestArguments) async -> SimulationCommand.ExitCode {
     ChildTable.install()
-    guard let spawner = try? Spawner() else { return cannot("cannot start child processes") }
+    guard let spawner = try? Spawner() else { return fail("cannot start child processes") }
     var scratch: String?
     let folder: String
     if let out = arguments.out {
-      guard Scratch.makeDirectory(out) else { return cannot("cannot create directory \(out)") }
+      guard Scratch.makeDirectory(out) else { return fail("cannot create directory \(out)") }
       folder = out
     } else {
-      guard let made = Scratch.make() else { return cannot("cannot create a temporary directory") }
+      guard let made = Scratch.make() else { return fail("cannot create a temporary directory") }
       scratch = made
       folder = made
     }
     defer { if let scratch { Scratch.remove(scratch) } }
-    var bin = arguments.bin ?? Scratch.ownFolder
+    var bin = arguments.bin ?? Scratch.executableDirectory
     if arguments.builds {
       guard let built = await build(spawner, folder) else { return .invalid }
       bin = built
     } else if arguments.bin == nil, Planting.all.isEmpty {
-      SimulationCommand.say(
+      SimulationCommand.printError(
         "this build has no planted faults; pass --bin with the directory of a build that has "
           + "them, or pass --build to create one")
       return .usage
     }
     guard unsafe access(bin + "/jepsen-lite", X_OK) == 0 else {
-      SimulationCommand.say("\(bin)/jepsen-lite is missing or not executable")
+      SimulationCommand.printError("\(bin)/jepsen-lite is missing or not executable")
       return .usage
     }
     let runner = SelfTestRunner(
       arguments: arguments, bin: bin, folder: folder, spawner: spawner)
-    let table = await carryOut(runner)
+    let table = await runAll(runner)
     return conclude(table, arguments)
   }
 
-  private static func cannot(_ text: String) -> SimulationCommand.ExitCode {
-    SimulationCommand.say(text)
+  private static func fail(_ text: String) -> SimulationCommand.ExitCode {
+    SimulationCommand.printError(text)
     return .invalid
   }
 
-  private static func carryOut(_ runner: SelfTestRunner) async -> SelfTestTable {
+  private static func runAll(_ runner: SelfTestRunner) async -> SelfTestTable {
     let arguments = runner.arguments
     var table = SelfTestTable()
     func tell(_ line: String) {
-      if arguments.isMarkdown { SimulationCommand.say(line) } else { SimulationCommand.show(line) }
+      if arguments.isMarkdown {
+        SimulationCommand.printError(line)
+      } else {
+        SimulationCommand.show(line)
+      }
     }
     tell(SelfTestTable.header)
-    var ways: [SelfTestWay] = []
+    var ways: [SelfTestBackend] = []
     for fault in arguments.faults {
-      for way in arguments.ways(of: fault) {
+      for way in arguments.backends(of: fault) {
         if !ways.contains(way) { ways.append(way) }
         let finding = await runner.tryToCatch(fault, way)
-        let row = SelfTestTable.Row(fault: fault, way: way, finding: finding)
+        let row = SelfTestTable.Row(fault: fault, backend: way, finding: finding)
         table.rows.append(row)
         tell(SelfTestTable.line(row))
       }
     }
     guard arguments.hasControls else { return table }
     for way in ways {
-      let row = SelfTestTable.Row(fault: nil, way: way, finding: await runner.control(way))
+      let row = SelfTestTable.Row(fault: nil, backend: way, finding: await runner.control(way))
       table.rows.append(row)
       tell(SelfTestTable.line(row))
     }
@@ -106,10 +111,12 @@ package enum SelfTestCommand {
   /// directory of the binaries, or `nil` on failure.
   private static func build(_ spawner: Spawner, _ folder: String) async -> String? {
     guard Scratch.exists("Package.swift") else {
-      SimulationCommand.say("--build must be run in the directory that contains Package.swift")
+      SimulationCommand.printError(
+        "--build must be run in the directory that contains Package.swift")
       return nil
     }
-    SimulationCommand.say("building with planted faults in .build-planted; this takes minutes")
+    SimulationCommand.printError(
+      "building with planted faults in .build-planted; this takes minutes")
     let output = "\(folder)/build.txt"
     Scratch.remove(output)
     let products = ["jepsen-lite", "kvnode", "jepsen-faults"]
@@ -119,10 +126,10 @@ package enum SelfTestCommand {
         "--scratch-path", ".build-planted", "--product", product,
       ]
       guard let child = try? await spawner.start(command, output: output),
-        await child.waitForEnd(within: .seconds(3600)) == .code(0)
+        await child.waitForExit(within: .seconds(3600)) == .code(0)
       else {
         let lines = Scratch.read(output).split(separator: "\n")
-        SimulationCommand.say(
+        SimulationCommand.printError(
           "failed to build \(product):\n" + lines.suffix(20).joined(separator: "\n"))
         return nil
       }

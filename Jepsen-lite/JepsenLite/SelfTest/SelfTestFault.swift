@@ -1,5 +1,5 @@
 /// A kind of run that should catch a planted fault: a simulation or a run on real processes.
-enum SelfTestWay: Hashable, Sendable {
+enum SelfTestBackend: Hashable, Sendable {
   /// `jepsen-lite sim` with the given profile, until a seed finds a violation.
   case simulation(profile: String)
   /// `jepsen-lite run` on real processes.
@@ -40,11 +40,11 @@ struct SelfTestFault: Hashable, Sendable {
   var name: String
   /// A one-line description of the bug.
   var text: String
-  var ways: [SelfTestWay]
+  var backends: [SelfTestBackend]
 
-  init(_ name: String, _ text: String, _ ways: [SelfTestWay]) {
+  init(_ name: String, _ text: String, _ ways: [SelfTestBackend]) {
     self.name = name
     self.text = text
-    self.ways = ways
+    self.backends = ways
   }
 }

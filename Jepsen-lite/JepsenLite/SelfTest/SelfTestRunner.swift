@@ -17,7 +17,7 @@ struct SelfTestRunner: Sendable {
       case violated
       case passed
       /// The run was inconclusive or could not be started. The payload is the reason.
-      case nothing(String)
+      case inconclusive(String)
     }
 
     var outcome: Outcome
@@ -29,13 +29,13 @@ struct SelfTestRunner: Sendable {
 
   /// Runs the backend with the fault until a check is violated or the limit on tries or time is
   /// reached.
-  func tryToCatch(_ fault: SelfTestFault, _ way: SelfTestWay) async -> Finding {
+  func tryToCatch(_ fault: SelfTestFault, _ way: SelfTestBackend) async -> Finding {
     let start = ContinuousClock.now
     let deadline = start + .seconds(arguments.limit)
     let tries = way.isSimulation ? 1 : arguments.tries
-    var last = Finding(outcome: .nothing("not tried"), text: "", seconds: 0, tries: 0)
+    var last = Finding(outcome: .inconclusive("not tried"), text: "", seconds: 0, tries: 0)
     for attempt in 1...tries where attempt == 1 || ContinuousClock.now < deadline {
-      last = await carryOut(way, plant: fault.name, attempt: attempt, deadline: deadline)
+      last = await execute(way, plant: fault.name, attempt: attempt, deadline: deadline)
       last.tries = attempt
       last.seconds = (ContinuousClock.now - start).inSeconds
       if last.outcome == .violated { break }
@@ -45,12 +45,12 @@ struct SelfTestRunner: Sendable {
 
   /// Runs the backend without a planted fault, which must pass. An inconclusive run on real
   /// processes is tried up to three times.
-  func control(_ way: SelfTestWay) async -> Finding {
+  func control(_ way: SelfTestBackend) async -> Finding {
     let start = ContinuousClock.now
-    var last = Finding(outcome: .nothing("not tried"), text: "", seconds: 0, tries: 0)
+    var last = Finding(outcome: .inconclusive("not tried"), text: "", seconds: 0, tries: 0)
     for attempt in 1...3 {
       let deadline = ContinuousClock.now + .seconds(arguments.limit)
-      last = await carryOut(way, plant: nil, attempt: attempt, deadline: deadline)
+      last = await execute(way, plant: nil, attempt: attempt, deadline: deadline)
       last.tries = attempt
       last.seconds = (ContinuousClock.now - start).inSeconds
       if last.outcome == .violated || last.outcome == .passed || way.isSimulation { break }
@@ -58,8 +58,8 @@ struct SelfTestRunner: Sendable {
     return last
   }
 
-  private func carryOut(
-    _ way: SelfTestWay, plant: String?, attempt: Int, deadline: ContinuousClock.Instant
+  private func execute(
+    _ way: SelfTestBackend, plant: String?, attempt: Int, deadline: ContinuousClock.Instant
   ) async -> Finding {
     let label = "\(plant ?? "control")-\(way.text.replacing(" ", with: "-"))-\(attempt)"
     let output = "\(folder)/\(label).txt"
@@ -69,22 +69,22 @@ struct SelfTestRunner: Sendable {
     do {
       child = try await spawner.start(command, output: output)
     } catch {
-      return Finding(outcome: .nothing("\(error)"), text: "", seconds: 0, tries: 1)
+      return Finding(outcome: .inconclusive("\(error)"), text: "", seconds: 0, tries: 1)
     }
     // A run on real processes has a known duration, so let it finish even after the deadline.
     let timeout = way.isSimulation ? deadline - .now : .seconds(3 * arguments.seconds + 120)
-    var ended = await child.waitForEnd(within: timeout)
+    var ended = await child.waitForExit(within: timeout)
     if ended == nil {
       child.send(SIGTERM)
-      ended = await child.waitForEnd(within: .seconds(30))
-      await child.end()
+      ended = await child.waitForExit(within: .seconds(30))
+      await child.terminate()
     }
-    let said = SelfTestOutput(text: Scratch.read(output), way: way, isPlanted: plant != nil)
-    return said.finding(ended)
+    let printed = SelfTestOutput(text: Scratch.read(output), backend: way, isPlanted: plant != nil)
+    return printed.finding(ended)
   }
 
   private func command(
-    _ way: SelfTestWay, plant: String?, attempt: Int, label: String
+    _ way: SelfTestBackend, plant: String?, attempt: Int, label: String
   ) -> [String] {
     var words = [bin + "/jepsen-lite"]
     switch way {
@@ -108,7 +108,7 @@ struct SelfTestRunner: Sendable {
 /// Interprets the output of a child process.
 struct SelfTestOutput {
   var text: String
-  var way: SelfTestWay
+  var backend: SelfTestBackend
   /// Whether a fault was planted. If not, any violation counts, not only one of an expected check.
   var isPlanted = true
 
@@ -120,13 +120,13 @@ struct SelfTestOutput {
     case .code(1):
       finding.text = violated(lines)
       finding.outcome =
-        caught(lines) ? .violated : .nothing("unexpected check: \(finding.text)")
+        caught(lines) ? .violated : .inconclusive("unexpected check: \(finding.text)")
     case .code(let code):
       let last = lines.last { !$0.hasPrefix("report:") } ?? "no output"
       let invalid = lines.first { $0.hasPrefix("invalid") || $0.hasPrefix("INVALID:") }
-      finding.outcome = .nothing("exit code \(code): \(invalid ?? last)")
-    case .signal(let number): finding.outcome = .nothing("killed by signal \(number)")
-    case nil: finding.outcome = .nothing("timed out")
+      finding.outcome = .inconclusive("exit code \(code): \(invalid ?? last)")
+    case .signal(let number): finding.outcome = .inconclusive("killed by signal \(number)")
+    case nil: finding.outcome = .inconclusive("timed out")
     }
     return finding
   }
@@ -134,11 +134,11 @@ struct SelfTestOutput {
   /// Whether the output shows that an expected check caught the fault.
   private func caught(_ lines: [String]) -> Bool {
     guard isPlanted else { return true }
-    switch way {
+    switch backend {
     case .simulation: return lines.contains { $0.hasPrefix(SimulationCommand.caught) }
     case .run:
       return lines.contains { line in
-        way.verdicts.contains { line.hasPrefix("violated \($0)") }
+        backend.verdicts.contains { line.hasPrefix("violated \($0)") }
       }
     }
   }
@@ -146,7 +146,7 @@ struct SelfTestOutput {
   /// Extracts the violated check from a line such as `seed 9 at 14.923273: election safety: …` or
   /// `violated linearizability …: …`.
   private func violated(_ lines: [String]) -> String {
-    switch way {
+    switch backend {
     case .simulation:
       guard let line = lines.first(where: { $0.hasPrefix("seed ") }) else {
         return lines.contains { $0.contains("internal assertion failed") }

@@ -3,20 +3,20 @@ struct SelfTestTable: Sendable {
   struct Row: Hashable, Sendable {
     /// The planted fault, or `nil` for a control run.
     var fault: SelfTestFault?
-    var way: SelfTestWay
+    var backend: SelfTestBackend
     var finding: SelfTestRunner.Finding
 
     var result: String {
       switch finding.outcome {
       case .violated: fault == nil ? "VIOLATED" : "caught"
       case .passed: fault == nil ? "passed" : "MISSED"
-      case .nothing: fault == nil ? "NO RESULT" : "no result"
+      case .inconclusive: fault == nil ? "NO RESULT" : "no result"
       }
     }
 
-    var by: String {
+    var detail: String {
       switch finding.outcome {
-      case .nothing(let why): why
+      case .inconclusive(let why): why
       case .violated: finding.text + (finding.tries > 1 ? " (run \(finding.tries))" : "")
       case .passed: finding.tries > 1 ? "\(finding.tries) runs" : ""
       }
@@ -38,7 +38,7 @@ struct SelfTestTable: Sendable {
   }
 
   var failedControls: [String] {
-    rows.filter { $0.fault == nil && $0.finding.outcome != .passed }.map(\.way.text)
+    rows.filter { $0.fault == nil && $0.finding.outcome != .passed }.map(\.backend.text)
   }
 
   var isGood: Bool { missed.isEmpty && failedControls.isEmpty && !rows.isEmpty }
@@ -62,10 +62,10 @@ struct SelfTestTable: Sendable {
   /// Formats a row, truncated to `lineLength` columns.
   static func line(_ row: Row) -> String {
     var line = pad(row.fault?.name ?? "(no fault)", widths.fault)
-    line += pad(row.way.text, widths.way)
+    line += pad(row.backend.text, widths.way)
     line += pad(row.result, widths.result)
     line += pad(left: Tenths.text(row.finding.seconds), widths.seconds) + "  "
-    line += row.by
+    line += row.detail
     guard line.count > lineLength else { return trimmed(line) }
     return trimmed(String(line.prefix(lineLength - 1))) + "…"
   }
@@ -101,8 +101,8 @@ struct SelfTestTable: Sendable {
       let name = isSame ? "" : row.fault.map { "`\($0.name)`" } ?? "none"
       let text = isSame ? "" : row.fault?.text ?? "control run without a planted fault"
       lines.append(
-        "| \(name) | \(text) | \(row.way.text) | \(row.result) | "
-          + "\(Tenths.text(row.finding.seconds)) | \(Self.escaped(row.by)) |")
+        "| \(name) | \(text) | \(row.backend.text) | \(row.result) | "
+          + "\(Tenths.text(row.finding.seconds)) | \(Self.escaped(row.detail)) |")
     }
     return lines
   }

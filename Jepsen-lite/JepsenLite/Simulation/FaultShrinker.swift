@@ -21,7 +21,7 @@ struct FaultShrinker {
   /// if any.
   private let fails: (FaultSelection, _ variants: [UInt64]) async -> UInt64?
   /// Whether the budget allows another run, given the number of runs so far.
-  private let mayGoOn: (_ runs: Int) -> Bool
+  private let hasBudget: (_ runs: Int) -> Bool
 
   private(set) var best: Schedule
   private(set) var runs = 0
@@ -32,11 +32,11 @@ struct FaultShrinker {
   init(
     _ start: FaultSelection,
     fails: @escaping (FaultSelection, _ variants: [UInt64]) async -> UInt64?,
-    mayGoOn: @escaping (_ runs: Int) -> Bool
+    hasBudget: @escaping (_ runs: Int) -> Bool
   ) {
     best = Schedule(faults: start)
     self.fails = fails
-    self.mayGoOn = mayGoOn
+    self.hasBudget = hasBudget
   }
 
   private var kept: [FaultSelection.Kept] { best.faults.kept }
@@ -60,7 +60,7 @@ struct FaultShrinker {
       seen.insert(Schedule(faults: faults, variant: $0)).inserted
     }
     guard !variants.isEmpty else { return false }
-    guard mayGoOn(runs) else {
+    guard hasBudget(runs) else {
       isComplete = false
       return false
     }

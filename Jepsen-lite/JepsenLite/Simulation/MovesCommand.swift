@@ -32,7 +32,7 @@ package struct MovesCommand {
       }
       let value = remaining.popFirst() ?? ""
       guard command.apply(flag, value) else {
-        SimulationCommand.say("'\(flag) \(value)' is not a valid option\n" + usage)
+        SimulationCommand.printError("'\(flag) \(value)' is not a valid option\n" + usage)
         return .usage
       }
     }
@@ -42,7 +42,7 @@ package struct MovesCommand {
         for mode in command.modes { failures += try command.sweep(change, mode) }
       }
     } catch {
-      SimulationCommand.say("cannot set up the simulation: \(error)")
+      SimulationCommand.printError("cannot set up the simulation: \(error)")
       return .violated
     }
     SimulationCommand.show(failures == 0 ? "PASSED" : "VIOLATED")

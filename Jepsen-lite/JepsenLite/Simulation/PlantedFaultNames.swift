@@ -7,7 +7,7 @@ enum PlantedFaultNames {
   static func problem(with name: String) -> SimulationCommand.ExitCode? {
     let known = Planting.all
     if known.isEmpty {
-      SimulationCommand.say(
+      SimulationCommand.printError(
         "this build has no planted faults: build it with `swift build --traits PlantedFaults`")
       return .usage
     }
@@ -18,7 +18,7 @@ enum PlantedFaultNames {
       return .passed
     }
     if !known.contains(where: { $0.name == name }) {
-      SimulationCommand.say(
+      SimulationCommand.printError(
         "unknown planted fault \(name); choose from: \(known.map(\.name).joined(separator: ", "))")
       return .usage
     }

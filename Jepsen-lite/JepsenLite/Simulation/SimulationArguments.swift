@@ -16,7 +16,7 @@ package struct SimulationArguments: Sendable {
   /// `isReplay`.
   package var variant: UInt64 = 0
   package var isTraced = false
-  package var goesOn = false
+  package var continuesAfterViolation = false
   package var showsPlan = false
   package var endsAtFirst = false
   package var mayShrink = true
@@ -24,7 +24,8 @@ package struct SimulationArguments: Sendable {
   /// Whether to shrink a failing run's faults. False if the options ask to inspect one specific
   /// run.
   package var shrinks: Bool {
-    mayShrink && !isTraced && !showsPlan && !goesOn && faults == nil && variant == 0 && !hasNoPlan
+    mayShrink && !isTraced && !showsPlan && !continuesAfterViolation && faults == nil
+      && variant == 0 && !hasNoPlan
   }
 
   /// Whether the profile runs without nodes, and therefore without a fault plan.
@@ -40,7 +41,7 @@ package struct SimulationArguments: Sendable {
     while let flag = remaining.popFirst() {
       switch flag {
       case "--trace": isTraced = true
-      case "--go-on": goesOn = true
+      case "--go-on": continuesAfterViolation = true
       case "--plan": showsPlan = true
       case "--first": endsAtFirst = true
       case "--no-shrink": mayShrink = false

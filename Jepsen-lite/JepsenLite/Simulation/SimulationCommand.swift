@@ -25,13 +25,15 @@ package enum SimulationCommand {
       let parsed = try SimulationArguments(arguments)
       return await run(parsed)
     } catch {
-      say(error.text + "\nrun jepsen-lite sim --help for the options")
+      printError(error.text + "\nrun jepsen-lite sim --help for the options")
       return .usage
     }
   }
 
   /// Prints a progress or error message to standard error.
-  package static func say(_ text: String) { _ = Scratch.write(text + "\n", to: STDERR_FILENO) }
+  package static func printError(_ text: String) {
+    _ = Scratch.write(text + "\n", to: STDERR_FILENO)
+  }
 
   /// Prints a line of results to standard output.
   package static func show(_ text: String) { _ = Scratch.write(text + "\n", to: STDOUT_FILENO) }
@@ -47,7 +49,7 @@ package enum SimulationCommand {
     let runner = SimulationRunner(arguments: arguments)
     let (summary, first) = await runAll(runner)
     for line in summary.lines(realSeconds: (ContinuousClock.now - start).inSeconds) { show(line) }
-    if let first, let plant = arguments.plant { show(judgement(of: plant, first)) }
+    if let first, let plant = arguments.plant { show(plantedFaultVerdict(of: plant, first)) }
     if let first, arguments.shrinks { await shrink(first, runner) }
     return conclude(summary, arguments)
   }
@@ -57,7 +59,7 @@ package enum SimulationCommand {
 
   /// Returns a line that states whether the first violation came from a check that is expected to
   /// catch the planted fault.
-  static func judgement(of plant: String, _ report: SimulationReport) -> String {
+  static func plantedFaultVerdict(of plant: String, _ report: SimulationReport) -> String {
     let checks = Planting.all.first { $0.name == plant }?.checks ?? []
     guard let found = report.violations.first?.check else { return "not caught" }
     if checks.contains(found) { return caught + found.rawValue }
@@ -94,10 +96,11 @@ package enum SimulationCommand {
       for _ in 0..<arguments.jobs { addNext() }
       for await result in group {
         switch result {
-        case .failure(let failure): say("seed \(failure.seed) could not run: \(failure.text)")
+        case .failure(let failure):
+          printError("seed \(failure.seed) could not run: \(failure.text)")
         case .success(let report):
           summary.add(report)
-          tell(report, arguments)
+          printReport(report, arguments)
           if !report.violations.isEmpty {
             if report.seed < first?.seed ?? .max { first = report }
             if arguments.endsAtFirst { hasMore = false }
@@ -106,7 +109,7 @@ package enum SimulationCommand {
         addNext()
         if ContinuousClock.now - shown > .seconds(5) {
           shown = ContinuousClock.now
-          say(
+          printError(
             "\(summary.runs) of \(arguments.seeds.count) runs, \(summary.violated.count) violated")
         }
       }
@@ -119,10 +122,11 @@ package enum SimulationCommand {
       if let found = try await SimulationShrink(runner: runner, report: report).run() {
         for line in SimulationShrink.lines(found, of: report, runner.arguments) { show(line) }
       } else {
-        say("seed \(report.seed) did not reproduce its violation; this is a bug in the simulator")
+        printError(
+          "seed \(report.seed) did not reproduce its violation; this is a bug in the simulator")
       }
     } catch {
-      say("cannot shrink the faults of seed \(report.seed): \(error.text)")
+      printError("cannot shrink the faults of seed \(report.seed): \(error.text)")
     }
   }
 
@@ -148,7 +152,7 @@ package enum SimulationCommand {
     return .passed
   }
 
-  private static func tell(_ report: SimulationReport, _ arguments: SimulationArguments) {
+  private static func printReport(_ report: SimulationReport, _ arguments: SimulationArguments) {
     if arguments.showsPlan {
       let numbers = arguments.faults?.kept.map(\.number) ?? Array(1...report.plan.faults.count + 1)
       for (number, fault) in zip(numbers, report.plan.faults) { show("\(number)  \(fault)") }

@@ -27,7 +27,7 @@ struct SimulationRunner: Sendable {
     var options = try options(seed)
     options.variant = variant
     options.keepsTrace = arguments.isTraced
-    options.stopsAtViolation = !arguments.goesOn
+    options.stopsAtViolation = !arguments.continuesAfterViolation
     if let faults {
       let whole = try plan(of: seed)
       guard let chosen = faults.applied(to: whole) else {

@@ -25,15 +25,15 @@ struct SimulationShrink {
     let seed = report.seed
     let whole = try runner.plan(of: seed)
     // Faults that start after the violation cannot have caused it.
-    let begun = whole.faults.indices.filter {
+    let started = whole.faults.indices.filter {
       whole.faults[$0].startNanoseconds <= first.timeNanoseconds
     }
     let start = ContinuousClock.now
     let runner = runner
     var shrinker = FaultShrinker(
-      FaultSelection(kept: begun.map { FaultSelection.Kept(number: $0 + 1) }),
+      FaultSelection(kept: started.map { FaultSelection.Kept(number: $0 + 1) }),
       fails: { await runner.firstVariant($1, of: seed, faults: $0, violating: check) },
-      mayGoOn: { [maximumRuns, maximumTime] runs in
+      hasBudget: { [maximumRuns, maximumTime] runs in
         runs < maximumRuns && ContinuousClock.now - start < maximumTime
       })
     await shrinker.shrink { whole.faults[$0 - 1].lengthNanoseconds / 1_000_000 }

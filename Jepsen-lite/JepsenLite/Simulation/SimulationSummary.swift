@@ -21,17 +21,17 @@ package struct SimulationSummary: Sendable {
   /// Once a kind of fault was injected this often, a third of the injections must have taken
   /// effect. The share is low because faults that wait for an election, or target a leader when
   /// there is none, often have no effect.
-  private static let faultsToJudge: UInt64 = 12
+  private static let minimumFaultSample: UInt64 = 12
   /// Once a kind of operation was tried this often, one try in `triesPerSuccess` must have
   /// succeeded.
-  private static let triesToJudge: UInt64 = 40
+  private static let minimumOperationSample: UInt64 = 40
   private static let triesPerSuccess: UInt64 = 20
 
   /// The kinds of operation that the clients of these runs issue.
   private var kinds = OperationKind.allCases
 
   package mutating func add(_ report: SimulationReport) {
-    kinds = OperationKind.done(in: report.profile)
+    kinds = OperationKind.issued(in: report.profile)
     abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
     runs += 1
@@ -41,7 +41,7 @@ package struct SimulationSummary: Sendable {
     slowestRecovery = max(slowestRecovery, report.recoveryNanoseconds)
     for kind in faults.indices {
       faults[kind].injected += report.faults[kind].injected
-      faults[kind].bit += report.faults[kind].bit
+      faults[kind].effective += report.faults[kind].effective
     }
     counts.add(report.counts)
   }
@@ -78,7 +78,9 @@ package struct SimulationSummary: Sendable {
     for kind in kinds {
       let count = counts.kinds[kind.index]
       // Check each kind separately, because reads alone could supply enough definite outcomes.
-      if count.tried >= Self.triesToJudge, count.succeeded * Self.triesPerSuccess < count.tried {
+      if count.tried >= Self.minimumOperationSample,
+        count.succeeded * Self.triesPerSuccess < count.tried
+      {
         found.append(
           "only \(count.succeeded) of \(count.tried) \(kind.rawValue) operations succeeded")
       }
@@ -88,12 +90,12 @@ package struct SimulationSummary: Sendable {
     }
     for kind in FaultKind.allCases {
       let count = faults[kind.index]
-      if count.injected >= 5, count.bit == 0 {
+      if count.injected >= 5, count.effective == 0 {
         found.append(
           "fault \(kind.rawValue) was injected \(count.injected) times and never took effect")
-      } else if count.injected >= Self.faultsToJudge, count.bit * 3 < count.injected {
+      } else if count.injected >= Self.minimumFaultSample, count.effective * 3 < count.injected {
         found.append(
-          "fault \(kind.rawValue) took effect in only \(count.bit) of \(count.injected) injections")
+          "fault \(kind.rawValue) took effect in only \(count.effective) of \(count.injected) injections")
       }
     }
     return found
@@ -117,7 +119,7 @@ package struct SimulationSummary: Sendable {
         + "\(counts.refusals), unknown \(counts.unknown)",
       "checked: \(counts.entriesChecked) log entries, \(counts.elections) elections, "
         + "\(counts.readsChecked) reads, \(counts.duplicatesSuppressed) deduplicated retries, "
-        + "\(counts.leaseReads) lease reads, \(counts.imagesCompared) states compared",
+        + "\(counts.leaseReads) lease reads, \(counts.statesCompared) states compared",
       "succeeded: "
         + OperationKind.allCases.map {
           "\($0.rawValue) \(counts.kinds[$0.index].succeeded)/\(counts.kinds[$0.index].tried)"
@@ -142,7 +144,7 @@ package struct SimulationSummary: Sendable {
       lines.append(
         "faults (took effect/injected): "
           + done.map {
-            "\($0.rawValue) \(faults[$0.index].bit)/\(faults[$0.index].injected)"
+            "\($0.rawValue) \(faults[$0.index].effective)/\(faults[$0.index].injected)"
           }.joined(separator: ", "))
       lines.append("slowest recovery: \(Tenths.text(Double(slowestRecovery) / 1e9)) s")
     }

@@ -21,7 +21,7 @@ enum TrapReport {
       unsafe commandLength = position + 1
     }
     for number in [SIGILL, SIGTRAP, SIGABRT, SIGSEGV] {
-      signal(number) { _ in TrapReport.tell() }
+      signal(number) { _ in TrapReport.handleTrap() }
     }
   }
 
@@ -37,23 +37,23 @@ enum TrapReport {
   }
 
   /// The signal handler. It may call only async-signal-safe functions.
-  private static func tell() {
+  private static func handleTrap() {
     let me = UInt64(pthread_self())
-    say("\nVIOLATED: internal assertion failed or process crashed. Replay: ")
+    printError("\nVIOLATED: internal assertion failed or process crashed. Replay: ")
     unsafe _ = write(2, command, commandLength)
     for slot in 0..<slots where unsafe running[2 * slot] == me {
-      say(seed: unsafe running[2 * slot + 1])
+      printError(seed: unsafe running[2 * slot + 1])
       break
     }
-    say("\n")
+    printError("\n")
     _exit(1)
   }
 
-  private static func say(_ text: StaticString) {
+  private static func printError(_ text: StaticString) {
     unsafe _ = write(2, text.utf8Start, text.utf8CodeUnitCount)
   }
 
-  private static func say(seed: UInt64) {
+  private static func printError(seed: UInt64) {
     var divisor: UInt64 = 10_000_000_000_000_000_000
     while divisor > 1, seed / divisor == 0 { divisor /= 10 }
     while divisor > 0 {

@@ -25,7 +25,7 @@ package enum Call: Hashable, Sendable {
   package struct Seen: Hashable, Sendable {
     /// 0 if the record did not exist.
     package var version: UInt64
-    /// See `Answer.context`.
+    /// See `CallResult.context`.
     package var context: [UInt8]
 
     package init(version: UInt64, context: [UInt8] = []) {
@@ -46,7 +46,7 @@ package enum Call: Hashable, Sendable {
 }
 
 /// The result of a `Call`.
-package struct Answer: Hashable, Sendable {
+package struct CallResult: Hashable, Sendable {
   package enum Outcome: Hashable, Sendable {
     case done
     /// The call's condition was false when the call was executed.

@@ -20,7 +20,7 @@ struct KVEvents {
   private var commits = 0
   private var twoLeaders: String?
   private var backwards: String?
-  private var isEmptyOf: [Int] = []
+  private var nodesWithoutEvents: [Int] = []
 
   init() {}
 
@@ -54,20 +54,20 @@ struct KVEvents {
       default: break
       }
     }
-    if events == before { isEmptyOf.append(node) }
+    if events == before { nodesWithoutEvents.append(node) }
   }
 
   var inspections: [Inspection] {
-    let couldCheck = isEmptyOf.isEmpty
-    let silent = "no events from " + isEmptyOf.map { "n\($0)" }.joined(separator: ", ")
+    let couldCheck = nodesWithoutEvents.isEmpty
+    let silent = "no events from " + nodesWithoutEvents.map { "n\($0)" }.joined(separator: ", ")
     return [
       Inspection(
-        "at most one leader a term", isGood: twoLeaders == nil && couldCheck,
+        "at most one leader a term", isPassed: twoLeaders == nil && couldCheck,
         couldCheck: couldCheck || twoLeaders != nil,
         text: twoLeaders
           ?? (couldCheck ? "\(leaders.count) elections won, no two in the same term" : silent)),
       Inspection(
-        "commits only rise", isGood: backwards == nil && couldCheck,
+        "commits only rise", isPassed: backwards == nil && couldCheck,
         couldCheck: couldCheck || backwards != nil,
         text: backwards ?? (couldCheck ? "the index never fell in \(commits) commits" : silent)),
     ]

@@ -17,7 +17,7 @@ package struct KVKeyspace: Hashable, Sendable {
   }
 
   /// The default keyspace, which exists in every cluster and is linearizable.
-  package static let first = KVKeyspace("default")
+  package static let defaultKeyspace = KVKeyspace("default")
 
   var mode: KeyspaceMode {
     level == nil ? .cp : .ap(conflict: keepsSiblings ? .siblings : .lastWriteWins)

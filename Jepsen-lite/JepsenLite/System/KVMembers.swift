@@ -78,8 +78,8 @@ final class KVMembers: MemberControl {
 
   func remove(_ node: Int) async throws { try await change(.removeMember(id(node))) }
 
-  func giveUp(incarnation: UInt64, of node: Int) async throws {
-    try await change(.replaceMember(id(node), incarnation: incarnation))
+  func declareLost(directoryID: UInt64, of node: Int) async throws {
+    try await change(.replaceMember(id(node), directoryID: directoryID))
   }
 
   func view() async -> MemberView? {
@@ -87,12 +87,12 @@ final class KVMembers: MemberControl {
     var members: [Int: MemberView.Member] = [:]
     for member in map.members {
       members[Int(member.node.rawValue)] = MemberView.Member(
-        incarnation: member.incarnation,
+        directoryID: member.directoryID,
         replicas: map.replicaSets.dropFirst().count { $0.nodes.contains(member.node) })
     }
     return MemberView(
       epoch: map.epoch.rawValue, members: members, moves: Int(map.lastMove),
-      isSettled: MovePlan.isSettled(map))
+      isStable: MovePlan.isSettled(map))
   }
 
   func replicas(on node: Int) async -> Int? {
@@ -104,14 +104,16 @@ final class KVMembers: MemberControl {
     return state.withLock { $0.map?.replicaSet(of: group) }?.nodes.map { Int($0.rawValue) }
   }
 
-  var endsAfterRemoval: [ExpectedEnd] {
+  var exitsAfterRemoval: [ExpectedExit] {
     // The second exit applies to a node that was down while its replicas were moved away.
     [
-      ExpectedEnd(code: 0, message: "has left the cluster"),
-      ExpectedEnd(code: 1, message: "\(DirectoryAdvice.notAMember)"),
+      ExpectedExit(code: 0, message: "has left the cluster"),
+      ExpectedExit(code: 1, message: "\(DirectoryAdvice.notAMember)"),
     ]
   }
-  var endsOfFailedJoin: [ExpectedEnd] { [ExpectedEnd(code: 1, message: "can't join the cluster")] }
+  var exitsAfterFailedJoin: [ExpectedExit] {
+    [ExpectedExit(code: 1, message: "can't join the cluster")]
+  }
 
   private func change(_ command: MetaCommand) async throws {
     let outcome = try await admin().perform(.changeMembers(command), CallOptions())

@@ -21,7 +21,7 @@ struct KVReports {
 
   /// Describes a leadership problem. `nil` if every group has one leader that all of its replicas
   /// know.
-  var leaderTrouble: String? {
+  var leaderProblem: String? {
     if groups.isEmpty { return "no node reported any replicas" }
     for (group, copies) in groups {
       let leaders = copies.filter { $0.state.role == .leader }
@@ -85,19 +85,19 @@ struct KVReports {
 
   var convergence: Inspection {
     let name = "all replicas equal"
-    if let missing { return Inspection(name, isGood: false, text: missing) }
-    if let unequal { return Inspection(name, isGood: false, text: unequal) }
+    if let missing { return Inspection(name, isPassed: false, text: missing) }
+    if let unequal { return Inspection(name, isPassed: false, text: unequal) }
     for (group, copies) in groups
     where !copies.allSatisfy({ $0.state.applied == copies[0].state.applied }) {
       let applied = copies.map { "n\($0.node.rawValue): \($0.state.applied.rawValue)" }
       return Inspection(
-        name, isGood: false,
+        name, isPassed: false,
         text: "the replicas of group \(group.rawValue) did not reach the same applied index: "
           + applied.joined(separator: ", "))
     }
     let entries = groups.reduce(UInt64(0)) { $0 + ($1.copies.first?.state.applied.rawValue ?? 0) }
     return Inspection(
-      name, isGood: true,
+      name, isPassed: true,
       text: "\(reports.count) nodes, \(groups.count) groups, \(entries) entries: all replicas of "
         + "each group have the same applied index and digest")
   }
@@ -107,23 +107,24 @@ struct KVReports {
   func placement(_ mapped: [[NodeID]]) -> Inspection {
     let name = "replicas are where the map says"
     guard !mapped.isEmpty else {
-      return Inspection(name, isGood: false, couldCheck: false, text: "can't read the cluster map")
+      return Inspection(
+        name, isPassed: false, couldCheck: false, text: "can't read the cluster map")
     }
     for (number, nodes) in mapped.enumerated() {
       let found = groups.first { $0.group.rawValue == number }?.copies.map(\.node) ?? []
       guard found.sorted() != nodes.sorted() else { continue }
       return Inspection(
-        name, isGood: false,
+        name, isPassed: false,
         text: "group \(number) is on \(found.sorted()); the cluster map expects \(nodes.sorted())")
     }
     return Inspection(
-      name, isGood: true, text: "all \(mapped.joined().count) replicas found, and no extra ones")
+      name, isPassed: true, text: "all \(mapped.joined().count) replicas found, and no extra ones")
   }
 
   var agreement: Inspection {
-    let trouble = leaderTrouble
+    let trouble = leaderProblem
     return Inspection(
-      "all replicas know one leader", isGood: trouble == nil,
+      "all replicas know one leader", isPassed: trouble == nil,
       text: trouble ?? "\(groups.count) groups, each with one leader that all replicas agree on")
   }
 }

@@ -19,7 +19,7 @@ package final class KVSystem: SystemUnderTest {
     package var plant: String?
     /// The keyspaces that clients use. The first is the default for clients that do not specify
     /// one.
-    package var keyspaces = [KVKeyspace.first]
+    package var keyspaces = [KVKeyspace.defaultKeyspace]
     /// Whether successive calls to an ap keyspace use different coordinators. Otherwise the client
     /// library chooses.
     package var rotatesCoordinators = true
@@ -38,7 +38,7 @@ package final class KVSystem: SystemUnderTest {
     self.nodes = nodes
     self.settings = settings
     members = KVMembers(founders: nodes)
-    program = (settings.bin ?? Scratch.ownFolder) + "/kvnode"
+    program = (settings.bin ?? Scratch.executableDirectory) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
       throw SystemProblem("executable \(program) not found: specify its directory with --bin")
     }
@@ -57,26 +57,26 @@ package final class KVSystem: SystemUnderTest {
   /// diagnostics.
   package func holdsData(_ file: String) -> Bool { file.hasPrefix("log/") }
 
-  package func expectedEnds(under fault: EndingFault) -> [ExpectedEnd] {
+  package func expectedExits(under fault: FatalFault) -> [ExpectedExit] {
     switch fault {
-    case .failedSync: [ExpectedEnd(code: 1, message: "Input/output error")]
-    case .fullDisk: [ExpectedEnd(code: 1, message: "No space left on device")]
+    case .failedSync: [ExpectedExit(code: 1, message: "Input/output error")]
+    case .fullDisk: [ExpectedExit(code: 1, message: "No space left on device")]
     // Which message appears depends on which file was corrupted.
     case .flippedBits:
-      ["can't start: ", "stopped: "].map { ExpectedEnd(code: 1, message: $0) }
+      ["can't start: ", "stopped: "].map { ExpectedExit(code: 1, message: $0) }
     }
   }
 
   /// A running node must keep running, and a starting node must recover its own data, even after a
   /// power loss. A port that another process has taken is not the node's fault.
-  package func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool {
+  package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
     if status.isTrap { return true }
     guard status == .code(1) else { return false }
     return !words.contains("ddress already in use")
   }
 
   /// The replication factor.
-  private var copies: Int { min(nodes, nodes > 3 ? 7 : 3) }
+  private var replicationFactor: Int { min(nodes, nodes > 3 ? 7 : 3) }
 
   // MARK: Startup
 
@@ -98,7 +98,7 @@ package final class KVSystem: SystemUnderTest {
       command += ["--peers", peers.joined(separator: ",")]
       // Raise the replication factor with the cluster size. Otherwise most faults would miss most
       // keys.
-      if nodes > 3 { command += ["--replication", "\(copies)"] }
+      if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
     }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     let environment = settings.plant.map { ["KVNODE_PLANT": $0] } ?? [:]
@@ -106,7 +106,7 @@ package final class KVSystem: SystemUnderTest {
   }
 
   package func prepare() async throws {
-    for keyspace in settings.keyspaces where keyspace != .first {
+    for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
       try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
     }
   }
@@ -120,14 +120,14 @@ package final class KVSystem: SystemUnderTest {
   func connect(
     client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {
-    let ports = place.map { layout.placeLinks[$0 - 1] } ?? layout.clientLinks
+    let ports = place.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
     guard keyspace.level != nil else {
       return KVSystemClient(try Client(ports: ports), keyspace: keyspace.name)
     }
     guard settings.rotatesCoordinators else {
-      return KVQuorumClient([try Client(ports: ports)], keyspace) { _ in nil }
+      return KVAPClient([try Client(ports: ports)], keyspace) { _ in nil }
     }
-    return KVQuorumClient(
+    return KVAPClient(
       try (1...ports.count).map { try Client(reaching: $0, of: ports) }, keyspace,
       startingAt: number, beside: place
     ) { [members] in members.holders(of: $0) }
@@ -166,11 +166,11 @@ package final class KVSystem: SystemUnderTest {
     return newest.map { Int($0.node.rawValue) }
   }
 
-  package func trouble() async -> String? {
+  package func healthProblem() async -> String? {
     let before = await reports()
     if let node = before.silent.first { return "node \(node) does not respond" }
-    if let problem = KVReports(before.all).leaderTrouble { return problem }
-    if let problem = QuorumReports(before.all).quarantine { return problem }
+    if let problem = KVReports(before.all).leaderProblem { return problem }
+    if let problem = APReports(before.all).quarantine { return problem }
     // After a short wait, every replica must have applied the entries that were already committed.
     let committed = KVReports(before.all).committed
     try? await Task.sleep(for: HarnessLimits.poll)
@@ -184,45 +184,45 @@ package final class KVSystem: SystemUnderTest {
           + "\(target.rawValue) entries of group \(group.group.rawValue)"
       }
     }
-    return await members.view()?.isSettled ?? false ? nil : "replicas are still moving"
+    return await members.view()?.isStable ?? false ? nil : "replicas are still moving"
   }
 
   package func inspect(_ layout: Layout) async -> [Inspection] {
-    var found = await replicasAtRest()
+    var found = await inspectRaftReplicas()
     var events = KVEvents()
     // Include nodes that have been removed, because they may have been leaders in earlier terms.
     for node in 1...layout.nodes where node <= nodes || members.isJoiner(node) {
       events.read(layout.events(of: node), node: node)
     }
     if settings.keyspaces.contains(where: { $0.level != nil }) {
-      found.append(await quorumsAtRest())
+      found.append(await inspectAPReplicas())
     }
     return found + events.inspections
   }
 
-  private func replicasAtRest() async -> [Inspection] {
+  private func inspectRaftReplicas() async -> [Inspection] {
     let deadline = ContinuousClock.now + HarnessLimits.convergence
     while true {
       let (reports, silent) = await reports()
-      let all = KVReports(reports, copies: copies)
+      let all = KVReports(reports, copies: replicationFactor)
       let placed = all.placement(await members.map()?.replicaSets.map(\.nodes) ?? [])
       let isLast = ContinuousClock.now >= deadline
-      if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isGood) || isLast {
+      if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isPassed) || isLast {
         return [all.convergence, all.agreement, placed]
       }
       if isLast {
         let text = "\(NodeChoice.list(silent)) did not report their applied indexes"
-        return [Inspection("all replicas equal", isGood: false, couldCheck: false, text: text)]
+        return [Inspection("all replicas equal", isPassed: false, couldCheck: false, text: text)]
       }
       try? await Task.sleep(for: HarnessLimits.convergencePoll)
     }
   }
 
-  private func quorumsAtRest() async -> Inspection {
+  private func inspectAPReplicas() async -> Inspection {
     let deadline = ContinuousClock.now + HarnessLimits.convergence
     while true {
-      let found = QuorumReports(await reports().all).inspection(of: members.numbers.count)
-      if found.isGood || ContinuousClock.now >= deadline { return found }
+      let found = APReports(await reports().all).inspection(of: members.numbers.count)
+      if found.isPassed || ContinuousClock.now >= deadline { return found }
       try? await Task.sleep(for: HarnessLimits.convergencePoll)
     }
   }

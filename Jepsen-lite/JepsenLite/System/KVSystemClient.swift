@@ -28,7 +28,7 @@ final class KVSystemClient: SystemClient {
 
   func close() async { await client.close() }
 
-  func perform(_ call: Call, timeout: Duration) async -> Answer {
+  func perform(_ call: Call, timeout: Duration) async -> CallResult {
     switch call {
     case .read(let key, let level): await read(key, level, timeout)
     case .write(let key, let value): await put(key, value, .always, timeout)
@@ -55,35 +55,36 @@ final class KVSystemClient: SystemClient {
 
   private func put(
     _ key: String, _ value: String, _ condition: KVCommand.Condition, _ timeout: Duration
-  ) async -> Answer {
+  ) async -> CallResult {
     await mutate(
       key, .mutate(key: Bytes(key), .put(value: Bytes(value), condition: condition)), timeout)
   }
 
   private func mutate(
     _ key: String, _ operation: ClientOperation, _ timeout: Duration
-  ) async -> Answer {
+  ) async -> CallResult {
     let outcome = await client.perform(
       operation, CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout)))
     guard case .applied(let result, let receipt) = outcome else { return failure(outcome) }
-    var answer: Answer
+    var answer: CallResult
     switch result.conclusion {
     case .effective(let version):
-      answer = Answer(.done)
+      answer = CallResult(.done)
       if case .added(let sum, _) = result { answer.sum = sum }
       answer.version = version.rawValue
     case .conditionFailed(let current):
-      answer = Answer(.mismatch)
+      answer = CallResult(.mismatch)
       answer.version = current.rawValue
-    case .outOfRange, .keyspaceDropped, .refused, .misuse: answer = Answer(.refused("\(result)"))
+    case .outOfRange, .keyspaceDropped, .refused, .misuse:
+      answer = CallResult(.refused("\(result)"))
     // The outcome is unknown because an earlier attempt of the same call may have taken effect.
-    case .sessionRefused, .other: answer = Answer(.unknown("\(result)"))
+    case .sessionRefused, .other: answer = CallResult(.unknown("\(result)"))
     }
     note(receipt, key, &answer)
     return answer
   }
 
-  private func read(_ key: String, _ level: Call.Level, _ timeout: Duration) async -> Answer {
+  private func read(_ key: String, _ level: Call.Level, _ timeout: Duration) async -> CallResult {
     var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
     switch level {
     case .linearizable: options.consistency = .linearizable
@@ -102,18 +103,18 @@ final class KVSystemClient: SystemClient {
     }
     let outcome = await client.perform(.get(key: Bytes(key)), options)
     guard case .record(let record, let receipt) = outcome else { return failure(outcome) }
-    var answer = Answer(.done)
+    var answer = CallResult(.done)
     answer.value = record.map { String(decoding: $0.value.array, as: UTF8.self) }
     answer.version = record?.version.rawValue ?? 0
     note(receipt, key, &answer)
     return answer
   }
 
-  private func scan(_ prefix: String, _ timeout: Duration) async -> Answer {
+  private func scan(_ prefix: String, _ timeout: Duration) async -> CallResult {
     let deadline = ContinuousClock.now + timeout
     var query = ScanQuery(
       from: Bytes(prefix), to: KeyOrder.end(ofPrefix: Bytes(prefix)), limit: Self.pageRecords)
-    var answer = Answer(.done)
+    var answer = CallResult(.done)
     repeat {
       let left = deadline - ContinuousClock.now
       let outcome = await client.perform(
@@ -122,7 +123,7 @@ final class KVSystemClient: SystemClient {
       guard case .page(let page) = outcome else { return failure(outcome) }
       for record in page.records {
         answer.entries.append(
-          Answer.Entry(
+          CallResult.Entry(
             key: String(decoding: record.key.array, as: UTF8.self),
             value: String(decoding: record.record.value.array, as: UTF8.self)))
       }
@@ -133,7 +134,7 @@ final class KVSystemClient: SystemClient {
 
   /// Runs a workflow as a saga. The last step is the pivot, after which the saga cannot be
   /// compensated.
-  private func run(_ workflow: Workflow, _ timeout: Duration) async -> Answer {
+  private func run(_ workflow: Workflow, _ timeout: Duration) async -> CallResult {
     var saga = SagaBuilder("workflow")
     for (at, step) in workflow.steps.enumerated() {
       var options = SagaStepOptions(keyspace: keyspace, pivot: at == workflow.steps.count - 1)
@@ -150,31 +151,31 @@ final class KVSystemClient: SystemClient {
       try await client.startSaga(saga, id: workflow.id, options: options)
     } catch {
       return error.outcome == .rejected
-        ? Answer(.refused(error.message)) : Answer(.unknown(error.message))
+        ? CallResult(.refused(error.message)) : CallResult(.unknown(error.message))
     }
     // The saga has started and continues even if the status requests fail.
     while ContinuousClock.now < deadline {
       if let end = (try? await client.saga(workflow.id, options: options))?.workflowEnd {
-        var answer = Answer(.done)
+        var answer = CallResult(.done)
         answer.value = end.rawValue
         return answer
       }
       try? await Task.sleep(for: Self.workflowPause)
     }
-    return Answer(.unknown("timed out waiting for the saga to finish"))
+    return CallResult(.unknown("timed out waiting for the saga to finish"))
   }
 
   // MARK: Responses
 
-  private func failure(_ outcome: Outcome) -> Answer {
+  private func failure(_ outcome: Outcome) -> CallResult {
     switch outcome {
-    case .rejected(let failure): Answer(.refused(failure.message))
-    case .unknown(let failure): Answer(.unknown(failure.message))
-    default: Answer(.unknown("the response does not match the request"))
+    case .rejected(let failure): CallResult(.refused(failure.message))
+    case .unknown(let failure): CallResult(.unknown(failure.message))
+    default: CallResult(.unknown("the response does not match the request"))
     }
   }
 
-  private func note(_ receipt: KVWire.Receipt, _ key: String, _ answer: inout Answer) {
+  private func note(_ receipt: KVWire.Receipt, _ key: String, _ answer: inout CallResult) {
     answer.node = receipt.node.rawValue
     answer.served = receipt.served.name
     session.withLock { session in

@@ -8,7 +8,7 @@ package protocol MemberControl: Sendable {
   /// Asks the cluster to move the node's replicas away and remove it. Idempotent.
   func remove(_ node: Int) async throws
   /// Declares one data directory of the node lost. Idempotent.
-  func giveUp(incarnation: UInt64, of node: Int) async throws
+  func declareLost(directoryID: UInt64, of node: Int) async throws
 
   /// Returns the newest membership that any node has reported so far, or `nil` if none has.
   func view() async -> MemberView?
@@ -19,16 +19,16 @@ package protocol MemberControl: Sendable {
   func holders(of key: String) -> [Int]?
 
   /// The expected exits of a node after it has been removed.
-  var endsAfterRemoval: [ExpectedEnd] { get }
+  var exitsAfterRemoval: [ExpectedExit] { get }
   /// The expected exits of a joining node that cannot reach a quorum.
-  var endsOfFailedJoin: [ExpectedEnd] { get }
+  var exitsAfterFailedJoin: [ExpectedExit] { get }
 }
 
 /// One version of a cluster's membership and placement.
 package struct MemberView: Hashable, Sendable {
   package struct Member: Hashable, Sendable {
     /// The member's data directory ID, or 0 if none is registered.
-    var incarnation: UInt64
+    var directoryID: UInt64
     var replicas: Int
   }
 
@@ -37,5 +37,5 @@ package struct MemberView: Hashable, Sendable {
   /// Number of replica moves started since the cluster was bootstrapped.
   var moves: Int
   /// Whether no replica move is in progress or pending.
-  var isSettled: Bool
+  var isStable: Bool
 }

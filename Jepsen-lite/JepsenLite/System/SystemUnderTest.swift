@@ -43,7 +43,7 @@ package protocol SystemUnderTest: Sendable {
 
   /// Queries every node directly, bypassing the proxies. Returns `nil` if all nodes are serving and
   /// know a leader, and a description of the problem otherwise.
-  func trouble() async -> String?
+  func healthProblem() async -> String?
 
   /// Checks the nodes' internal state after healing, when writes have stopped: for example equal
   /// replicas, applied entries, and at most one leader per term. Empty if the system does not
@@ -51,11 +51,11 @@ package protocol SystemUnderTest: Sendable {
   func inspect(_ layout: Layout) async -> [Inspection]
 
   /// Returns the exit codes and log messages with which a node may exit under this fault.
-  func expectedEnds(under fault: EndingFault) -> [ExpectedEnd]
+  func expectedExits(under fault: FatalFault) -> [ExpectedExit]
 
   /// Whether an exit that no injected fault explains violates a guarantee, for example because the
   /// node trapped or rejected its own data. Otherwise the cause is external to the system.
-  func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool
+  func isViolation(ending status: ExitStatus, saying words: String) -> Bool
 
   /// `nil` if the system does not support membership changes.
   var memberControl: (any MemberControl)? { get }
@@ -65,15 +65,15 @@ package protocol SystemUnderTest: Sendable {
 }
 
 /// A fault in response to which a node is allowed to exit.
-package enum EndingFault: Hashable, Sendable, CaseIterable {
+package enum FatalFault: Hashable, Sendable, CaseIterable {
   case failedSync
   case fullDisk
   case flippedBits
 }
 
 extension SystemUnderTest {
-  package func expectedEnds(under fault: EndingFault) -> [ExpectedEnd] { [] }
-  package func breaksPromise(ending status: ExitStatus, saying words: String) -> Bool {
+  package func expectedExits(under fault: FatalFault) -> [ExpectedExit] { [] }
+  package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
     status.isTrap
   }
   package var loadsLibraries: Bool { true }
@@ -86,14 +86,14 @@ extension SystemUnderTest {
 /// The result of one check of the system's internal state.
 package struct Inspection: Hashable, Sendable {
   package var name: String
-  package var isGood: Bool
-  /// False if the check could not be performed. `isGood` alone cannot express that case.
+  package var isPassed: Bool
+  /// False if the check could not be performed. `isPassed` alone cannot express that case.
   package var couldCheck: Bool
   package var text: String
 
-  package init(_ name: String, isGood: Bool, couldCheck: Bool = true, text: String) {
+  package init(_ name: String, isPassed: Bool, couldCheck: Bool = true, text: String) {
     self.name = name
-    self.isGood = isGood
+    self.isPassed = isPassed
     self.couldCheck = couldCheck
     self.text = text
   }
@@ -129,9 +129,9 @@ package struct Layout: Sendable {
   package var links: [[UInt16]]
   /// For each node, the proxy port through which clients reach it.
   package var clientLinks: [UInt16]
-  /// `placeLinks[a][b]` is the proxy port through which clients placed at node a + 1 reach node b +
+  /// `localClientLinks[a][b]` is the proxy port through which clients placed at node a + 1 reach node b +
   /// 1. Empty if no clients are placed at nodes.
-  package var placeLinks: [[UInt16]] = []
+  package var localClientLinks: [[UInt16]] = []
 
   package init(
     folder: String, nodes: Int, clientPorts: [UInt16], peerPorts: [UInt16], links: [[UInt16]],
@@ -152,6 +152,6 @@ package struct Layout: Sendable {
 
 /// A client of the system under test. It runs one call at a time, like a process in the history.
 package protocol SystemClient: Sendable {
-  func perform(_ call: Call, timeout: Duration) async -> Answer
+  func perform(_ call: Call, timeout: Duration) async -> CallResult
   func close() async
 }

@@ -64,7 +64,7 @@ final class ChildProcess: Sendable {
   }
 
   /// Returns the exit status, or `nil` if the process does not exit within `timeout`.
-  func waitForEnd(within timeout: Duration) async -> ExitStatus? {
+  func waitForExit(within timeout: Duration) async -> ExitStatus? {
     let deadline = ContinuousClock.now + timeout
     while true {
       if let ended = poll() { return ended }
@@ -74,9 +74,9 @@ final class ChildProcess: Sendable {
   }
 
   /// Kills the process with SIGKILL and waits for it to exit.
-  func end() async {
+  func terminate() async {
     send(SIGKILL)
-    _ = await waitForEnd(within: HarnessLimits.processEnd)
+    _ = await waitForExit(within: HarnessLimits.processExit)
   }
 }
 
@@ -89,7 +89,7 @@ struct SpawnError: Error, CustomStringConvertible {
 /// child when its parent thread exits, so no child survives if the harness is killed.
 final class Spawner: Sendable {
   private let loop: EventLoop
-  private static let tiePath = "/usr/bin/setpriv"
+  private static let setprivPath = "/usr/bin/setpriv"
 
   init() throws {
     loop = try EventLoop()
@@ -103,7 +103,8 @@ final class Spawner: Sendable {
     _ command: [String], environment: [String: String] = [:], output: String
   ) async throws(SpawnError) -> ChildProcess {
     var tied =
-      unsafe access(Self.tiePath, X_OK) == 0 ? [Self.tiePath, "--pdeathsig", "KILL", "--"] : []
+      unsafe access(Self.setprivPath, X_OK) == 0
+      ? [Self.setprivPath, "--pdeathsig", "KILL", "--"] : []
     if !environment.isEmpty {
       // Set the variables through `env`, so that the wrapper programs do not preload the library.
       tied += ["/usr/bin/env"] + environment.sorted { $0.key < $1.key }.map { "\($0)=\($1)" }
@@ -176,10 +177,10 @@ enum ChildTable {
   static func install() {
     // Force the lazy initialization now, before a signal handler needs the table.
     unsafe _ = pids
-    atexit { ChildTable.endAll() }
+    atexit { ChildTable.killAll() }
     for number in [SIGINT, SIGTERM, SIGHUP] {
       signal(number) { number in
-        ChildTable.endAll()
+        ChildTable.killAll()
         _exit(128 + number)
       }
     }
@@ -201,7 +202,7 @@ enum ChildTable {
   }
 
   /// Kills the process groups of all children. Uses only async-signal-safe calls.
-  static func endAll() {
+  static func killAll() {
     for slot in 0..<slots where unsafe pids[slot] > 0 { _ = unsafe kill(-pids[slot], SIGKILL) }
   }
 }

@@ -20,7 +20,7 @@ package enum StageCommand {
 
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments.contains("--help") || arguments.contains("-h") {
-      let orders = StageOrder.overview.split(separator: "\n").map { "  \($0)" }
+      let orders = ConsoleCommand.overview.split(separator: "\n").map { "  \($0)" }
       SimulationCommand.show(help + orders.joined(separator: "\n"))
       return .passed
     }
@@ -29,9 +29,9 @@ package enum StageCommand {
       var settings = KVSystem.Settings()
       settings.bin = request.bin
       let system = try KVSystem(nodes: request.nodes, settings: settings)
-      // Overwrite only the output of an earlier `stage`, never the results of a run.
+      // Overwrite only the output of an earlier `cluster`, never the results of a run.
       let earlier = Scratch.read("\(request.out)/\(StoredRun.file)")
-      guard !OrderSource.isServed(pipe: "\(request.out)/orders") else {
+      guard !CommandReader.hasReader(pipe: "\(request.out)/orders") else {
         throw SystemProblem(
           "jepsen-lite stage is already running in \(request.out): stop it first"
             + " (echo quit >\(request.out)/orders), or choose another --out")
@@ -39,9 +39,9 @@ package enum StageCommand {
       let folder = try RunFolder(
         request.out, command: "jepsen-lite stage --nodes \(request.nodes)",
         replacing: earlier.hasPrefix("jepsen-lite stage"), advice: "")
-      return await serve(system, folder, bin: request.bin ?? Scratch.ownFolder)
+      return await serve(system, folder, bin: request.bin ?? Scratch.executableDirectory)
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("jepsen-lite stage: \(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("jepsen-lite stage: \(error)"))
       return .usage
     }
   }
@@ -70,31 +70,31 @@ package enum StageCommand {
   private static func serve(
     _ system: KVSystem, _ folder: RunFolder, bin: String
   ) async -> SimulationCommand.ExitCode {
-    let stage: Stage
+    let cluster: LocalCluster
     do {
-      stage = try Stage.prepare(
+      cluster = try LocalCluster.prepare(
         folder: folder.path, system: system.nodes, hasDirectedPorts: true, hasFramedLinks: true,
-        hasSeparatePeerPorts: false, usesFaultLibrary: false, hasPlaces: true)
+        hasSeparatePeerPorts: false, usesFaultLibrary: false, hasLocalClients: true)
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("\(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("\(error)"))
       return .invalid
     }
     Interrupt.install()
     var code = SimulationCommand.ExitCode.passed
     do {
       SimulationCommand.show("starting \(system.nodes) nodes")
-      try await stage.start(system)
-      var hand = StageHand(stage: stage, system: system)
-      try hand.makeCommands(in: folder, bin: bin)
+      try await cluster.start(system)
+      var hand = ClusterConsole(cluster: cluster, system: system)
+      try hand.writeClientScripts(in: folder, bin: bin)
       SimulationCommand.show(welcome(folder, system.nodes))
-      let orders = try OrderSource(pipe: folder.file("orders"))
-      await hand.obey(orders)
+      let orders = try CommandReader(pipe: folder.file("orders"))
+      await hand.run(orders)
       orders.close()
     } catch {
-      SimulationCommand.say(RunCommand.wrapped("\(error)"))
+      SimulationCommand.printError(RunCommand.wrapped("\(error)"))
       code = .invalid
     }
-    await stage.end()
+    await cluster.shutDown()
     await system.close()
     return code
   }

@@ -55,7 +55,7 @@ struct BankWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     for bank in 0..<banks {
-      await caller.insist { await caller.read("bank-\(bank)", .linearizable, Self.value) }
+      await caller.retryRead { await caller.read("bank-\(bank)", .linearizable, Self.value) }
     }
   }
 

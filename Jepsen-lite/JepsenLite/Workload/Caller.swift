@@ -51,9 +51,9 @@ final class Caller {
       startNanoseconds: recorder.clock.now, endNanoseconds: nil, outcome: .unknown)
   }
 
-  func perform(_ call: Call) async -> Answer { await perform(call, timeout: timeout) }
+  func perform(_ call: Call) async -> CallResult { await perform(call, timeout: timeout) }
 
-  func perform(_ call: Call, timeout: Duration) async -> Answer {
+  func perform(_ call: Call, timeout: Duration) async -> CallResult {
     let answer = await client.perform(call, timeout: timeout)
     if answer.outcome == .unsupported { recorder.noteUnsupported(call) }
     return answer
@@ -62,8 +62,8 @@ final class Caller {
   /// Completes an operation with the result of its last call, and records it. After an unknown
   /// outcome, the client continues under a new process number, as in Jepsen, because the old
   /// operation may still be in flight.
-  func end(_ begun: HistoryOperation, _ answer: Answer) {
-    var operation = begun
+  func end(_ started: HistoryOperation, _ answer: CallResult) {
+    var operation = started
     operation.node = answer.node
     operation.served = answer.served
     if answer.version > 0 { operation.index = answer.version }
@@ -72,7 +72,7 @@ final class Caller {
     case .mismatch:
       // A failed compare-and-set or a lock held by another client is a valid result, not a refusal.
       operation.outcome =
-        begun.kind == .cas || begun.kind == .acquire
+        started.kind == .cas || started.kind == .acquire
         ? .mismatch : .refused("the condition did not hold")
     case .refused(let why): operation.outcome = .refused(why)
     case .unsupported: operation.outcome = .refused("the system does not support this call")
@@ -90,7 +90,7 @@ final class Caller {
 
   /// Reads a key and records its value as text.
   @discardableResult
-  func read(_ key: String, _ level: Call.Level = .linearizable) async -> Answer {
+  func read(_ key: String, _ level: Call.Level = .linearizable) async -> CallResult {
     await read(key, level) { $0.map { .text($0) } }
   }
 
@@ -98,7 +98,7 @@ final class Caller {
   @discardableResult
   func read(
     _ key: String, _ level: Call.Level = .linearizable, _ decode: (String?) -> HistoryValue?
-  ) async -> Answer {
+  ) async -> CallResult {
     await readAll(key, level) { decode($0.last) }
   }
 
@@ -106,7 +106,7 @@ final class Caller {
   @discardableResult
   func readAll(
     _ key: String, _ level: Call.Level = .linearizable, _ decode: ([String]) -> HistoryValue?
-  ) async -> Answer {
+  ) async -> CallResult {
     var operation = begin(.read, key)
     let answer = await perform(.read(key: key, level))
     if answer.outcome == .done { operation.value = decode(answer.values) }
@@ -116,7 +116,7 @@ final class Caller {
 
   /// Retries a read a few times until it succeeds, so that a transient failure does not fail the
   /// final reads. Every attempt is recorded.
-  func insist(_ read: () async -> Answer) async {
+  func retryRead(_ read: () async -> CallResult) async {
     for _ in 0..<Self.tries {
       if await read().outcome == .done { return }
     }
@@ -125,18 +125,20 @@ final class Caller {
   /// Performs a read-modify-write, retrying if another client changed the record in between.
   /// `change` receives the value and its siblings, and returns `nil` to abort. Returns the result
   /// of the last call. A failure before any write counts as refused.
-  func readAndReplace(_ key: String, _ change: ([String]) -> String?) async -> Answer {
+  func readAndReplace(_ key: String, _ change: ([String]) -> String?) async -> CallResult {
     let deadline = ContinuousClock.now + timeout
     while true {
       let left = deadline - ContinuousClock.now
-      guard left > .zero else { return Answer(.refused("timed out retrying write conflicts")) }
+      guard left > .zero else { return CallResult(.refused("timed out retrying write conflicts")) }
       let found = await perform(.read(key: key, .linearizable), timeout: left)
       switch found.outcome {
       case .done: break
-      case .unknown(let why), .refused(let why): return Answer(.refused("read failed: \(why)"))
+      case .unknown(let why), .refused(let why): return CallResult(.refused("read failed: \(why)"))
       case .mismatch, .unsupported: return found
       }
-      guard let new = change(found.values) else { return Answer(.refused("update not allowed")) }
+      guard let new = change(found.values) else {
+        return CallResult(.refused("update not allowed"))
+      }
       let remaining = max(deadline - ContinuousClock.now, .milliseconds(1))
       let answer = await perform(
         .replace(key: key, found.seen, new: new), timeout: remaining)

@@ -25,9 +25,9 @@ private enum Elements {
 
 /// Append-only lists. An append reads the record and replaces it only if the version is unchanged.
 struct ListWorkload: Workload {
-  private let wheel: KeyWheel
+  private let wheel: RotatingKeys
 
-  init(keys: Int) { wheel = KeyWheel("list", keys: keys, usesPerKey: 200) }
+  init(keys: Int) { wheel = RotatingKeys("list", keys: keys, usesPerKey: 200) }
 
   var hotKey: String { "list-0" }
   var checks: [Check] { [.linearizable(.list), .noLostWrites] }
@@ -47,7 +47,7 @@ struct ListWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     for key in wheel.all {
-      await caller.insist { await caller.read(key, .linearizable, Elements.value) }
+      await caller.retryRead { await caller.read(key, .linearizable, Elements.value) }
     }
   }
 }
@@ -58,16 +58,16 @@ struct ListWorkload: Workload {
 struct SetWorkload: Workload {
   static let prefix = "set"
   /// Number of additions to one set in an ap keyspace before a new key replaces it.
-  static let quorumElements = 50
+  static let apElementsPerSet = 50
 
-  private let wheel: KeyWheel
+  private let wheel: RotatingKeys
   /// The ap keyspace under test, or `nil` if the system totally orders all writes.
   private let keyspace: KVKeyspace?
 
   init(keys: Int, in keyspace: KVKeyspace? = nil) {
     self.keyspace = keyspace
-    wheel = KeyWheel(
-      Self.prefix, keys: keys, usesPerKey: keyspace == nil ? 200 : Self.quorumElements)
+    wheel = RotatingKeys(
+      Self.prefix, keys: keys, usesPerKey: keyspace == nil ? 200 : Self.apElementsPerSet)
   }
 
   var hotKey: String { "\(Self.prefix)-0" }
@@ -98,7 +98,7 @@ struct SetWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     for key in wheel.all {
-      await caller.insist { await caller.readAll(key, .linearizable, Self.value) }
+      await caller.retryRead { await caller.readAll(key, .linearizable, Self.value) }
     }
   }
 }

@@ -3,9 +3,9 @@ internal import KVBase
 
 /// Counters, with reads and with increments that return the new value.
 struct CounterWorkload: Workload {
-  private let wheel: KeyWheel
+  private let wheel: RotatingKeys
 
-  init(keys: Int) { wheel = KeyWheel("counter", keys: keys, usesPerKey: 2000) }
+  init(keys: Int) { wheel = RotatingKeys("counter", keys: keys, usesPerKey: 2000) }
 
   var hotKey: String { "counter-0" }
   var checks: [Check] { [.linearizable(.counter), .noLostWrites] }
@@ -31,7 +31,7 @@ struct CounterWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     for key in wheel.all {
-      await caller.insist { await caller.read(key, .linearizable, Self.value) }
+      await caller.retryRead { await caller.read(key, .linearizable, Self.value) }
     }
   }
 }

@@ -21,7 +21,7 @@ struct Load {
 
   /// A client that falls this far behind schedule skips the missed steps, because a burst of them
   /// would only measure the backlog.
-  private static let mostLag = Duration.milliseconds(500)
+  private static let maximumLag = Duration.milliseconds(500)
   /// Timeout for the final reads.
   private static let finalTimeout = Duration.seconds(10)
 
@@ -67,7 +67,7 @@ struct Load {
           // Do not wait for a step that would start after the end.
           if recorder.clock.now + left >= end { break }
           try? await Task.sleep(until: next)
-        } else if now - next > Self.mostLag {
+        } else if now - next > Self.maximumLag {
           next = now
         }
         // Randomize the interval between 0.5 and 1.5 times the mean.

@@ -12,7 +12,7 @@ internal import KVBase
 /// In the history, reads and writes of the guarded record use the lock's name as their key, and a
 /// write has its token in `result`.
 struct LockWorkload: Workload {
-  private struct Watched: Sendable {
+  private struct ObservedLock: Sendable {
     var version: UInt64
     var since: ContinuousClock.Instant
   }
@@ -22,7 +22,7 @@ struct LockWorkload: Workload {
   private let lease: Duration
   /// Whether writes to the guarded record check the token. A test disables this to show the effect.
   private let isFenced: Bool
-  private let watched = Locked([String: Watched]())
+  private let observedLocks = Locked([String: ObservedLock]())
 
   init(keys: Int, lease: Duration = .milliseconds(300), isFenced: Bool = true) {
     locks = keys
@@ -69,26 +69,26 @@ struct LockWorkload: Workload {
       return answer.version
     }
     caller.end(operation, answer)
-    if answer.outcome == .mismatch { await breakOld(caller, lock) }
+    if answer.outcome == .mismatch { await breakIfExpired(caller, lock) }
     return nil
   }
 
-  private func breakOld(_ caller: Caller, _ lock: String) async {
+  private func breakIfExpired(_ caller: Caller, _ lock: String) async {
     let found = await caller.perform(.read(key: lock, .linearizable))
     guard found.outcome == .done, found.version > 0 else { return }
     let now = ContinuousClock.now
-    let isOld = watched.withLock { watched in
+    let hasStaleMap = observedLocks.withLock { watched in
       if let known = watched[lock], known.version == found.version {
         return now - known.since > lease
       }
-      watched[lock] = Watched(version: found.version, since: now)
+      watched[lock] = ObservedLock(version: found.version, since: now)
       return false
     }
-    guard isOld else { return }
+    guard hasStaleMap else { return }
     _ = await caller.perform(.deleteVersion(key: lock, version: found.version))
   }
 
-  private func read(_ caller: Caller, _ lock: String) async -> Answer {
+  private func read(_ caller: Caller, _ lock: String) async -> CallResult {
     var operation = caller.begin(.read, lock)
     let answer = await caller.perform(.read(key: Self.guarded(by: lock), .linearizable))
     if answer.outcome == .done { operation.value = answer.value.map { .text($0) } }
@@ -114,6 +114,6 @@ struct LockWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for number in 0..<locks { await caller.insist { await read(caller, "lock-\(number)") } }
+    for number in 0..<locks { await caller.retryRead { await read(caller, "lock-\(number)") } }
   }
 }

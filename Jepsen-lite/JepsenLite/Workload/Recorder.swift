@@ -7,7 +7,7 @@ internal import KVBase
 package final class Recorder: Sendable {
   /// The load stops after this many operations, because the history must fit in memory to be
   /// checked.
-  package static let mostOperations = 3_000_000
+  package static let maximumOperations = 3_000_000
   private static let flushBytes = 1 << 18
 
   private struct State: Sendable {
@@ -15,7 +15,7 @@ package final class Recorder: Sendable {
     var counts = RecordedCounts()
     var text = ""
     var fileProblem: String?
-    var isUnsupported: String?
+    var unsupportedCall: String?
   }
 
   package let clock: RunClock
@@ -49,12 +49,12 @@ package final class Recorder: Sendable {
 
   /// Records that the system does not support a call, which means that it cannot run this workload.
   func noteUnsupported(_ call: Call) {
-    state.withLock { $0.isUnsupported = "\(call)" }
+    state.withLock { $0.unsupportedCall = "\(call)" }
   }
 
-  package var unsupported: String? { state.withLock { $0.isUnsupported } }
+  package var unsupported: String? { state.withLock { $0.unsupportedCall } }
   package var counts: RecordedCounts { state.withLock { $0.counts } }
-  package var isFull: Bool { state.withLock { $0.operations.count >= Self.mostOperations } }
+  package var isFull: Bool { state.withLock { $0.operations.count >= Self.maximumOperations } }
   package var fileProblem: String? { state.withLock { $0.fileProblem } }
 
   package func flush() { state.withLock { flush(&$0) } }
@@ -84,7 +84,7 @@ package struct RecordedCounts: Hashable, Sendable {
 
   package var all: Int { ok + mismatched + refused + unknown }
   /// Operations that the system executed, whether they succeeded or their condition failed.
-  package var answered: Int { ok + mismatched }
+  package var completed: Int { ok + mismatched }
 
   package mutating func add(_ operation: HistoryOperation) {
     switch operation.outcome {

@@ -73,6 +73,8 @@ struct RegisterWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for key in Set(history.map(\.key)).sorted() { await caller.insist { await caller.read(key) } }
+    for key in Set(history.map(\.key)).sorted() {
+      await caller.retryRead { await caller.read(key) }
+    }
   }
 }

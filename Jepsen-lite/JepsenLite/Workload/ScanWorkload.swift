@@ -4,11 +4,11 @@ internal import KVBase
 /// Scans a prefix while keys under the prefix are created and deleted. Each key is created only
 /// once.
 struct ScanWorkload: Workload {
-  private let wheel: KeyWheel
+  private let wheel: RotatingKeys
   /// For each prefix, the keys that have been written and not yet deleted.
   private let present = Locked([String: [String]]())
 
-  init(keys: Int) { wheel = KeyWheel("scan", keys: keys, usesPerKey: 60) }
+  init(keys: Int) { wheel = RotatingKeys("scan", keys: keys, usesPerKey: 60) }
 
   var hotKey: String { "scan-0/" }
   var checks: [Check] { [.linearizable(.scan), .scans] }
@@ -22,7 +22,7 @@ struct ScanWorkload: Workload {
     }
   }
 
-  private func scan(_ caller: Caller, _ prefix: String) async -> Answer {
+  private func scan(_ caller: Caller, _ prefix: String) async -> CallResult {
     var operation = caller.begin(.scan, prefix)
     let answer = await caller.perform(.scan(prefix: prefix))
     if answer.outcome == .done {
@@ -56,6 +56,6 @@ struct ScanWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for prefix in wheel.all { await caller.insist { await scan(caller, prefix + "/") } }
+    for prefix in wheel.all { await caller.retryRead { await scan(caller, prefix + "/") } }
   }
 }

@@ -24,12 +24,12 @@ struct SessionWorkload: Workload {
 
   func step(_ caller: Caller) async {
     let key = "session-\(caller.random.below(UInt64(keys)))"
-    if caller.random.chance(2, in: 5) { await Mixed.write(caller, key) }
+    if caller.random.chance(2, in: 5) { await UniqueWrite.write(caller, key) }
     await caller.read(key, .session)
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for number in 0..<keys { await caller.insist { await caller.read("session-\(number)") } }
+    for number in 0..<keys { await caller.retryRead { await caller.read("session-\(number)") } }
   }
 }
 
@@ -51,14 +51,14 @@ struct StaleWorkload: Workload {
   func step(_ caller: Caller) async {
     let key = "stale-\(caller.random.below(UInt64(keys)))"
     if caller.random.chance(2, in: 5) {
-      await Mixed.write(caller, key)
+      await UniqueWrite.write(caller, key)
     } else {
       await caller.read(key, .stale)
     }
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for number in 0..<keys { await caller.insist { await caller.read("stale-\(number)") } }
+    for number in 0..<keys { await caller.retryRead { await caller.read("stale-\(number)") } }
   }
 }
 
@@ -79,18 +79,18 @@ struct MaximumAgeWorkload: Workload {
   func step(_ caller: Caller) async {
     let key = "age-\(caller.random.below(UInt64(keys)))"
     if caller.random.chance(2, in: 5) {
-      await Mixed.write(caller, key)
+      await UniqueWrite.write(caller, key)
     } else {
       await caller.read(key, .staleWithin(Self.limit))
     }
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for number in 0..<keys { await caller.insist { await caller.read("age-\(number)") } }
+    for number in 0..<keys { await caller.retryRead { await caller.read("age-\(number)") } }
   }
 }
 
-private enum Mixed {
+private enum UniqueWrite {
   static func write(_ caller: Caller, _ key: String) async {
     let value = caller.uniqueText()
     let operation = caller.begin(.write, key, value: .text(value))

@@ -7,7 +7,7 @@ struct WorkflowClients: Sendable {
   private struct State: Sendable {
     var last = 0
     /// Recently finished workflows, which are occasionally submitted again.
-    var answered: [Workflow] = []
+    var finished: [Workflow] = []
     /// Workflows whose outcome is unknown.
     var open: [Workflow] = []
   }
@@ -21,8 +21,8 @@ struct WorkflowClients: Sendable {
     let isRepeated = caller.random.chance(1, in: 20)
     let drawn = caller.random.next()
     let workflow = state.withLock { state in
-      if isRepeated, !state.answered.isEmpty {
-        return state.answered[Int(drawn % UInt64(state.answered.count))]
+      if isRepeated, !state.finished.isEmpty {
+        return state.finished[Int(drawn % UInt64(state.finished.count))]
       }
       state.last += 1
       return Workflow(id: "workflow-\(state.last)", steps: steps)
@@ -31,8 +31,8 @@ struct WorkflowClients: Sendable {
     state.withLock { state in
       switch outcome {
       case .done:
-        if state.answered.count >= Self.remembered { state.answered.removeFirst() }
-        state.answered.append(workflow)
+        if state.finished.count >= Self.remembered { state.finished.removeFirst() }
+        state.finished.append(workflow)
       case .unknown: state.open.append(workflow)
       case .mismatch, .refused, .unsupported: break
       }
@@ -48,7 +48,7 @@ struct WorkflowClients: Sendable {
     }
   }
 
-  private func run(_ workflow: Workflow, _ caller: Caller) async -> Answer.Outcome {
+  private func run(_ workflow: Workflow, _ caller: Caller) async -> CallResult.Outcome {
     let changes = workflow.steps.map { HistoryValue.Field($0.key, $0.change.historyValue) }
     var operation = caller.begin(.transfer, workflow.id, value: .map(changes))
     let answer = await caller.perform(.run(workflow))
@@ -94,7 +94,7 @@ struct TransferWorkload: Workload {
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     await clients.finish(caller)
     for account in 0..<accounts {
-      await caller.insist { await caller.readCounter("account-\(account)") }
+      await caller.retryRead { await caller.readCounter("account-\(account)") }
     }
   }
 }
@@ -147,12 +147,12 @@ struct OrderWorkload: Workload {
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     await clients.finish(caller)
     for item in 0..<items {
-      await caller.insist { await caller.readCounter("stock-\(item)") }
-      await caller.insist { await caller.readCounter("purse-\(item)") }
+      await caller.retryRead { await caller.readCounter("stock-\(item)") }
+      await caller.retryRead { await caller.readCounter("purse-\(item)") }
     }
     // If there are many orders, read only the most recent ones.
     let orders = history.compactMap(\.createdKey)
-    for key in orders.suffix(5000) { await caller.insist { await caller.read(key) } }
+    for key in orders.suffix(5000) { await caller.retryRead { await caller.read(key) } }
   }
 }
 
@@ -180,7 +180,7 @@ extension Caller {
   }
 
   @discardableResult
-  fileprivate func readCounter(_ key: String) async -> Answer {
+  fileprivate func readCounter(_ key: String) async -> CallResult {
     await read(key, .linearizable) { text in
       text.map { text in Int64(text).map { .integer($0) } ?? .text(text) }
     }

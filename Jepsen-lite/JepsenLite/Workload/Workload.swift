@@ -63,7 +63,7 @@ package struct WorkloadEntry: Sendable {
   let make: @Sendable (_ keys: Int?) -> any Workload
   /// Creates the workload for an ap keyspace. `nil` if the workload or its checks rely on
   /// consensus.
-  var quorum: (@Sendable (_ keys: Int?, KVKeyspace) -> any Workload)?
+  var makeForAP: (@Sendable (_ keys: Int?, KVKeyspace) -> any Workload)?
 }
 
 package enum WorkloadCatalog {
@@ -71,16 +71,16 @@ package enum WorkloadCatalog {
     WorkloadEntry(
       name: "register", text: "read, write and compare-and-set on hot and cold keys",
       make: { RegisterWorkload(keys: $0) },
-      quorum: { RegisterWorkload(keys: $0, level: $1.level) }),
+      makeForAP: { RegisterWorkload(keys: $0, level: $1.level) }),
     WorkloadEntry(name: "list", text: "append to lists, and read them") {
       ListWorkload(keys: $0 ?? 3)
     },
     WorkloadEntry(
       name: "set", text: "add elements to sets, and read them",
-      make: { SetWorkload(keys: $0 ?? 3) }, quorum: { SetWorkload(keys: $0 ?? 10, in: $1) }),
+      make: { SetWorkload(keys: $0 ?? 3) }, makeForAP: { SetWorkload(keys: $0 ?? 10, in: $1) }),
     WorkloadEntry(
       name: "shop", text: "registers and sets together, as used by `compare`",
-      make: { ShopWorkload(keys: $0) }, quorum: { ShopWorkload(keys: $0, in: $1) }),
+      make: { ShopWorkload(keys: $0) }, makeForAP: { ShopWorkload(keys: $0, in: $1) }),
     WorkloadEntry(name: "counter", text: "increment counters and read them") {
       CounterWorkload(keys: $0 ?? 4)
     },
@@ -105,11 +105,11 @@ package enum WorkloadCatalog {
     WorkloadEntry(
       name: "session", text: "session reads: check read-your-writes and monotonic reads",
       make: { SessionWorkload(keys: $0 ?? 8) },
-      quorum: { SessionWorkload(keys: $0 ?? 8, level: $1.level) }),
+      makeForAP: { SessionWorkload(keys: $0 ?? 8, level: $1.level) }),
     WorkloadEntry(
       name: "stale", text: "stale reads: measure how stale the results are",
       make: { StaleWorkload(keys: $0 ?? 8) },
-      quorum: { StaleWorkload(keys: $0 ?? 8, level: $1.level) }),
+      makeForAP: { StaleWorkload(keys: $0 ?? 8, level: $1.level) }),
     WorkloadEntry(name: "max-age", text: "stale reads with a maximum age of one second") {
       MaximumAgeWorkload(keys: $0 ?? 8)
     },
@@ -123,7 +123,7 @@ package enum WorkloadCatalog {
     guard let entry = named(arguments.workload) else {
       preconditionFailure("unknown workload \(arguments.workload)")
     }
-    let forQuorums = arguments.mode == .ap ? entry.quorum : nil
-    return forQuorums?(arguments.keys, arguments.keyspace) ?? entry.make(arguments.keys)
+    let forAP = arguments.mode == .ap ? entry.makeForAP : nil
+    return forAP?(arguments.keys, arguments.keyspace) ?? entry.make(arguments.keys)
   }
 }

@@ -14,7 +14,7 @@ package import KVBase
 /// `UpdateQueue` (dissemination) and `OwnIncarnation` (this node's incarnation number).
 package struct GossipCore: Sendable {
   private let node: NodeID
-  private let incarnation: UInt64
+  private let directoryID: UInt64
   private let address: String
   private let software: String
   private let settings: GossipSettings
@@ -23,7 +23,7 @@ package struct GossipCore: Sendable {
   private var table: MemberTable
   private var prober: Prober
   private var queue = UpdateQueue()
-  private var own: OwnAnnouncement
+  private var own: OwnIncarnation
   private var nextGossip = Instant.zero
   private var nextExchange = Instant.zero
   private var lastInput = Instant.zero
@@ -34,17 +34,17 @@ package struct GossipCore: Sendable {
   /// - Parameter incarnation: The highest incarnation number that was persisted (see
   ///   `GossipOutputs.incarnation`).
   package init(
-    node: NodeID, incarnation: UInt64, address: String, software: String, announcement: UInt64,
+    node: NodeID, directoryID: UInt64, address: String, software: String, incarnation: UInt64,
     settings: GossipSettings = GossipSettings(), random: SeededRandom
   ) {
     self.node = node
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     self.address = address
     self.software = software
     self.settings = settings
     self.random = random
     table = MemberTable(settings)
-    own = OwnAnnouncement(reserved: announcement)
+    own = OwnIncarnation(reserved: incarnation)
     prober = Prober(settings)
   }
 
@@ -53,7 +53,7 @@ package struct GossipCore: Sendable {
   /// Sets the cluster ID and the list of other members.
   package mutating func set(clusterID: UInt64, _ members: [GossipMember], now: Instant) {
     let begins = self.clusterID == 0 && clusterID != 0
-    if self.clusterID == 0 { lastInput = now } else { forgiveOwnPause(now: now) }
+    if self.clusterID == 0 { lastInput = now } else { compensateForPause(now: now) }
     self.clusterID = clusterID
     table.set(members, now: now)
     prober.set(table.members.map(\.node), &random)
@@ -63,7 +63,7 @@ package struct GossipCore: Sendable {
     nextExchange = now + random.amount(from: .zero, to: settings.probeInterval)
   }
 
-  package mutating func persisted(announcement: UInt64) { own.persisted(announcement) }
+  package mutating func persisted(incarnation: UInt64) { own.persisted(incarnation) }
 
   package mutating func receive(
     _ payload: Bytes, by transport: GossipOutputs.Transport, now: Now,
@@ -71,12 +71,12 @@ package struct GossipCore: Sendable {
   ) throws(WireError) {
     let message = try GossipMessage(decoding: payload)
     guard clusterID != 0, message.clusterID == clusterID,
-      let at = table.knows(message.from, incarnation: message.incarnation)
+      let at = table.knows(message.from, directoryID: message.directoryID)
     else { return }
-    forgiveOwnPause(now: now.instant)
+    compensateForPause(now: now.instant)
     let before = table.members[at].liveness
-    table.heard(at, incarnation: message.incarnation, now: now.instant)
-    note(before, at, &outputs)
+    table.recordContact(at, directoryID: message.directoryID, now: now.instant)
+    reportChange(before, at, &outputs)
     for update in message.updates {
       apply(update, isWhole: message.body.isExchange, now: now.instant, &outputs)
     }
@@ -89,15 +89,15 @@ package struct GossipCore: Sendable {
   ) {
     guard clusterID != 0 else { return }
     self.load = load
-    forgiveOwnPause(now: now.instant)
+    compensateForPause(now: now.instant)
     announce(&outputs)
-    for node in table.condemned(now: now.instant) {
+    for node in table.expiredSuspects(now: now.instant) {
       accuse(node, .down(by: self.node), now: now.instant, &outputs)
     }
-    var orders: [Prober.Order] = []
-    prober.tick(table, now: now.instant, &random, into: &orders)
-    carryOut(orders, now: now.instant, &outputs)
-    passOn(now: now.instant, &outputs)
+    var actions: [Prober.Action] = []
+    prober.tick(table, now: now.instant, &random, into: &actions)
+    execute(actions, now: now.instant, &outputs)
+    disseminate(now: now.instant, &outputs)
     exchange(now: now.instant, &outputs)
   }
 
@@ -105,7 +105,7 @@ package struct GossipCore: Sendable {
   package var nextDeadline: Instant {
     guard clusterID != 0 else { return .distantFuture }
     let gossip = queue.isEmpty ? Instant.distantFuture : nextGossip
-    return min(prober.nextDeadline, table.nextSuspicionEnds, gossip, nextExchange)
+    return min(prober.nextDeadline, table.nextSuspicionDeadline, gossip, nextExchange)
   }
 
   /// Announces that this node is stopping, so that other members do not have to detect a failure.
@@ -158,7 +158,7 @@ package struct GossipCore: Sendable {
   /// The update that describes this node.
   private var ownUpdate: MemberUpdate {
     MemberUpdate(
-      node: node, incarnation: incarnation, announcement: own.number,
+      node: node, directoryID: directoryID, incarnation: own.number,
       claim: isStopping ? .down(by: node) : .up(address: address, software: software))
   }
 
@@ -166,7 +166,7 @@ package struct GossipCore: Sendable {
   /// that more numbers be persisted if needed.
   private mutating func announce(_ outputs: inout GossipOutputs) {
     if own.advance() { queue.add(ownUpdate) }
-    if let number = own.nextReservation() { outputs.announcement = number }
+    if let number = own.nextReservation() { outputs.incarnation = number }
   }
 
   /// Applies an update about a member. `isWhole` means that it came from a full state exchange and
@@ -183,9 +183,9 @@ package struct GossipCore: Sendable {
     guard let at = table.position(of: update.node) else { return }
     let before = table.members[at].liveness
     let address = table.members[at].address
-    guard case .news = table.apply(update, now: now) else { return }
+    guard case .changed = table.apply(update, now: now) else { return }
     queue.add(table.members[at].update ?? update)
-    note(before, at, &outputs)
+    reportChange(before, at, &outputs)
     if table.members[at].address != address { outputs.moved.append(update.node) }
     if table.members[at].liveness == .suspect, before != .suspect {
       verify(update, now: now, &outputs)
@@ -201,33 +201,33 @@ package struct GossipCore: Sendable {
       random.chance(
         UInt64(settings.verifiers), in: UInt64(max(table.members.count, settings.verifiers)))
     else { return }
-    var orders: [Prober.Order] = []
-    prober.detect(suspicion.node, now: now, into: &orders)
-    carryOut(orders, now: now, &outputs)
+    var actions: [Prober.Action] = []
+    prober.detect(suspicion.node, now: now, into: &actions)
+    execute(actions, now: now, &outputs)
   }
 
   private mutating func refute(_ update: MemberUpdate, _ outputs: inout GossipOutputs) {
     // Members that have not met this node yet use data directory ID 0. An incarnation number that
     // jumps too far cannot come from a correct member, and could exhaust the number range.
-    guard update.incarnation == incarnation || update.incarnation == 0, own.number != 0,
-      !isStopping, update.announcement < own.number + Limits.announcementJump
+    guard update.directoryID == directoryID || update.directoryID == 0, own.number != 0,
+      !isStopping, update.incarnation < own.number + Limits.incarnationJump
     else { return }
     switch update.claim {
     case .up:
       // Refute only an update from before a restart whose incarnation number the disk has lost.
-      guard update.announcement >= own.number, update != ownUpdate else { return }
+      guard update.incarnation >= own.number, update != ownUpdate else { return }
     case .suspect, .down:
-      guard update.announcement >= own.number else {
+      guard update.incarnation >= own.number else {
         // Already refuted, but some member missed the refutation. Gossip it again.
         return queue.add(ownUpdate)
       }
       prober.suspectedByOthers()
     }
-    own.raise(above: update.announcement)
+    own.raise(above: update.incarnation)
     announce(&outputs)
   }
 
-  private func note(_ before: Liveness, _ at: Int, _ outputs: inout GossipOutputs) {
+  private func reportChange(_ before: Liveness, _ at: Int, _ outputs: inout GossipOutputs) {
     let member = table.members[at]
     guard member.liveness != before else { return }
     outputs.changes.append(
@@ -241,28 +241,28 @@ package struct GossipCore: Sendable {
     _ outputs: inout GossipOutputs
   ) {
     switch message.body {
-    case .ping(let sequence, let target, let incarnation):
-      guard target == node, incarnation == 0 || incarnation == self.incarnation else { return }
+    case .ping(let sequence, let target, let directoryID):
+      guard target == node, directoryID == 0 || directoryID == self.directoryID else { return }
       let vitals = GossipMessage.Vitals(wallMilliseconds: now.wallMilliseconds, load: load)
       send(.ack(sequence: sequence, vitals), to: at, by: transport, &outputs)
     case .pingRequest(let sequence, let target, _):
       guard table.position(of: target) != nil else { return }
-      var orders: [Prober.Order] = []
+      var actions: [Prober.Action] = []
       prober.probe(
         target, for: message.from, sequence: sequence, by: transport, now: now.instant,
-        into: &orders)
-      carryOut(orders, now: now.instant, &outputs)
+        into: &actions)
+      execute(actions, now: now.instant, &outputs)
     case .ack(let sequence, let vitals):
-      guard let probe = prober.answered(sequence) else { return }
-      answered(probe, vitals, by: message.from, transport, now: now, &outputs)
+      guard let probe = prober.acknowledged(sequence) else { return }
+      probeAcknowledged(probe, vitals, by: message.from, transport, now: now, &outputs)
     case .nack(let sequence): prober.nack(sequence)
     case .updates: break
-    case .exchange(let isAnswer):
-      if !isAnswer, transport == .link { sendAll(isAnswer: true, to: at, &outputs) }
+    case .exchange(let isFinal):
+      if !isFinal, transport == .link { sendFullState(isFinal: true, to: at, &outputs) }
     }
   }
 
-  private mutating func answered(
+  private mutating func probeAcknowledged(
     _ probe: Probe, _ vitals: GossipMessage.Vitals, by answerer: NodeID,
     _ transport: GossipOutputs.Transport, now: Now, _ outputs: inout GossipOutputs
   ) {
@@ -271,7 +271,7 @@ package struct GossipCore: Sendable {
       return send(.ack(sequence: sequence, vitals), to: at, by: transport, &outputs)
     }
     guard answerer == probe.target, let at = table.position(of: answerer) else { return }
-    table.answered(at, vitals, sent: probe.sent, isByLink: transport == .link, now: now)
+    table.recordAck(at, vitals, sent: probe.sent, isByLink: transport == .link, now: now)
     if table.members[at].losesDatagrams { outputs.losingDatagrams.append(answerer) }
   }
 
@@ -294,7 +294,7 @@ package struct GossipCore: Sendable {
     by transport: GossipOutputs.Transport, _ outputs: inout GossipOutputs
   ) {
     let message = GossipMessage(
-      clusterID: clusterID, from: node, incarnation: incarnation, body: body, updates: updates)
+      clusterID: clusterID, from: node, directoryID: directoryID, body: body, updates: updates)
     let payload = message.encoded
     for address in table.members[at].addresses(for: transport) {
       outputs.messages.append(
@@ -309,21 +309,22 @@ package struct GossipCore: Sendable {
 
   // MARK: Probes
 
-  private mutating func carryOut(
-    _ orders: [Prober.Order], now: Instant, _ outputs: inout GossipOutputs
+  private mutating func execute(
+    _ actions: [Prober.Action], now: Instant, _ outputs: inout GossipOutputs
   ) {
-    for order in orders {
-      switch order {
+    for action in actions {
+      switch action {
       case .ping(let target, let sequence, let transport):
         guard let at = table.position(of: target) else { continue }
-        let incarnation = table.members[at].given.incarnation
+        let directoryID = table.members[at].configured.directoryID
         send(
-          .ping(sequence: sequence, target: target, incarnation: incarnation), to: at,
+          .ping(sequence: sequence, target: target, directoryID: directoryID), to: at,
           by: transport, &outputs)
         // Also exchange state over TCP. The member may be up, but not know this node's address or
         // not receive datagrams.
-        if table.members[at].isDown { sendAll(isAnswer: false, to: at, &outputs) }
-      case .askOthers(let target, let sequence): askOthers(about: target, sequence, &outputs)
+        if table.members[at].isDown { sendFullState(isFinal: false, to: at, &outputs) }
+      case .probeIndirectly(let target, let sequence):
+        probeIndirectly(about: target, sequence, &outputs)
       case .suspect(let target): accuse(target, .suspect(by: [node]), now: now, &outputs)
       case .nack(let asker, let sequence, let transport):
         guard let at = table.position(of: asker) else { continue }
@@ -332,14 +333,14 @@ package struct GossipCore: Sendable {
     }
   }
 
-  private mutating func askOthers(
+  private mutating func probeIndirectly(
     about target: NodeID, _ sequence: UInt32, _ outputs: inout GossipOutputs
   ) {
     guard let at = table.position(of: target) else { return }
-    let helpers = table.some(settings.helpers, without: target, &random)
-    prober.asked(helpers.count, about: sequence)
+    let helpers = table.randomMembers(settings.helpers, without: target, &random)
+    prober.expectResponses(helpers.count, about: sequence)
     let request = GossipMessage.Body.pingRequest(
-      sequence: sequence, target: target, incarnation: table.members[at].given.incarnation)
+      sequence: sequence, target: target, directoryID: table.members[at].configured.directoryID)
     for helper in helpers { send(request, to: helper, by: .datagram, &outputs) }
   }
 
@@ -349,14 +350,14 @@ package struct GossipCore: Sendable {
     guard let at = table.position(of: target) else { return }
     let member = table.members[at]
     let update = MemberUpdate(
-      node: target, incarnation: member.incarnation, announcement: member.announcement,
+      node: target, directoryID: member.directoryID, incarnation: member.incarnation,
       claim: claim)
     apply(update, isWhole: false, now: now, &outputs)
   }
 
   /// Extends the deadlines if this process was paused, because it could not receive responses
   /// during the pause and must not suspect members for that.
-  private mutating func forgiveOwnPause(now: Instant) {
+  private mutating func compensateForPause(now: Instant) {
     let late = now - max(nextDeadline, lastInput)
     lastInput = now
     guard settings.usesLifeguard, late > settings.probeInterval else { return }
@@ -366,14 +367,14 @@ package struct GossipCore: Sendable {
 
   // MARK: Dissemination
 
-  private mutating func passOn(now: Instant, _ outputs: inout GossipOutputs) {
+  private mutating func disseminate(now: Instant, _ outputs: inout GossipOutputs) {
     guard nextGossip <= now, !queue.isEmpty else { return }
     nextGossip = now + settings.gossipInterval
     sendUpdates(to: settings.gossipFanout, &outputs)
   }
 
   private mutating func sendUpdates(to count: Int, _ outputs: inout GossipOutputs) {
-    for at in table.some(count, without: nil, &random) where !queue.isEmpty {
+    for at in table.randomMembers(count, without: nil, &random) where !queue.isEmpty {
       send(.updates, to: at, by: .datagram, &outputs)
     }
   }
@@ -385,13 +386,13 @@ package struct GossipCore: Sendable {
     let doublings = UInt64(max(1, (table.members.count + 1).binaryDigits - 5))
     nextExchange =
       now + (table.hasUnknown ? settings.probeInterval * 5 : settings.exchangeInterval * doublings)
-    guard let at = table.some(1, without: nil, &random).first else { return }
-    sendAll(isAnswer: false, to: at, &outputs)
+    guard let at = table.randomMembers(1, without: nil, &random).first else { return }
+    sendFullState(isFinal: false, to: at, &outputs)
   }
 
-  private func sendAll(isAnswer: Bool, to at: Int, _ outputs: inout GossipOutputs) {
+  private func sendFullState(isFinal: Bool, to at: Int, _ outputs: inout GossipOutputs) {
     var updates = table.members.compactMap(\.update)
     if own.number != 0 { updates.append(ownUpdate) }
-    send(.exchange(isAnswer: isAnswer), updates, to: at, by: .link, &outputs)
+    send(.exchange(isFinal: isFinal), updates, to: at, by: .link, &outputs)
   }
 }

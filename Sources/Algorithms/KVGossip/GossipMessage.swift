@@ -8,10 +8,10 @@ package struct GossipMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     /// A direct probe. The receiver sends `ack` only if it is `target` and has this data directory
     /// ID, so that a node that reuses an address cannot respond for the previous owner.
-    case ping(sequence: UInt32, target: NodeID, incarnation: UInt64)
+    case ping(sequence: UInt32, target: NodeID, directoryID: UInt64)
     /// Requests an indirect probe of `target`. The receiver sends `ack` if the target responds, and
     /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A).
-    case pingRequest(sequence: UInt32, target: NodeID, incarnation: UInt64)
+    case pingRequest(sequence: UInt32, target: NodeID, directoryID: UInt64)
     case ack(sequence: UInt32, Vitals)
     /// The helper of an indirect probe is reachable, but the target did not respond to it.
     case nack(sequence: UInt32)
@@ -19,7 +19,7 @@ package struct GossipMessage: Hashable, Sendable {
     case updates
     /// The sender's full member table. The receiver responds with its own. Sent only over TCP,
     /// because it does not fit in a datagram.
-    case exchange(isAnswer: Bool)
+    case exchange(isFinal: Bool)
 
     var isExchange: Bool { if case .exchange = self { true } else { false } }
   }
@@ -40,17 +40,17 @@ package struct GossipMessage: Hashable, Sendable {
   /// Messages from another cluster are dropped, even if the two clusters share addresses.
   package var clusterID: UInt64
   package var from: NodeID
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   package var body: Body
   package var updates: [MemberUpdate]
 
   package init(
-    clusterID: UInt64, from: NodeID, incarnation: UInt64, body: Body,
+    clusterID: UInt64, from: NodeID, directoryID: UInt64, body: Body,
     updates: [MemberUpdate] = []
   ) {
     self.clusterID = clusterID
     self.from = from
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     self.body = body
     self.updates = updates
   }
@@ -64,7 +64,7 @@ package struct GossipMessage: Hashable, Sendable {
     writer.append(Self.formatVersion)
     writer.append(clusterID)
     writer.append(from.rawValue)
-    writer.append(incarnation)
+    writer.append(directoryID)
     encodeBody(into: &writer)
     writer.append(UInt16(updates.count))
     for update in updates { update.encode(into: &writer) }
@@ -74,16 +74,16 @@ package struct GossipMessage: Hashable, Sendable {
 
   private func encodeBody(into writer: inout ByteWriter) {
     switch body {
-    case .ping(let sequence, let target, let incarnation):
+    case .ping(let sequence, let target, let directoryID):
       writer.append(UInt8(1))
       writer.append(sequence)
       writer.append(target.rawValue)
-      writer.append(incarnation)
-    case .pingRequest(let sequence, let target, let incarnation):
+      writer.append(directoryID)
+    case .pingRequest(let sequence, let target, let directoryID):
       writer.append(UInt8(2))
       writer.append(sequence)
       writer.append(target.rawValue)
-      writer.append(incarnation)
+      writer.append(directoryID)
     case .ack(let sequence, let vitals):
       writer.append(UInt8(3))
       writer.append(sequence)
@@ -93,7 +93,7 @@ package struct GossipMessage: Hashable, Sendable {
       writer.append(UInt8(4))
       writer.append(sequence)
     case .updates: writer.append(UInt8(5))
-    case .exchange(let isAnswer): writer.append(UInt8(isAnswer ? 7 : 6))
+    case .exchange(let isFinal): writer.append(UInt8(isFinal ? 7 : 6))
     }
   }
 
@@ -110,7 +110,7 @@ package struct GossipMessage: Hashable, Sendable {
     }
     clusterID = try reader.read(UInt64.self)
     from = NodeID(try reader.read(UInt32.self))
-    incarnation = try reader.read(UInt64.self)
+    directoryID = try reader.read(UInt64.self)
     body = try Self.body(from: &reader)
     updates = []
     for _ in 0..<(try reader.read(UInt16.self)) { updates.append(try MemberUpdate(from: &reader)) }
@@ -121,17 +121,17 @@ package struct GossipMessage: Hashable, Sendable {
     let kind = try reader.read(UInt8.self)
     switch kind {
     case 5: return .updates
-    case 6, 7: return .exchange(isAnswer: kind == 7)
+    case 6, 7: return .exchange(isFinal: kind == 7)
     default: break
     }
     let sequence = try reader.read(UInt32.self)
     switch kind {
     case 1, 2:
       let target = NodeID(try reader.read(UInt32.self))
-      let incarnation = try reader.read(UInt64.self)
+      let directoryID = try reader.read(UInt64.self)
       return kind == 1
-        ? .ping(sequence: sequence, target: target, incarnation: incarnation)
-        : .pingRequest(sequence: sequence, target: target, incarnation: incarnation)
+        ? .ping(sequence: sequence, target: target, directoryID: directoryID)
+        : .pingRequest(sequence: sequence, target: target, directoryID: directoryID)
     case 3:
       return .ack(
         sequence: sequence,

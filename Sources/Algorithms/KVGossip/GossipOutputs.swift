@@ -24,7 +24,7 @@ package struct GossipOutputs: Sendable {
 
   package var messages: [Message] = []
   /// An incarnation number to persist. Call `persisted(incarnation:)` once it is durable.
-  package var announcement: UInt64?
+  package var incarnation: UInt64?
   /// Members whose liveness has changed.
   package var changes: [Change] = []
   /// Members that advertise a new address.
@@ -36,7 +36,7 @@ package struct GossipOutputs: Sendable {
 
   package mutating func removeAll() {
     messages.removeAll(keepingCapacity: true)
-    announcement = nil
+    incarnation = nil
     changes.removeAll(keepingCapacity: true)
     moved.removeAll(keepingCapacity: true)
     losingDatagrams.removeAll(keepingCapacity: true)

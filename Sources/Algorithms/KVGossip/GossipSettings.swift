@@ -23,9 +23,9 @@ package struct GossipSettings: Sendable {
   /// The minimum suspicion timeout is `suspicionPerDigit` times the number of binary digits of the
   /// cluster size, counting at least `minSuspicionDigits` digits.
   package var suspicionPerDigit: TimeAmount = .milliseconds(120)
-  package var leastSuspicionDigits = 7
+  package var minSuspicionDigits = 7
   /// A suspicion that no other member confirms lasts this many times the minimum timeout.
-  package var longestSuspicion: UInt64 = 6
+  package var maxSuspicionMultiplier: UInt64 = 6
   /// Interval between probes of down members, to detect a restart or a healed network partition.
   package var downProbeInterval: TimeAmount = .seconds(2)
   /// Interval between full state exchanges for up to 32 members. It grows with each doubling of the

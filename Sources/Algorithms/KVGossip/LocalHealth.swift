@@ -3,25 +3,25 @@ internal import KVBase
 /// Lifeguard's local health multiplier (§IV.A). A node that is short of CPU time may be the cause
 /// of its own missed responses, so it lengthens its timeouts as its score rises.
 struct LocalHealth: Sendable {
-  enum Finding {
+  enum Event {
     /// A member responded to a probe in time.
-    case answered
+    case probeSucceeded
     /// A probe timed out, and either indirect probes had not started or a helper sent no `nack`.
-    case unanswered
+    case probeFailed
     /// Other members could not reach this node.
     case suspectedByOthers
   }
 
-  private static let worst: UInt64 = 8
+  private static let maxScore: UInt64 = 8
   private let isUsed: Bool
   private(set) var score: UInt64 = 0
 
   init(isUsed: Bool) { self.isUsed = isUsed }
 
-  mutating func note(_ finding: Finding) {
+  mutating func note(_ finding: Event) {
     switch finding {
-    case .answered: score = score == 0 ? 0 : score - 1
-    case .unanswered, .suspectedByOthers: score = min(Self.worst, score + 1)
+    case .probeSucceeded: score = score == 0 ? 0 : score - 1
+    case .probeFailed, .suspectedByOthers: score = min(Self.maxScore, score + 1)
     }
   }
 

@@ -4,7 +4,7 @@ package import KVBase
 package struct GossipMember: Hashable, Sendable {
   package var node: NodeID
   /// The member's data directory ID. Zero if it is not known yet, in which case any ID is accepted.
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   package var address: String
   /// Whether the operator configured the address. If so, the member's advertised address is
   /// ignored.
@@ -14,11 +14,11 @@ package struct GossipMember: Hashable, Sendable {
   package var seed: String
 
   package init(
-    node: NodeID, incarnation: UInt64, address: String, isAddressFixed: Bool = false,
+    node: NodeID, directoryID: UInt64, address: String, isAddressFixed: Bool = false,
     seed: String = ""
   ) {
     self.node = node
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     self.address = address
     self.isAddressFixed = isAddressFixed
     self.seed = seed
@@ -44,10 +44,10 @@ struct MemberTable: Sendable {
       }
     }
 
-    var given: GossipMember
+    var configured: GossipMember
     /// The data directory ID that this state refers to, or zero if nothing has been received yet.
-    var heardIncarnation: UInt64 = 0
-    var announcement: UInt64 = 0
+    var observedDirectoryID: UInt64 = 0
+    var incarnation: UInt64 = 0
     /// The address that the member advertises, or empty if none has been received.
     var announcedAddress = ""
     var software = ""
@@ -58,14 +58,14 @@ struct MemberTable: Sendable {
     var clockAheadMilliseconds: Int64?
     var roundTrip = TimeAmount.zero
     /// Number of probes acknowledged over TCP since the last one acknowledged by datagram.
-    var answersByLink = 0
+    var acksByLink = 0
 
-    var node: NodeID { given.node }
-    var incarnation: UInt64 {
-      given.incarnation != 0 ? given.incarnation : heardIncarnation
+    var node: NodeID { configured.node }
+    var directoryID: UInt64 {
+      configured.directoryID != 0 ? configured.directoryID : observedDirectoryID
     }
     var address: String {
-      given.isAddressFixed || announcedAddress.isEmpty ? given.address : announcedAddress
+      configured.isAddressFixed || announcedAddress.isEmpty ? configured.address : announcedAddress
     }
 
     /// Returns the addresses to send to. Datagrams also go to the seed address while the member is
@@ -73,8 +73,8 @@ struct MemberTable: Sendable {
     func addresses(for transport: GossipOutputs.Transport) -> [String] {
       let isFound = liveness == .up || liveness == .suspect
       let triesSeed =
-        !isFound && !given.isAddressFixed && transport == .datagram && !given.seed.isEmpty
-      return triesSeed && given.seed != address ? [address, given.seed] : [address]
+        !isFound && !configured.isAddressFixed && transport == .datagram && !configured.seed.isEmpty
+      return triesSeed && configured.seed != address ? [address, configured.seed] : [address]
     }
 
     var liveness: Liveness {
@@ -87,7 +87,7 @@ struct MemberTable: Sendable {
     }
 
     /// Requires several consecutive losses, because any network drops a few datagrams.
-    var losesDatagrams: Bool { answersByLink >= 5 }
+    var losesDatagrams: Bool { acksByLink >= 5 }
     var isDown: Bool { if case .down = state { true } else { false } }
 
     /// The "suspect" or "down" update that the member needs to refute, if any.
@@ -111,7 +111,7 @@ struct MemberTable: Sendable {
       case .down(let by): claim = .down(by: by)
       }
       return MemberUpdate(
-        node: node, incarnation: incarnation, announcement: announcement, claim: claim)
+        node: node, directoryID: directoryID, incarnation: incarnation, claim: claim)
     }
   }
 
@@ -119,7 +119,7 @@ struct MemberTable: Sendable {
     /// The update is outdated or already known.
     case known
     /// The update changed the table and must be gossiped to other members.
-    case news
+    case changed
   }
 
   private let settings: GossipSettings
@@ -137,18 +137,19 @@ struct MemberTable: Sendable {
 
   mutating func set(_ given: [GossipMember], now: Instant) {
     let sorted = given.sorted { $0.node < $1.node }
-    guard sorted != members.map(\.given) else { return }
+    guard sorted != members.map(\.configured) else { return }
     members = sorted.map { given in
-      guard let at = positions[given.node] else { return Member(given: given, since: now) }
+      guard let at = positions[given.node] else { return Member(configured: given, since: now) }
       var member = members[at]
-      guard member.heardIncarnation == 0 || member.heardIncarnation == given.incarnation else {
-        return Member(given: given, since: now)
+      guard member.observedDirectoryID == 0 || member.observedDirectoryID == given.directoryID
+      else {
+        return Member(configured: given, since: now)
       }
       // The cluster map has a new address for the member, which replaces the advertised one.
-      if member.given.address != given.address, !member.announcedAddress.isEmpty {
+      if member.configured.address != given.address, !member.announcedAddress.isEmpty {
         member.announcedAddress = given.address
       }
-      member.given = given
+      member.configured = given
       return member
     }
     positions = [:]
@@ -159,47 +160,47 @@ struct MemberTable: Sendable {
   }
 
   /// Returns the member's index if the node and data directory ID match the cluster map.
-  func knows(_ node: NodeID, incarnation: UInt64) -> Int? {
+  func knows(_ node: NodeID, directoryID: UInt64) -> Int? {
     guard let at = positions[node] else { return nil }
-    let known = members[at].given.incarnation
-    return known == 0 || known == incarnation ? at : nil
+    let known = members[at].configured.directoryID
+    return known == 0 || known == directoryID ? at : nil
   }
 
   /// Records the data directory ID from a member's message. Any ID is accepted until the cluster
   /// map names one. If the ID changes, the state of the previous directory is discarded.
-  private mutating func note(_ incarnation: UInt64, _ at: Int, now: Instant) {
-    guard incarnation != 0, members[at].heardIncarnation != incarnation else { return }
-    if members[at].heardIncarnation != 0 {
+  private mutating func note(_ directoryID: UInt64, _ at: Int, now: Instant) {
+    guard directoryID != 0, members[at].observedDirectoryID != directoryID else { return }
+    if members[at].observedDirectoryID != 0 {
       enter(.unknown, at, now: now)
-      members[at] = Member(given: members[at].given, since: now)
+      members[at] = Member(configured: members[at].configured, since: now)
     }
-    members[at].heardIncarnation = incarnation
+    members[at].observedDirectoryID = directoryID
   }
 
   /// Applies an update by the rules of SWIM §4.2: the higher incarnation number wins, and for equal
   /// numbers the more severe claim wins.
   mutating func apply(_ update: MemberUpdate, now: Instant) -> Outcome {
-    guard let at = knows(update.node, incarnation: update.incarnation) else { return .known }
-    if members[at].heardIncarnation == 0 { members[at].heardIncarnation = update.incarnation }
+    guard let at = knows(update.node, directoryID: update.directoryID) else { return .known }
+    if members[at].observedDirectoryID == 0 { members[at].observedDirectoryID = update.directoryID }
     // If the cluster map has no data directory ID, trust the one last received from the member
     // rather than an ID that other members remember.
-    guard members[at].heardIncarnation == update.incarnation || update.incarnation == 0 else {
+    guard members[at].observedDirectoryID == update.directoryID || update.directoryID == 0 else {
       return .known
     }
     let member = members[at]
     guard
-      member.announcement == 0
-        || update.announcement < member.announcement + Limits.announcementJump
+      member.incarnation == 0
+        || update.incarnation < member.incarnation + Limits.incarnationJump
     else { return .known }
-    guard update.announcement >= member.announcement else { return .known }
-    if update.announcement == member.announcement, update.claim.rank <= member.state.rank {
+    guard update.incarnation >= member.incarnation else { return .known }
+    if update.incarnation == member.incarnation, update.claim.rank <= member.state.rank {
       guard case .suspect(let by) = update.claim, case .suspect(var suspicion) = member.state,
         suspicion.confirm(by: by)
       else { return .known }
       members[at].state = .suspect(suspicion)
-      return .news
+      return .changed
     }
-    members[at].announcement = update.announcement
+    members[at].incarnation = update.incarnation
     switch update.claim {
     case .up(let address, let software):
       members[at].announcedAddress = address
@@ -210,7 +211,7 @@ struct MemberTable: Sendable {
       enter(.suspect(suspicion), at, now: now)
     case .down(let by): enter(.down(by: by), at, now: now)
     }
-    return .news
+    return .changed
   }
 
   private mutating func enter(_ state: Member.State, _ at: Int, now: Instant) {
@@ -222,18 +223,18 @@ struct MemberTable: Sendable {
 
   /// Records a message received directly from the member. This marks an unknown member as up. It
   /// does not clear a suspicion, which only a higher incarnation number can refute.
-  mutating func heard(_ at: Int, incarnation: UInt64, now: Instant) {
-    note(incarnation, at, now: now)
+  mutating func recordContact(_ at: Int, directoryID: UInt64, now: Instant) {
+    note(directoryID, at, now: now)
     if case .unknown = members[at].state { enter(.up, at, now: now) }
   }
 
-  mutating func answered(
+  mutating func recordAck(
     _ at: Int, _ vitals: GossipMessage.Vitals, sent: Instant, isByLink: Bool, now: Now
   ) {
     members[at].vitals = vitals
     members[at].vitals.load = min(1000, vitals.load)
     members[at].roundTrip = now.instant - sent
-    members[at].answersByLink = isByLink ? members[at].answersByLink + 1 : 0
+    members[at].acksByLink = isByLink ? members[at].acksByLink + 1 : 0
     // Compare with the local clock at the midpoint of the round trip.
     let half = min(now.wallMilliseconds, members[at].roundTrip.milliseconds / 2)
     members[at].clockAheadMilliseconds =
@@ -242,7 +243,7 @@ struct MemberTable: Sendable {
 
   // MARK: Suspicions
 
-  var nextSuspicionEnds: Instant {
+  var nextSuspicionDeadline: Instant {
     var next = Instant.distantFuture
     for at in suspects {
       if case .suspect(let suspicion) = members[at].state {
@@ -253,7 +254,7 @@ struct MemberTable: Sendable {
   }
 
   /// Returns the members whose suspicion has timed out without being refuted.
-  func condemned(now: Instant) -> [NodeID] {
+  func expiredSuspects(now: Instant) -> [NodeID] {
     suspects.compactMap {
       guard case .suspect(let suspicion) = members[$0].state, suspicion.deadline <= now
       else { return nil }
@@ -271,13 +272,14 @@ struct MemberTable: Sendable {
 
   // MARK: Random selection
 
-  func someDown(_ random: inout SeededRandom) -> NodeID? {
+  func randomDownMember(_ random: inout SeededRandom) -> NodeID? {
     let down = members.filter(\.isDown)
     return down.isEmpty ? nil : down[Int(random.below(UInt64(down.count)))].node
   }
 
   /// Returns the indexes of up to `count` distinct random members that are not down.
-  func some(_ count: Int, without excluded: NodeID?, _ random: inout SeededRandom) -> [Int] {
+  func randomMembers(_ count: Int, without excluded: NodeID?, _ random: inout SeededRandom) -> [Int]
+  {
     var chosen: [Int] = []
     guard !members.isEmpty else { return [] }
     // In a small cluster, try every member. In a large one, sample often enough to almost certainly

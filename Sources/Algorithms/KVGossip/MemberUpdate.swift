@@ -25,15 +25,15 @@ package struct MemberUpdate: Hashable, Sendable {
 
   package var node: NodeID
   /// The member's data directory ID. A claim is ignored if its ID conflicts with the cluster map.
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   /// SWIM's incarnation number. Only the member itself raises it, to refute claims about it.
-  package var announcement: UInt64
+  package var incarnation: UInt64
   package var claim: Claim
 
-  package init(node: NodeID, incarnation: UInt64, announcement: UInt64, claim: Claim) {
+  package init(node: NodeID, directoryID: UInt64, incarnation: UInt64, claim: Claim) {
     self.node = node
+    self.directoryID = directoryID
     self.incarnation = incarnation
-    self.announcement = announcement
     self.claim = claim
   }
 
@@ -45,8 +45,8 @@ package struct MemberUpdate: Hashable, Sendable {
   package func encode(into writer: inout ByteWriter) {
     writer.append(claim.rank)
     writer.append(node.rawValue)
+    writer.append(directoryID)
     writer.append(incarnation)
-    writer.append(announcement)
     switch claim {
     case .up(let address, let software):
       writer.append(short: address)
@@ -61,10 +61,10 @@ package struct MemberUpdate: Hashable, Sendable {
   package init(from reader: inout ByteReader) throws(WireError) {
     let kind = try reader.read(UInt8.self)
     node = NodeID(try reader.read(UInt32.self))
+    directoryID = try reader.read(UInt64.self)
     incarnation = try reader.read(UInt64.self)
-    announcement = try reader.read(UInt64.self)
     // Leave room so that the incarnation number can always be incremented.
-    guard announcement < 1 << 62 else { throw .invalid("incarnation number") }
+    guard incarnation < 1 << 62 else { throw .invalid("incarnation number") }
     switch kind {
     case 1:
       claim = .up(

@@ -3,10 +3,10 @@ internal import KVBase
 /// Schedules this node's probes and handles their acknowledgements and timeouts (SWIM §3.1,
 /// Lifeguard §IV.A).
 struct Prober: Sendable {
-  enum Order: Sendable {
+  enum Action: Sendable {
     case ping(NodeID, sequence: UInt32, by: GossipOutputs.Transport)
     /// Ask other members to probe the target. Report how many were asked with `expectResponses`.
-    case askOthers(about: NodeID, sequence: UInt32)
+    case probeIndirectly(about: NodeID, sequence: UInt32)
     /// Suspect the member, because it responded to neither direct nor indirect probes.
     case suspect(NodeID)
     /// Report to the requester of an indirect probe that the target did not respond.
@@ -15,7 +15,7 @@ struct Prober: Sendable {
 
   private let settings: GossipSettings
   private var schedule = ProbeSchedule()
-  private var probes = OpenProbes()
+  private var probes = PendingProbes()
   private var health: LocalHealth
   private var nextProbe = Instant.zero
   private var nextRevival = Instant.zero
@@ -42,22 +42,22 @@ struct Prober: Sendable {
 
   mutating func tick(
     _ table: borrowing MemberTable, now: Instant, _ random: inout SeededRandom,
-    into orders: inout [Order]
+    into actions: inout [Action]
   ) {
-    for probe in probes.needingHelp(now: now) {
+    for probe in probes.dueForIndirectProbe(now: now) {
       // Also probe over TCP. A response over TCP alone shows that datagrams are being lost.
-      orders.append(.ping(probe.target, sequence: probe.sequence, by: .link))
-      orders.append(.askOthers(about: probe.target, sequence: probe.sequence))
+      actions.append(.ping(probe.target, sequence: probe.sequence, by: .link))
+      actions.append(.probeIndirectly(about: probe.target, sequence: probe.sequence))
     }
-    for probe in probes.expired(now: now) { expire(probe, into: &orders) }
+    for probe in probes.expired(now: now) { expire(probe, into: &actions) }
     if nextProbe <= now {
       nextProbe = now + health.scaled(settings.probeInterval)
-      if let target = nextTarget(table, &random) { detect(target, now: now, into: &orders) }
+      if let target = nextTarget(table, &random) { detect(target, now: now, into: &actions) }
     }
     if nextRevival <= now {
       nextRevival = now + settings.downProbeInterval
-      if let target = table.someDown(&random) {
-        open(target, .revival, deadline: now + settings.probeDeadline, now: now, into: &orders)
+      if let target = table.randomDownMember(&random) {
+        open(target, .revival, deadline: now + settings.probeDeadline, now: now, into: &actions)
       }
     }
   }
@@ -75,53 +75,53 @@ struct Prober: Sendable {
   }
 
   /// Starts a probe to check whether a member is up.
-  mutating func detect(_ target: NodeID, now: Instant, into orders: inout [Order]) {
+  mutating func detect(_ target: NodeID, now: Instant, into actions: inout [Action]) {
     let help = now + health.scaled(settings.probeTimeout)
     open(
       target, .detection(help: help, missingNacks: 0),
-      deadline: now + health.scaled(settings.probeDeadline), now: now, into: &orders)
+      deadline: now + health.scaled(settings.probeDeadline), now: now, into: &actions)
   }
 
   /// Starts an indirect probe on behalf of `asker`.
   mutating func probe(
     _ target: NodeID, for asker: NodeID, sequence: UInt32, by transport: GossipOutputs.Transport,
-    now: Instant, into orders: inout [Order]
+    now: Instant, into actions: inout [Action]
   ) {
     open(
       target, .request(of: asker, sequence: sequence, transport),
-      deadline: now + settings.probeTimeout, now: now, into: &orders)
+      deadline: now + settings.probeTimeout, now: now, into: &actions)
   }
 
   private mutating func open(
     _ target: NodeID, _ purpose: Probe.Purpose, deadline: Instant, now: Instant,
-    into orders: inout [Order]
+    into actions: inout [Action]
   ) {
     guard let sequence = probes.open(target, purpose, deadline: deadline, now: now) else { return }
-    orders.append(.ping(target, sequence: sequence, by: .datagram))
+    actions.append(.ping(target, sequence: sequence, by: .datagram))
   }
 
-  mutating func asked(_ helpers: Int, about sequence: UInt32) {
-    probes.asked(helpers, about: sequence)
+  mutating func expectResponses(_ helpers: Int, about sequence: UInt32) {
+    probes.expectResponses(helpers, about: sequence)
   }
 
   /// Handles an acknowledgement. Returns the matching probe, or `nil` if it is no longer pending.
-  mutating func answered(_ sequence: UInt32) -> Probe? {
+  mutating func acknowledged(_ sequence: UInt32) -> Probe? {
     guard let probe = probes.close(sequence) else { return nil }
     if case .request = probe.purpose { return probe }
-    health.note(.answered)
+    health.note(.probeSucceeded)
     return probe
   }
 
   mutating func nack(_ sequence: UInt32) { probes.nack(sequence) }
 
-  private mutating func expire(_ probe: Probe, into orders: inout [Order]) {
+  private mutating func expire(_ probe: Probe, into actions: inout [Action]) {
     switch probe.purpose {
     case .revival: break
     case .request(let asker, let sequence, let transport):
-      orders.append(.nack(to: asker, sequence: sequence, by: transport))
+      actions.append(.nack(to: asker, sequence: sequence, by: transport))
     case .detection(let help, let missingNacks):
-      if help != nil || missingNacks > 0 { health.note(.unanswered) }
-      orders.append(.suspect(probe.target))
+      if help != nil || missingNacks > 0 { health.note(.probeFailed) }
+      actions.append(.suspect(probe.target))
     }
   }
 }

@@ -11,29 +11,29 @@ struct Suspicion: Sendable {
   private static let shares: [UInt64] = [0, 500, 792, 1000]
 
   /// The start of the suspicion, moved forward by the time that this node was paused.
-  private var began: Instant
-  private let shortest: TimeAmount
-  private let longest: TimeAmount
+  private var startedAt: Instant
+  private let minTimeout: TimeAmount
+  private let maxTimeout: TimeAmount
   /// The members that independently suspect the target, sorted by ID.
   private(set) var sources: [NodeID]
 
   /// `members` is the cluster size. If the cluster is too small to provide the confirmations, the
   /// minimum timeout applies.
   init(by sources: [NodeID], members: Int, _ settings: GossipSettings, now: Instant) {
-    let digits = max(settings.leastSuspicionDigits, members.binaryDigits)
-    shortest = settings.suspicionPerDigit * UInt64(digits)
+    let digits = max(settings.minSuspicionDigits, members.binaryDigits)
+    minTimeout = settings.suspicionPerDigit * UInt64(digits)
     let canBeConfirmed = settings.usesLifeguard && members - 2 >= Self.confirmations
-    longest = canBeConfirmed ? shortest * settings.longestSuspicion : shortest
-    began = now
+    maxTimeout = canBeConfirmed ? minTimeout * settings.maxSuspicionMultiplier : minTimeout
+    startedAt = now
     self.sources = sources
   }
 
   var deadline: Instant {
     let share = Self.shares[min(sources.count - 1, Self.confirmations)]
-    return began
+    return startedAt
       + TimeAmount(
-        nanoseconds: longest.nanoseconds
-          - (longest.nanoseconds - shortest.nanoseconds) / 1000 * share)
+        nanoseconds: maxTimeout.nanoseconds
+          - (maxTimeout.nanoseconds - minTimeout.nanoseconds) / 1000 * share)
   }
 
   /// Adds confirmations from other members. Returns true if any was new and should be gossiped.
@@ -45,7 +45,7 @@ struct Suspicion: Sendable {
     return sources.count > before
   }
 
-  mutating func postpone(by amount: TimeAmount) { began = began + amount }
+  mutating func postpone(by amount: TimeAmount) { startedAt = startedAt + amount }
 }
 
 extension Int {

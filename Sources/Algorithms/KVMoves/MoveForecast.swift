@@ -23,7 +23,7 @@ package struct MoveForecast: Sendable {
   package init(_ map: ClusterMap) {
     var map = map
     for at in map.members.indices where map.members[at].isExpected {
-      map.members[at].incarnation = .max
+      map.members[at].directoryID = .max
     }
     let targets = [map.targetMetaVoters] + map.targetPlacement.replicas
     moves = targets.indices.dropFirst().compactMap { at in

@@ -16,7 +16,7 @@ package struct MovePlan: Sendable {
 
   /// Whether no move is running or pending, and no node is expected to join.
   package static func isSettled(_ map: ClusterMap) -> Bool {
-    map.isFormed && !map.isChangingMembers && !map.members.contains(where: \.isExpected)
+    map.isBootstrapped && !map.isChangingMembers && !map.members.contains(where: \.isExpected)
       && metaMove(map) == nil && isReached(map.targetPlacement, by: map)
   }
 
@@ -24,12 +24,12 @@ package struct MovePlan: Sendable {
   ///
   /// - Parameter unreachable: Nodes that have been unreachable for `Limits.moveTargetTimeout`.
   package mutating func next(_ map: ClusterMap, unreachable: [NodeID] = []) -> MetaCommand? {
-    guard map.isFormed else { return nil }
+    guard map.isBootstrapped else { return nil }
     if let move = Self.metaMove(map) { return move }
     let placement = placement(for: map)
     if let move = Self.partitionMove(map, to: placement, unreachable) { return move }
-    if let empty = map.members.first(where: map.canForget) {
-      return .forgetMember(empty.node)
+    if let empty = map.members.first(where: map.canDelete) {
+      return .deleteMember(empty.node)
     }
     guard map.leaderChoices.asOfMove < map.lastMove, !map.isChangingMembers else { return nil }
     let choices = map.balancedLeaders
@@ -56,11 +56,11 @@ package struct MovePlan: Sendable {
     let learning = set.move?.learners ?? set.learners
     let voters = map.targetMetaVoters
     let learners = map.members.map(\.node).filter { !voters.contains($0) }
-    let isLost = map.members.contains { member in
+    let isDesynchronized = map.members.contains { member in
       !member.isLeaving && (set.nextVoters + learning).contains { member.hasLost($0) }
     }
     let isReached = set.nextVoters.are(on: voters) && learning.are(on: learners)
-    guard !isReached || isLost, !voters.isEmpty else { return nil }
+    guard !isReached || isDesynchronized, !voters.isEmpty else { return nil }
     return .move(.meta, voters: voters, learners: learners)
   }
 
@@ -69,7 +69,7 @@ package struct MovePlan: Sendable {
   ) -> MetaCommand? {
     let isPaused = map.movePolicy.isPaused
     let hasRoom = map.replicaSets.dropFirst().count { $0.move != nil } < map.movesAtOnce
-    let renewed = map.members.filter { $0.incarnation != 0 && $0.firstMove > 0 }
+    let renewed = map.members.filter { $0.directoryID != 0 && $0.firstMove > 0 }
     let awaited = map.awaitedNodes
     var next: MetaCommand?
     for (number, nodes) in placement.replicas.enumerated() where !nodes.isEmpty {
@@ -103,7 +103,7 @@ package struct MovePlan: Sendable {
   /// Whether a running move may be replaced by a new plan. A move that has started copying ap data
   /// is kept to avoid copying again, unless it depends on a leaving node, which may never respond.
   private static func maySupersedeMove(of set: ReplicaSet, _ map: ClusterMap) -> Bool {
-    if set.move?.stage == .announced || !map.hasHadQuorums { return true }
+    if set.move?.stage == .announced || !map.hasHadAPKeyspace { return true }
     return set.nextVoters.contains { replica in
       guard let member = map.member(replica.node), member.isLeaving else { return false }
       return member.hasLost(replica) || !set.voters.contains(replica)
@@ -116,7 +116,7 @@ extension ClusterMap {
   /// replica and, if ap replicas are involved, all current holders.
   func nodesNeeded(toMove set: ReplicaSet, to nodes: [NodeID]) -> [NodeID] {
     let holders = members.live(of: set.voters).map(\.node)
-    return nodes.filter { !holders.contains($0) } + (hasHadQuorums ? holders : [])
+    return nodes.filter { !holders.contains($0) } + (hasHadAPKeyspace ? holders : [])
   }
 }
 

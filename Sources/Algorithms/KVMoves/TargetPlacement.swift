@@ -11,7 +11,7 @@ extension ClusterMap {
     }
     let copies = Int(replication)
     var placement = Placement(replicas: replicaSets.dropFirst().map { $0.nextVoters.map(\.node) })
-    let takers = members.filter { $0.incarnation != 0 && !$0.isLeaving }
+    let takers = members.filter { $0.directoryID != 0 && !$0.isLeaving }
     let holders = members.filter { placement.load(of: $0.node) > 0 }
     var present = holders.map(placed)
     let underloaded = placement.underloaded(among: present, replication: copies)
@@ -37,7 +37,7 @@ extension ClusterMap {
     let staying = members.filter { !$0.isLeaving && !$0.isExpected }
     var candidates =
       voting.compactMap { node in staying.first { $0.node == node } }
-      + staying.filter { !voting.contains($0.node) && $0.incarnation != 0 }
+      + staying.filter { !voting.contains($0.node) && $0.directoryID != 0 }
     var chosen: [MemberRecord] = []
     func votersInZone(of member: MemberRecord) -> Int { chosen.count { $0.zone == member.zone } }
     while chosen.count < Limits.metaVoters,

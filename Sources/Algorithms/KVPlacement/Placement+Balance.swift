@@ -16,7 +16,7 @@ extension Placement {
   /// kept if the balance allows it.
   package func balancingLeaders(over nodes: [NodeID]) -> Placement {
     var lists = replicas.map { $0.compactMap { nodes.firstIndex(of: $0) } }
-    EvenChoice.balance(&lists, loads: nodes.map { _ in 0 })
+    BalancedAssignment.balance(&lists, loads: nodes.map { _ in 0 })
     return Placement(replicas: lists.map { $0.map { nodes[$0] } })
   }
 }

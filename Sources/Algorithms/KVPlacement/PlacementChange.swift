@@ -19,7 +19,7 @@ struct PlacementChange {
   /// the balance allows it.
   func placement() -> Placement {
     var balanced = lists
-    EvenChoice.balance(&balanced, loads: table.nodes.map { _ in 0 })
+    BalancedAssignment.balance(&balanced, loads: table.nodes.map { _ in 0 })
     return Placement(replicas: balanced.map { $0.map { table.nodes[$0] } })
   }
 
@@ -46,12 +46,12 @@ struct PlacementChange {
     let zone = table.nodesOfZone[table.zoneOf[joiner]]
     let share = zone.map { quotas.ofNode[$0] }.min() ?? 0
     while loads[joiner] < share {
-      guard let (number, donor) = nextGift(to: joiner) else { break }
-      give(number, from: donor, to: joiner)
+      guard let (number, donor) = nextMove(to: joiner) else { break }
+      moveReplica(number, from: donor, to: joiner)
     }
   }
 
-  private mutating func give(_ number: Int, from donor: Int, to joiner: Int) {
+  private mutating func moveReplica(_ number: Int, from donor: Int, to joiner: Int) {
     guard let position = lists[number].firstIndex(of: donor) else { return }
     lists[number][position] = joiner
     loads[donor] -= 1
@@ -61,12 +61,12 @@ struct PlacementChange {
   /// Chooses the next replica to move to the joining node, from the most loaded node that has one
   /// to offer. Prefers the partition whose other nodes are least over quota, so that partitions
   /// with several overloaded nodes remain available for later moves.
-  private func nextGift(to joiner: Int) -> (number: Int, donor: Int)? {
+  private func nextMove(to joiner: Int) -> (number: Int, donor: Int)? {
     let donors = loads.indices.filter { $0 != joiner }
       .sorted { (loads[$0], excess($0), $1) > (loads[$1], excess($1), $0) }
     for donor in donors {
       var best: (number: Int, others: Int)?
-      for number in lists.indices where mayGive(number, from: donor, to: joiner) {
+      for number in lists.indices where canMove(number, from: donor, to: joiner) {
         let others = lists[number].reduce(0) { $0 + ($1 == donor ? 0 : max(0, excess($1))) }
         guard let found = best, !isBetter(number, others, than: found, for: joiner) else {
           best = (number, others)
@@ -86,7 +86,7 @@ struct PlacementChange {
   }
 
   /// Whether the replica can move to the joining node without making the zone distribution worse.
-  private func mayGive(_ number: Int, from donor: Int, to joiner: Int) -> Bool {
+  private func canMove(_ number: Int, from donor: Int, to joiner: Int) -> Bool {
     let list = lists[number]
     guard list.contains(donor), !list.contains(joiner) else { return false }
     return table.zoneOf[donor] == table.zoneOf[joiner]
@@ -109,7 +109,7 @@ struct PlacementChange {
     }
     var before = loads.indices.map { excess($0) }
     for list in takers { before[list[0]] -= 1 }
-    EvenChoice.balance(&takers, loads: before)
+    BalancedAssignment.balance(&takers, loads: before)
     for (number, list) in zip(lacking, takers) { lists[number].append(list[0]) }
   }
 

@@ -8,14 +8,14 @@ struct PlacementWalk {
   /// The remaining quota of each node.
   private var nodeShare: [Int]
   /// For each zone, the number of remaining partitions with a replica in it. Set by `zoneCounts`.
-  private var columnsLeft: [Int]
+  private var partitionsLeft: [Int]
 
   init(_ table: MemberTable, _ quotas: PlacementQuotas) {
     self.table = table
     self.quotas = quotas
     ring = VirtualNodes(table)
     nodeShare = quotas.ofNode
-    columnsLeft = table.nodesOfZone.map { _ in 0 }
+    partitionsLeft = table.nodesOfZone.map { _ in 0 }
   }
 
   /// Returns, for each partition, the number of replicas in each zone.
@@ -47,8 +47,8 @@ struct PlacementWalk {
       }
       result.append(counts)
     }
-    for zone in columnsLeft.indices {
-      columnsLeft[zone] = result.reduce(0) { $0 + ($1[zone] > 0 ? 1 : 0) }
+    for zone in partitionsLeft.indices {
+      partitionsLeft[zone] = result.reduce(0) { $0 + ($1[zone] > 0 ? 1 : 0) }
     }
     return result
   }
@@ -64,7 +64,7 @@ struct PlacementWalk {
     var free = counts
     for node in table.nodes.indices {
       let zone = table.zoneOf[node]
-      guard counts[zone] > 0, nodeShare[node] == columnsLeft[zone] else { continue }
+      guard counts[zone] > 0, nodeShare[node] == partitionsLeft[zone] else { continue }
       isForced[node] = true
       free[zone] -= 1
     }
@@ -84,7 +84,7 @@ struct PlacementWalk {
       }
       advance(&point, &steps)
     }
-    for zone in counts.indices where counts[zone] > 0 { columnsLeft[zone] -= 1 }
+    for zone in counts.indices where counts[zone] > 0 { partitionsLeft[zone] -= 1 }
     return chosen
   }
 

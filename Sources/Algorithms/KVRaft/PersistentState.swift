@@ -77,7 +77,7 @@ struct PersistentState: Sendable {
   // MARK: Log
 
   /// Appends an entry of the current term, stamped with the log time. Leader only.
-  mutating func appendOwn(
+  mutating func appendAsLeader(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64,
     configuration: GroupConfiguration? = nil
   ) -> LogIndex {
@@ -92,7 +92,7 @@ struct PersistentState: Sendable {
     return index
   }
 
-  enum Merge: Sendable {
+  enum MergeResult: Sendable {
     case done
     /// The leader's entry conflicts with a committed entry of another term. One of the two leaders
     /// violated the Raft protocol.
@@ -105,7 +105,7 @@ struct PersistentState: Sendable {
   /// kept, because the request may be old and this replica may have acknowledged later entries.
   mutating func merge(
     _ entries: [LogEntry], commitIndex: LogIndex, into outputs: inout RaftOutputs
-  ) -> Merge {
+  ) -> MergeResult {
     var position = 0
     while position < entries.count {
       let index = entries[position].index

@@ -61,7 +61,7 @@ extension RaftCore {
   mutating func handleTimeoutNow(
     from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
-    guard roleState.followed == from, persistent.isVoter, !volatile.isInstalling else { return }
+    guard roleState.knownLeader == from, persistent.isVoter, !volatile.isInstalling else { return }
     startElection(isTransfer: true, now: now, into: &outputs)
   }
 
@@ -109,7 +109,7 @@ extension RaftCore {
       isFree = vote == from
     } else {
       isFree =
-        roleState.followed == nil && !roleState.isLeader
+        roleState.knownLeader == nil && !roleState.isLeader
         && (request.isTransfer || !isWithinLeaderLease(now: now))
     }
     let granted = isFree && isUpToDate(request)
@@ -122,10 +122,10 @@ extension RaftCore {
     }
     outputs.send(
       .voteResponse(.init(isPreVote: false, granted: granted)), term: persistent.term, to: from,
-      after: granted ? voteIsDurable : nil)
+      after: granted ? votePersistToken : nil)
   }
 
-  private var voteIsDurable: PersistToken? {
+  private var votePersistToken: PersistToken? {
     #if PlantedFaults
       if has(.voteBeforePersist) { return nil }
     #endif

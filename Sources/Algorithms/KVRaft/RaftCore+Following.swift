@@ -16,7 +16,7 @@ extension RaftCore {
     case .follower(nil), .preCandidate, .candidate:
       becomeFollower(term: persistent.term, leader: leader, now: now, into: &outputs)
     }
-    election.leaderHeard(now: now)
+    election.recordLeaderContact(now: now)
     return true
   }
 
@@ -43,7 +43,7 @@ extension RaftCore {
     #if PlantedFaults
       truncateAnyway(request.entries, into: &outputs)
     #endif
-    let isTaken = !volatile.condition.contains(.takesNoEntries)
+    let isTaken = !volatile.condition.contains(.refusesEntries)
     switch persistent.merge(
       isTaken ? request.entries : [], commitIndex: volatile.commitIndex, into: &outputs)
     {
@@ -63,10 +63,10 @@ extension RaftCore {
       .appendResponse(
         .init(
           outcome: .accepted(match: match), round: request.round, condition: volatile.condition)),
-      term: persistent.term, to: from, after: entriesAreDurable)
+      term: persistent.term, to: from, after: entriesPersistToken)
   }
 
-  private var entriesAreDurable: PersistToken? {
+  private var entriesPersistToken: PersistToken? {
     #if PlantedFaults
       if has(.acknowledgeBeforeDurable) { return nil }
     #endif
@@ -175,7 +175,7 @@ extension RaftCore {
       becomeFollower(term: term, leader: from, now: now, into: &outputs)
     }
     guard follow(from, now: now, into: &outputs) else { return false }
-    if isUseful(snapshot: index, term: snapshotTerm) { return true }
+    if isNeeded(snapshot: index, term: snapshotTerm) { return true }
     // The log already has all entries of the snapshot, and a snapshot covers only committed
     // entries.
     advanceCommit(to: index, into: &outputs)
@@ -187,7 +187,7 @@ extension RaftCore {
 
   /// Returns whether a snapshot is needed, which is the case if the log lacks the snapshot's last
   /// entry (Raft paper §7).
-  func isUseful(snapshot index: LogIndex, term: Term) -> Bool {
+  func isNeeded(snapshot index: LogIndex, term: Term) -> Bool {
     index > volatile.commitIndex && persistent.log.term(at: index) != term
   }
 
@@ -196,7 +196,7 @@ extension RaftCore {
   func acknowledgeSnapshot(
     _ index: LogIndex, from: ReplicaID, into outputs: inout RaftOutputs
   ) {
-    guard roleState.followed == from else { return }
+    guard roleState.knownLeader == from else { return }
     outputs.send(
       .appendResponse(.init(outcome: .accepted(match: index), round: 0)), term: persistent.term,
       to: from, after: persistent.durability.outstandingHardState)

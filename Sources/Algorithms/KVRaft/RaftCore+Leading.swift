@@ -28,7 +28,7 @@ extension RaftCore {
   }
 
   mutating func tickAsLeader(now: Instant, into outputs: inout RaftOutputs) {
-    leadership.giveUpExpiredTransfer(now: now)
+    leadership.abortExpiredTransfer(now: now)
     // Check-quorum (dissertation §6.2): a leader that cannot reach a majority steps down, so that
     // another can be elected and its clients are notified.
     if now - majorityContact(now: now) >= settings.electionTimeout {
@@ -50,7 +50,7 @@ extension RaftCore {
     into outputs: inout RaftOutputs
   ) {
     guard roleState.isLeader, let position = replication.position(of: from) else { return }
-    heard(fromPeerAt: position, round: response.round, now: now, into: &outputs)
+    recordResponse(fromPeerAt: position, round: response.round, now: now, into: &outputs)
     let hasAdvanced = replication.receive(
       response.outcome, fromPeerAt: position, log: persistent.log, now: now)
     replication.noteCondition(response.condition, ofPeerAt: position)
@@ -62,15 +62,15 @@ extension RaftCore {
     into outputs: inout RaftOutputs
   ) {
     guard roleState.isLeader, let position = replication.position(of: from) else { return }
-    heard(fromPeerAt: position, round: response.round, now: now, into: &outputs)
+    recordResponse(fromPeerAt: position, round: response.round, now: now, into: &outputs)
     if let stamp = response.stamp {
       replication.received(
-        stamp, fromPeerAt: position, during: roundOfStamps, confirmed: rounds.confirmed)
+        stamp, fromPeerAt: position, during: stampArrivalRound, confirmed: rounds.confirmed)
     }
     replication.noteCondition(response.condition, ofPeerAt: position)
-    guard noticesLoss(atPeerAt: position) else { return }
+    guard checksForLostAppends(atPeerAt: position) else { return }
     replication.receiveHeartbeatResponse(
-      fromPeerAt: position, log: persistent.log, heading, now: now, into: &outputs)
+      fromPeerAt: position, log: persistent.log, header, now: now, into: &outputs)
   }
 
   mutating func handleSnapshotEnd(
@@ -84,12 +84,12 @@ extension RaftCore {
     }
   }
 
-  private mutating func heard(
+  private mutating func recordResponse(
     fromPeerAt position: Int, round: UInt64, now: Instant, into outputs: inout RaftOutputs
   ) {
     // Only a faulty peer responds to a heartbeat round that has not started.
     guard round <= rounds.current else { return }
-    if replication.heard(fromPeerAt: position, round: round, now: now) {
+    if replication.recordResponse(fromPeerAt: position, round: round, now: now) {
       confirmRounds(into: &outputs)
     }
   }
@@ -154,7 +154,7 @@ extension RaftCore {
     } else if !persistent.isVoter {
       // Tell the other replicas that the configuration is committed before they hold an election.
       sendHeartbeats(toVotersOnly: false, into: &outputs)
-      handOverAndFollow(now: now, into: &outputs)
+      stepDownToSuccessor(now: now, into: &outputs)
     }
   }
 
@@ -181,7 +181,7 @@ extension RaftCore {
       target.voters == old
       ? target
       : GroupConfiguration(voters: voters, outgoing: old, learners: learners, move: move)
-    guard next.memberCountLimitHolds else { throw .tooManyReplicas }
+    guard next.isWithinMemberLimit else { throw .tooManyReplicas }
     return appendConfiguration(next, wallMilliseconds: wallMilliseconds, now: now, into: &outputs)
   }
 
@@ -190,10 +190,10 @@ extension RaftCore {
     _ configuration: GroupConfiguration, wallMilliseconds: UInt64, now: Instant,
     into outputs: inout RaftOutputs
   ) -> LogIndex {
-    let index = persistent.appendOwn(
+    let index = persistent.appendAsLeader(
       .configuration, payload: configuration.encoded, wallMilliseconds: wallMilliseconds,
       configuration: configuration)
-    replication.arrange(
+    replication.setPeers(
       as: configuration, without: id, lastIndex: persistent.log.lastIndex, now: now)
     outputs.configurationChanged = true
     return index
@@ -223,6 +223,6 @@ extension RaftCore {
       replication.peers[position].match == persistent.log.lastIndex
     else { return }
     leadership.transferRequested()
-    askToCampaign(replica, into: &outputs)
+    sendTimeoutNow(replica, into: &outputs)
   }
 }

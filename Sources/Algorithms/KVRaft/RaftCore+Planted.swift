@@ -60,7 +60,7 @@ extension RaftCore {
 
   /// The heartbeat round to record with a follower stamp that arrives now. The stamp is echoed once
   /// a later round is confirmed.
-  var roundOfStamps: UInt64 {
+  var stampArrivalRound: UInt64 {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return 0 }
     #endif
@@ -68,7 +68,7 @@ extension RaftCore {
   }
 
   /// Returns whether a heartbeat response from the peer triggers a check for lost appends.
-  func noticesLoss(atPeerAt position: Int) -> Bool {
+  func checksForLostAppends(atPeerAt position: Int) -> Bool {
     #if PlantedFaults
       if has(.lostAppendNotRepeated) { return replication.peers[position].state != .replicate }
     #endif

@@ -38,7 +38,7 @@ extension RaftCore {
     election.record(true, from: id)
     election.rearmAfterFailure(now: now)
     #if PlantedFaults
-      if has(.campaignsOnce) { election.giveUp() }
+      if has(.campaignsOnce) { election.disableTimer() }
     #endif
   }
 
@@ -62,32 +62,32 @@ extension RaftCore {
       as: persistent.configuration, without: id, electedBy: election.grantedBy,
       lastIndex: persistent.log.lastIndex, now: now)
     leadership = Leadership(
-      firstIndex: persistent.appendOwn(.noop, payload: Bytes(), wallMilliseconds: 0),
+      firstIndex: persistent.appendAsLeader(.noop, payload: Bytes(), wallMilliseconds: 0),
       heartbeatAt: now + settings.heartbeatInterval)
     startFirstRound(now: now, into: &outputs)
   }
 
   /// Steps down voluntarily. Asks the best successor to campaign, so that the group does not have
   /// to wait for an election timeout.
-  mutating func handOverAndFollow(now: Instant, into outputs: inout RaftOutputs) {
-    if let successor = bestSuccessor(.atOnce, now: now) {
-      askToCampaign(successor.replica, into: &outputs)
+  mutating func stepDownToSuccessor(now: Instant, into outputs: inout RaftOutputs) {
+    if let successor = bestSuccessor(.immediate, now: now) {
+      sendTimeoutNow(successor.replica, into: &outputs)
     }
-    election.quorumHeard(at: now)
+    election.recordQuorumContact(at: now)
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
   }
 
   /// Returns to the follower role, so that votes in flight are ignored. The election deadline is
   /// unchanged.
-  mutating func giveUpCandidacy(now: Instant, into outputs: inout RaftOutputs) {
+  mutating func withdrawCandidacy(now: Instant, into outputs: inout RaftOutputs) {
     if case .follower = roleState { return }
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
   }
 
   /// Sends TimeoutNow to `replica`. The leader revokes its lease first, because voters do not
   /// withhold their votes during a leadership transfer.
-  mutating func askToCampaign(_ replica: ReplicaID, into outputs: inout RaftOutputs) {
-    rounds.giveUpLease()
+  mutating func sendTimeoutNow(_ replica: ReplicaID, into outputs: inout RaftOutputs) {
+    rounds.revokeLease()
     outputs.send(.timeoutNow, term: persistent.term, to: replica)
   }
 
@@ -96,7 +96,7 @@ extension RaftCore {
   private mutating func endLeadership(now: Instant, into outputs: inout RaftOutputs) {
     outputs.leadershipLost = true
     rounds.abort(into: &outputs)
-    election.quorumHeard(at: majorityContact(now: now))
+    election.recordQuorumContact(at: majorityContact(now: now))
     replication.removePeers()
     leadership = .none
     election.rearm(now: now)
@@ -136,7 +136,7 @@ extension RaftCore {
   }
 
   /// Responds to a message with a lower term, so that its sender learns the current term.
-  func answerStale(
+  func respondToStaleTerm(
     _ message: RaftMessage, from: ReplicaID, into outputs: inout RaftOutputs
   ) {
     switch message.body {

@@ -4,8 +4,8 @@ internal import KVBase
 /// leadership for linearizable reads and the lease (dissertation §6.4).
 extension RaftCore {
   /// The term, commit index and round to put in appends and heartbeats that are sent now.
-  var heading: Replication.Heading {
-    Replication.Heading(
+  var header: Replication.Header {
+    Replication.Header(
       term: persistent.term, commit: volatile.commitIndex, round: rounds.current)
   }
 
@@ -37,7 +37,7 @@ extension RaftCore {
 
   mutating func sendHeartbeats(toVotersOnly: Bool, into outputs: inout RaftOutputs) {
     replication.sendHeartbeats(
-      toVotersOnly: toVotersOnly, heading, echoing: roundForEchoes, into: &outputs)
+      toVotersOnly: toVotersOnly, header, echoing: roundForEchoes, into: &outputs)
   }
 
   /// Follower stamps that arrived before this round started may be echoed. The value is `nil` (echo
@@ -51,13 +51,13 @@ extension RaftCore {
   }
 
   mutating func confirmRounds(into outputs: inout RaftOutputs) {
-    guard let startedAt = rounds.confirm(through: roundOfMajority, into: &outputs),
+    guard let startedAt = rounds.confirm(through: majorityRound, into: &outputs),
       leadership.hasCommittedInOwnTerm(volatile.commitIndex)
     else { return }
     volatile.noteConfirmedRound(startedAt: startedAt)
   }
 
-  private var roundOfMajority: UInt64 {
+  private var majorityRound: UInt64 {
     #if PlantedFaults
       if has(.readWithoutMajority) { return rounds.current }
     #endif

@@ -102,7 +102,7 @@ package struct RaftCore: Sendable {
   }
 
   package var term: Term { persistent.term }
-  package var leader: ReplicaID? { roleState.isLeader ? id : roleState.followed }
+  package var leader: ReplicaID? { roleState.isLeader ? id : roleState.knownLeader }
   package var commitIndex: LogIndex { volatile.commitIndex }
   var appliedIndex: LogIndex { volatile.appliedIndex }
   package var lastIndex: LogIndex { persistent.log.lastIndex }
@@ -134,7 +134,7 @@ package struct RaftCore: Sendable {
 
   /// Returns the time since the last contact with a leader or, on the leader, with a majority.
   package func timeWithoutQuorum(now: Instant) -> TimeAmount {
-    now - (roleState.isLeader ? majorityContact(now: now) : election.quorumHeardAt)
+    now - (roleState.isLeader ? majorityContact(now: now) : election.lastQuorumContact)
   }
 
   /// Returns the maximum staleness of the applied state: it includes everything committed longer
@@ -151,7 +151,7 @@ package struct RaftCore: Sendable {
   ) {
     guard from != id, admits(message.term) else { return }
     if message.term < persistent.term {
-      answerStale(message, from: from, into: &outputs)
+      respondToStaleTerm(message, from: from, into: &outputs)
       return
     }
     if message.term > persistent.term {
@@ -196,15 +196,17 @@ package struct RaftCore: Sendable {
   package mutating func nodeUnreachable(
     _ node: NodeID, now: Instant, into outputs: inout RaftOutputs
   ) {
-    guard let leader = roleState.followed, leader.node == node, persistent.isVoter else { return }
+    guard let leader = roleState.knownLeader, leader.node == node, persistent.isVoter else {
+      return
+    }
     election.startFastElection(now: now, delayUpTo: ElectionState.fastFirstDelay)
   }
 
   /// Called when the node is too unhealthy to lead. A leader steps down and asks the best successor
   /// to campaign. A candidate withdraws, because votes in flight could still elect it.
   package mutating func stepDown(now: Instant, into outputs: inout RaftOutputs) {
-    if roleState.isLeader { handOverAndFollow(now: now, into: &outputs) }
-    giveUpCandidacy(now: now, into: &outputs)
+    if roleState.isLeader { stepDownToSuccessor(now: now, into: &outputs) }
+    withdrawCandidacy(now: now, into: &outputs)
   }
 
   // MARK: - Proposals
@@ -218,12 +220,13 @@ package struct RaftCore: Sendable {
     precondition(kind != .configuration, "configurations must go through proposeConfiguration")
     guard roleState.isLeader else { throw .notLeader }
     guard !leadership.isTransferring else { throw .transferring }
-    guard replication.majorityTakesEntries else { throw .followersAreFull }
+    guard replication.majorityAcceptsEntries else { throw .followersAreFull }
     let bytes = LogEntry.headerSize + payload.count
     guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes) else {
       throw .tooMuchUncommitted
     }
-    let index = persistent.appendOwn(kind, payload: payload, wallMilliseconds: wallMilliseconds)
+    let index = persistent.appendAsLeader(
+      kind, payload: payload, wallMilliseconds: wallMilliseconds)
     leadership.proposed(upTo: index, bytes: bytes)
     return index
   }
@@ -258,7 +261,7 @@ package struct RaftCore: Sendable {
   /// Starts a linearizable read with ReadIndex (dissertation §6.4). The result arrives in
   /// `outputs.reads`. Returns `nil` if this replica is not the leader.
   package mutating func requestRead() -> ReadTicket? {
-    roleState.isLeader ? rounds.ask() : nil
+    roleState.isLeader ? rounds.issueTicket() : nil
   }
 
   /// Returns the index that must be applied before a linearizable lease read (dissertation §6.4.1).
@@ -276,7 +279,7 @@ package struct RaftCore: Sendable {
     guard roleState.isLeader else { return }
     startReadRound(now: now, into: &outputs)
     replication.sendEntries(
-      of: persistent.log, heading, sharing: &batch, now: now, into: &outputs)
+      of: persistent.log, header, sharing: &batch, now: now, into: &outputs)
   }
 
   /// Reports that all persist requests up to and including `token` are durable.
@@ -303,7 +306,7 @@ package struct RaftCore: Sendable {
   ) {
     guard replication.endLogRead(from: from), roleState.isLeader else { return }
     replication.logRead(
-      from: from, entries: entries, log: persistent.log, heading, now: now, into: &outputs)
+      from: from, entries: entries, log: persistent.log, header, now: now, into: &outputs)
   }
 
   /// Reports that the log store has discarded the entries up to and including `index`.
@@ -321,11 +324,11 @@ package struct RaftCore: Sendable {
     guard let (from, through) = ready else { return .nothing }
     guard from >= persistent.log.tailFirst else {
       let end = min(through, persistent.log.tailFirst.previous)
-      volatile.handOut(through: end)
+      volatile.markDispatched(through: end)
       return .readLog(from: from, through: end)
     }
     let entries = persistent.log.entries(from: from, through: through, maxBytes: maxBytes)
-    volatile.handOut(through: from.previous + entries.count)
+    volatile.markDispatched(through: from.previous + entries.count)
     return .entries(entries)
   }
 
@@ -363,8 +366,8 @@ package struct RaftCore: Sendable {
   package mutating func beginInstall(
     index: LogIndex, term: Term, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
-    guard !roleState.isLeader, isUseful(snapshot: index, term: term) else { return false }
-    giveUpCandidacy(now: now, into: &outputs)
+    guard !roleState.isLeader, isNeeded(snapshot: index, term: term) else { return false }
+    withdrawCandidacy(now: now, into: &outputs)
     precondition(persistent.durability.dirtyFrom == nil, "beginInstall(\(index)) before flush")
     volatile.beginInstall()
     return true
@@ -392,5 +395,5 @@ package struct RaftCore: Sendable {
   // MARK: - Invariants
 
   /// Crashes if any invariant of this replica is violated. Used by the simulator.
-  package func checkInvariants() { checkParts() }
+  package func checkInvariants() { checkComponents() }
 }

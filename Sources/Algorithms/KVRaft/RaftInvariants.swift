@@ -23,7 +23,7 @@ extension RaftCore {
   #endif
 
   /// Checks the invariants of each component and the invariants between components.
-  func checkParts() {
+  func checkComponents() {
     let last = persistent.log.lastIndex
     check(persistent.brokenInvariant)
     check(
@@ -33,25 +33,25 @@ extension RaftCore {
     check(leadership.brokenInvariant)
     check(replication.brokenInvariant(lastIndex: last, round: rounds.current))
     guard roleState.isLeader else {
-      stopUnless(replication.peers.isEmpty, "non-leader tracks peer progress: \(roleState)")
-      stopUnless(!leadership.isTransferring, "non-leader is transferring leadership: \(roleState)")
+      require(replication.peers.isEmpty, "non-leader tracks peer progress: \(roleState)")
+      require(!leadership.isTransferring, "non-leader is transferring leadership: \(roleState)")
       return
     }
-    stopUnless(persistent.hardState.vote == id, "leader did not vote for itself")
-    stopUnless(
+    require(persistent.hardState.vote == id, "leader did not vote for itself")
+    require(
       persistent.log.lastTerm == persistent.term,
       "leader's last entry is from another term (\(persistent.log.lastTerm))")
     let members = persistent.configuration.members.filter { $0 != id }
-    stopUnless(
+    require(
       replication.peers.map(\.replica) == members,
       "tracked peers \(replication.peers.map(\.replica)) differ from members \(members)")
   }
 
   private func check(_ broken: String?) {
-    if let broken { stopUnless(false, broken) }
+    if let broken { require(false, broken) }
   }
 
-  private func stopUnless(_ condition: Bool, _ message: @autoclosure () -> String) {
+  private func require(_ condition: Bool, _ message: @autoclosure () -> String) {
     precondition(condition, describe(message()))
   }
 }

@@ -29,9 +29,9 @@ package struct RaftSettings: Sendable {
   package func shared(by groups: Int) -> RaftSettings {
     var settings = self
     let groups = max(1, groups)
-    settings.tailBytes = min(tailBytes, max(Limits.leastTailBytes, Limits.nodeTailBytes / groups))
+    settings.tailBytes = min(tailBytes, max(Limits.minimumTailBytes, Limits.nodeTailBytes / groups))
     settings.unappliedTailBytes = min(
-      unappliedTailBytes, max(Limits.leastTailBytes, Limits.nodeUncommittedBytes / groups))
+      unappliedTailBytes, max(Limits.minimumTailBytes, Limits.nodeUncommittedBytes / groups))
     return settings
   }
 }

@@ -10,7 +10,7 @@ internal import KVBase
 struct VolatileState: Sendable {
   private(set) var commitIndex: LogIndex
   /// Index of the last entry that was passed to the caller to be applied.
-  private(set) var handedOutIndex: LogIndex
+  private(set) var dispatchedIndex: LogIndex
   private(set) var appliedIndex: LogIndex
   /// Whether a snapshot is about to replace the state and the log. No entries are appended or
   /// dispatched meanwhile.
@@ -23,7 +23,7 @@ struct VolatileState: Sendable {
   init(applied: LogIndex, random: SeededRandom, now: Instant) {
     freshness = Freshness(random: random, now: now)
     commitIndex = applied
-    handedOutIndex = applied
+    dispatchedIndex = applied
     appliedIndex = applied
   }
 
@@ -40,21 +40,21 @@ struct VolatileState: Sendable {
   /// Returns the next range of entries to dispatch for applying, or `nil` if there is none.
   func readyToApply(stable: LogIndex) -> (from: LogIndex, through: LogIndex)? {
     let through = applicableIndex(stable: stable)
-    guard handedOutIndex < through, !isInstalling else { return nil }
-    return (handedOutIndex.next, through)
+    guard dispatchedIndex < through, !isInstalling else { return nil }
+    return (dispatchedIndex.next, through)
   }
 
-  mutating func handOut(through index: LogIndex) {
+  mutating func markDispatched(through index: LogIndex) {
     precondition(
-      index > handedOutIndex && index <= commitIndex,
-      "dispatch index \(index) out of range: dispatched \(handedOutIndex), commit \(commitIndex)")
-    handedOutIndex = index
+      index > dispatchedIndex && index <= commitIndex,
+      "dispatch index \(index) out of range: dispatched \(dispatchedIndex), commit \(commitIndex)")
+    dispatchedIndex = index
   }
 
   /// Returns true if the applied index advanced.
   mutating func applied(through index: LogIndex) -> Bool {
     guard index > appliedIndex else { return false }
-    precondition(index <= handedOutIndex, "applied \(index) > dispatched \(handedOutIndex)")
+    precondition(index <= dispatchedIndex, "applied \(index) > dispatched \(dispatchedIndex)")
     appliedIndex = index
     backlog.applied(through: index)
     return true
@@ -79,7 +79,7 @@ struct VolatileState: Sendable {
   mutating func installed(through index: LogIndex) {
     isInstalling = false
     commitIndex = index
-    handedOutIndex = index
+    dispatchedIndex = index
     appliedIndex = index
     backlog = ApplyBacklog()
   }
@@ -107,14 +107,14 @@ struct VolatileState: Sendable {
   func brokenInvariant(base: LogIndex, stable: LogIndex, last: LogIndex) -> String? {
     if commitIndex > last { return "commit index \(commitIndex) exceeds last index \(last)" }
     if base > appliedIndex { return "log base \(base) exceeds applied index \(appliedIndex)" }
-    if appliedIndex > handedOutIndex {
-      return "applied index \(appliedIndex) exceeds dispatched index \(handedOutIndex)"
+    if appliedIndex > dispatchedIndex {
+      return "applied index \(appliedIndex) exceeds dispatched index \(dispatchedIndex)"
     }
-    if handedOutIndex > commitIndex {
-      return "dispatched index \(handedOutIndex) exceeds commit index \(commitIndex)"
+    if dispatchedIndex > commitIndex {
+      return "dispatched index \(dispatchedIndex) exceeds commit index \(commitIndex)"
     }
-    if handedOutIndex > stable && !isInstalling {
-      return "dispatched index \(handedOutIndex) exceeds stable index \(stable)"
+    if dispatchedIndex > stable && !isInstalling {
+      return "dispatched index \(dispatchedIndex) exceeds stable index \(stable)"
     }
     return nil
   }

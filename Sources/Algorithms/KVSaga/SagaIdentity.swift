@@ -26,18 +26,20 @@ package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
 /// messages for the earlier run do not affect the new one.
 package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// The group that coordinates the saga and has it in its log.
-  package var home: GroupID
+  package var coordinator: GroupID
   /// Index of the log entry that started the run.
   package var index: LogIndex
 
-  package init(home: GroupID, index: LogIndex) {
-    self.home = home
+  package init(coordinator: GroupID, index: LogIndex) {
+    self.coordinator = coordinator
     self.index = index
   }
 
-  package static func < (a: Self, b: Self) -> Bool { (a.home, a.index) < (b.home, b.index) }
+  package static func < (a: Self, b: Self) -> Bool {
+    (a.coordinator, a.index) < (b.coordinator, b.index)
+  }
 
-  package var description: String { "\(home)/\(index)" }
+  package var description: String { "\(coordinator)/\(index)" }
 }
 
 /// A saga's priority in conflicts: the older saga has priority. A saga keeps its age across all of

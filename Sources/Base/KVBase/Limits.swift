@@ -23,7 +23,7 @@ package enum Limits {
   /// Maximum number of replicas listed for one group. A longer list fails to decode.
   @inlinable package static var replicasPerGroup: Int { 64 }
   /// Maximum number of replaced disks recorded per member. The oldest record is dropped.
-  @inlinable package static var replacedDisks: Int { 32 }
+  @inlinable package static var replacedDisksPerMember: Int { 32 }
   /// Maximum number of partitions. A larger number is rejected.
   @inlinable package static var partitions: Int { 4096 }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
@@ -130,7 +130,7 @@ package enum Limits {
   /// Maximum bytes of applied entries cached by all groups of a node; older ones are read from
   /// disk. Each group gets an equal share, between `minimumTailBytes` and `logTailBytes`.
   @inlinable package static var nodeTailBytes: Int { 64 << 20 }
-  @inlinable package static var leastTailBytes: Int { 64 << 10 }
+  @inlinable package static var minimumTailBytes: Int { 64 << 10 }
   /// Maximum bytes of committed but unapplied entries on a follower, which then accepts no entries
   /// until half are applied. An ap replica accepts no writes while its backlog is larger.
   @inlinable package static var backlogBytes: Int { 8 << 20 }
@@ -152,7 +152,7 @@ package enum Limits {
   /// Maximum bytes of a gossip datagram. A larger datagram is ignored.
   @inlinable package static var datagramBytes: Int { 1400 }
   /// Maximum increase of a member's incarnation number in one update. A larger jump is ignored.
-  @inlinable package static var announcementJump: UInt64 { 1 << 32 }
+  @inlinable package static var incarnationJump: UInt64 { 1 << 32 }
   /// Maximum number of unanswered gossip pings. At the limit, no further member is probed.
   @inlinable package static var openProbes: Int { 256 }
   /// Maximum payload bytes of a frame between nodes. More data is split into several frames.
@@ -208,7 +208,7 @@ package enum Limits {
   // Leaderless replication (ap keyspaces).
   /// Maximum number of reads, and of writes not yet answered by all replicas, that one replica
   /// coordinates. Further requests get RESOURCE_EXHAUSTED.
-  @inlinable package static var quorumOperations: Int { 32_768 }
+  @inlinable package static var apOperations: Int { 32_768 }
   /// Maximum bytes of a node's unsent ap writes that wait for peers. More gets RESOURCE_EXHAUSTED.
   @inlinable package static var waitingWriteBytes: Int { 64 << 20 }
   /// Maximum numbers of pending state queries by a node's ap replicas. Above the first, clients get
@@ -219,7 +219,7 @@ package enum Limits {
   @inlinable package static var queries: Int { 65_536 }
   /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.
   /// Further reads wait, because all held reads could complete at once for a single client.
-  @inlinable package static var quorumReadBytes: Int { 16 << 20 }
+  @inlinable package static var apReadBytes: Int { 16 << 20 }
   /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
   @inlinable package static var outstandingUpdateBytes: Int { 8 << 20 }
   /// Maximum number of siblings of one key, including writes in progress. The coordinator rejects a
@@ -267,11 +267,11 @@ package enum Limits {
   @inlinable package static var clockOffset: TimeAmount { .milliseconds(250) }
   /// Maximum number of keys whose last assigned version a replica remembers. It forgets the least
   /// recently written keys, and later writes of those keys supersede a shorter version interval.
-  @inlinable package static var givenVersions: Int { 16_384 }
+  @inlinable package static var assignedVersions: Int { 16_384 }
 
   // The node's log.
   /// Maximum idle time of an unsealed log. After this time without writes, the log is sealed once.
-  @inlinable package static var logCoverDelay: TimeAmount { .milliseconds(500) }
+  @inlinable package static var logSealDelay: TimeAmount { .milliseconds(500) }
   /// Maximum bytes of log kept for a follower that receives or has just received a snapshot; older
   /// entries are discarded. This applies even if less is kept for other followers, because the
   /// follower would otherwise need another snapshot as soon as it has installed this one.
@@ -327,7 +327,7 @@ package enum Limits {
   /// Maximum bytes of a value that a saga changes and keeps until it ends. A larger one is refused.
   @inlinable package static var sagaValueBytes: Int { 64 << 10 }
   /// Maximum bytes of values that one partition keeps for running sagas. Further steps wait.
-  @inlinable package static var sagaImageBytes: Int { 16 << 20 }
+  @inlinable package static var sagaSavedValueBytes: Int { 16 << 20 }
   /// Maximum number of unfinished sagas per partition; further sagas are rejected. The same number
   /// again may be waiting for an operator.
   @inlinable package static var liveSagas: Int { 1024 }
@@ -336,7 +336,7 @@ package enum Limits {
   @inlinable package static var keptSagas: Int { 10_000 }
   @inlinable package static var keptSagaMilliseconds: UInt64 { 7 * 86_400_000 }
   /// Maximum number of finished sagas that one log entry purges. Later entries purge the rest.
-  @inlinable package static var sagasForgottenAtOnce: Int { 16 }
+  @inlinable package static var sagasPurgedAtOnce: Int { 16 }
   /// Maximum number of ap saga steps that a node coordinates at once. Others are retried later.
   @inlinable package static var sagaWrites: Int { 1024 }
   /// Maximum number of events in a saga's history. The oldest event is dropped.
@@ -344,12 +344,12 @@ package enum Limits {
   /// Maximum total bytes of a partition's unfinished sagas. Further sagas are rejected.
   @inlinable package static var liveSagaBytes: Int { 16 << 20 }
   /// Maximum number of sagas that add to one record concurrently. Others wait.
-  @inlinable package static var sagaMarks: Int { 64 }
+  @inlinable package static var sagaIntentsPerKey: Int { 64 }
   /// Maximum number of unfinished sagas that a coordinator lists in its watermark of ended sagas.
   /// If there are more, the watermark stops at the last listed saga.
   @inlinable package static var unfinishedSagasNamed: Int { 128 }
   /// Maximum number of attempts of a saga that conflicts with others. It then ends as compensated.
-  @inlinable package static var sagaRuns: Int { 100 }
+  @inlinable package static var sagaAttempts: Int { 100 }
 
   // Event loop and connections.
   /// Maximum bytes of one socket read. The remaining data is read by the next call.

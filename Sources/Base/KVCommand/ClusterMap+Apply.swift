@@ -9,42 +9,42 @@ extension ClusterMap {
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
     case .removeMember(let node): remove(node)
-    case .replaceMember(let node, let incarnation): replace(node, incarnation)
+    case .replaceMember(let node, let directoryID): replace(node, directoryID)
     case .drainMember(let node):
       member(node)?.state == .leaving ? .memberRefused(.leaving) : setState(of: node, to: .drained)
     case .undrainMember(let node): setState(of: node, to: .active)
-    case .preferLeaders(let choices): prefer(choices)
+    case .preferLeaders(let choices): setPreferredLeaders(choices)
     case .pauseMoves(let isPaused): pauseMoves(isPaused)
     case .limitMoves(let atOnce, let rate): limitMoves(atOnce: atOnce, bytesPerSecond: rate)
     case .abortMoves: abortMoves()
     case .abortMove(let group, let number): abort(group, number)
     case .move(let group, let voters, let learners): move(group, voters, learners)
     case .advanceMove(let group, let number, let stage): advance(group, number, to: stage)
-    case .concludeMove(let group, let number): conclude(group, number)
-    case .forgetMember(let node): forget(node)
-    case .form(let map): form(map)
+    case .completeMove(let group, let number): completeMove(group, number)
+    case .deleteMember(let node): deleteMember(node)
+    case .bootstrap(let map): bootstrap(map)
     }
   }
 
-  mutating func changed() { epoch = Epoch(epoch.rawValue + 1) }
+  mutating func advanceEpoch() { epoch = Epoch(epoch.rawValue + 1) }
 
   private mutating func createKeyspace(
-    _ name: String, _ mode: KeyspaceMode, _ quorum: QuorumSettings
+    _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
-    if mode == .ap, !hasHadQuorums, isChangingMembers { return .memberRefused(.moving) }
+    if mode == .ap, !hasHadAPKeyspace, isChangingMembers { return .memberRefused(.moving) }
     guard keyspaces.count < Limits.keyspaces, nextKeyspace.rawValue < .max else {
       return .tooManyKeyspaces
     }
     let descriptor = KeyspaceDescriptor(
-      id: nextKeyspace, name: name, mode: mode, quorum: quorum)
+      id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
     // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
     keyspaces.append(descriptor)
-    if mode == .ap { hasHadQuorums = true }
-    changed()
+    if mode == .ap { hasHadAPKeyspace = true }
+    advanceEpoch()
     return .keyspace(descriptor)
   }
 
@@ -56,7 +56,7 @@ extension ClusterMap {
     }
     let descriptor = keyspaces.remove(at: index)
     dropped.insert(descriptor.id)
-    changed()
+    advanceEpoch()
     return .keyspace(descriptor)
   }
 
@@ -64,26 +64,26 @@ extension ClusterMap {
   /// data directory ID conflict, with a recorded ID of 0.
   private mutating func register(_ member: MemberRecord) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == member.node }) else {
-      return .incarnationConflict(recorded: 0)
+      return .directoryIDConflict(recorded: 0)
     }
-    let recorded = members[at].incarnation
-    guard !members[at].replaced.contains(member.incarnation) else {
-      return .incarnationConflict(recorded: recorded)
+    let recorded = members[at].directoryID
+    guard !members[at].lostDirectoryIDs.contains(member.directoryID) else {
+      return .directoryIDConflict(recorded: recorded)
     }
-    guard recorded == 0 || recorded == member.incarnation else {
-      return .incarnationConflict(recorded: recorded)
+    guard recorded == 0 || recorded == member.directoryID else {
+      return .directoryIDConflict(recorded: recorded)
     }
     var known = members[at]
-    known.incarnation = member.incarnation
+    known.directoryID = member.directoryID
     if !member.address.isEmpty { known.address = member.address }
     guard known != members[at] else { return .done }
     members[at] = known
-    changed()
+    advanceEpoch()
     return .done
   }
 
-  private mutating func form(_ first: ClusterMap) -> CommandResult {
-    guard !isFormed, first.isFormed else { return .done }
+  private mutating func bootstrap(_ first: ClusterMap) -> CommandResult {
+    guard !isBootstrapped, first.isBootstrapped else { return .done }
     self = first
     return .done
   }

@@ -7,7 +7,7 @@ extension ClusterMap {
     members.contains(where: \.isLeaving) || replicaSets.contains { $0.move != nil }
       || members.contains { member in
         member.firstMove > 0
-          && (replicaSets.contains { $0.holdsLost(member) }
+          && (replicaSets.contains { $0.hasLostReplica(member) }
             || replicaSets.first?.replica(on: member.node) == nil)
       }
   }
@@ -15,16 +15,16 @@ extension ClusterMap {
   mutating func add(_ member: MemberRecord) -> CommandResult {
     if let known = self.member(member.node) {
       // The request is a duplicate, or comes from a node that was replaced.
-      return known.incarnation == 0 && known.address == member.address
+      return known.directoryID == 0 && known.address == member.address
         ? .done : .memberRefused(.exists)
     }
     guard members.count < Limits.nodes else { return .memberRefused(.tooMany) }
     var new = MemberRecord(
-      node: member.node, incarnation: 0, address: member.address, zone: member.zone)
+      node: member.node, directoryID: 0, address: member.address, zone: member.zone)
     new.firstMove = lastMove + 1
     members.append(new)
     members.sort { $0.node < $1.node }
-    changed()
+    advanceEpoch()
     return .done
   }
 
@@ -41,33 +41,33 @@ extension ClusterMap {
     }
     guard members[at].state != state else { return .done }
     members[at].state = state
-    changed()
+    advanceEpoch()
     return .done
   }
 
   /// Declares the given data directory lost. Repeating the command has no effect on the data
   /// directory that replaced the lost one.
-  mutating func replace(_ node: NodeID, _ incarnation: UInt64) -> CommandResult {
+  mutating func replace(_ node: NodeID, _ directoryID: UInt64) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == node }) else {
       return .memberRefused(.unknown)
     }
-    guard members[at].incarnation == incarnation, incarnation != 0 else { return .done }
-    members[at].giveDiskUp(firstMove: lastMove + 1)
-    changed()
+    guard members[at].directoryID == directoryID, directoryID != 0 else { return .done }
+    members[at].declareDiskLost(firstMove: lastMove + 1)
+    advanceEpoch()
     return .done
   }
 
-  mutating func forget(_ node: NodeID) -> CommandResult {
-    guard let member = member(node), canForget(member) else { return .done }
+  mutating func deleteMember(_ node: NodeID) -> CommandResult {
+    guard let member = member(node), canDelete(member) else { return .done }
     members.removeAll { $0.node == node }
-    changed()
+    advanceEpoch()
     return .done
   }
 
   /// Whether the member can be deleted from the map: it is leaving, and no group can still need its
   /// vote. This matters because a deleted member is fenced. A replica that a move added may vote
   /// until the group's last move has completed, even if the move that added it was aborted.
-  package func canForget(_ member: MemberRecord) -> Bool {
+  package func canDelete(_ member: MemberRecord) -> Bool {
     guard member.isLeaving, !holdsPartition(member.node), let meta = replicaSets.first else {
       return false
     }
@@ -84,7 +84,7 @@ extension ClusterMap {
 
 extension ReplicaSet {
   /// Whether one of the replicas was on a disk of `member` that was declared lost.
-  package func holdsLost(_ member: MemberRecord) -> Bool {
+  package func hasLostReplica(_ member: MemberRecord) -> Bool {
     (voters + learners).contains { member.hasLost($0) }
   }
 }

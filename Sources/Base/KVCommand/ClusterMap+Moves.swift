@@ -27,10 +27,10 @@ extension ClusterMap {
       number: lastMove, voters: voters.map(replica), learners: learners.map(replica))
     if let earlier = set.move {
       let before = earlier.voters + earlier.learners + earlier.leaving
-      move.leaving = before.filter { !move.names($0) && !set.voters.contains($0) }
+      move.leaving = before.filter { !move.includes($0) && !set.voters.contains($0) }
     }
-    changed()
-    if hasHadQuorums, group != .meta { move.stage = .announced }
+    advanceEpoch()
+    if hasHadAPKeyspace, group != .meta { move.stage = .announced }
     move.epoch = epoch
     replicaSets[at].move = move
     return .done
@@ -43,18 +43,18 @@ extension ClusterMap {
     guard at < replicaSets.count, let move = replicaSets[at].move, move.number == number,
       move.stage.rawValue < stage.rawValue
     else { return .done }
-    changed()
+    advanceEpoch()
     replicaSets[at].move?.stage = stage
     if stage == .joint { replicaSets[at].move?.epoch = epoch }
     return .done
   }
 
-  mutating func conclude(_ group: GroupID, _ number: UInt32) -> CommandResult {
+  mutating func completeMove(_ group: GroupID, _ number: UInt32) -> CommandResult {
     let at = Int(group.rawValue)
     guard at < replicaSets.count, let move = replicaSets[at].move, move.number == number,
       move.stage == .ready
     else { return .done }
-    changed()
+    advanceEpoch()
     replicaSets[at] = ReplicaSet(epoch: epoch, voters: move.voters, learners: move.learners)
     if !move.voters.contains(where: { $0.node == leaderChoices[group] }) {
       leaderChoices[group] = nil
@@ -91,7 +91,7 @@ extension ClusterMap {
   }
 
   mutating func pauseMoves(_ isPaused: Bool) -> CommandResult {
-    if movePolicy.isPaused != isPaused { changed() }
+    if movePolicy.isPaused != isPaused { advanceEpoch() }
     movePolicy.isPaused = isPaused
     return .done
   }
@@ -100,7 +100,7 @@ extension ClusterMap {
     let before = movePolicy
     movePolicy.atOnce = atOnce
     movePolicy.bytesPerSecond = bytesPerSecond
-    if movePolicy != before { changed() }
+    if movePolicy != before { advanceEpoch() }
     return .done
   }
 }

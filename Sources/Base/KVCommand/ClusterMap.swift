@@ -21,7 +21,7 @@ package struct ClusterMap: Hashable, Sendable {
   package var lastMove: UInt32 = 0
   /// Whether an ap keyspace exists or has ever existed. If so, the ap replicas have made
   /// commitments that a new replica must learn, so moves go through every `MoveStage`.
-  package var hasHadQuorums = false
+  package var hasHadAPKeyspace = false
   package var movePolicy = MovePolicy()
   package var leaderChoices = LeaderChoices()
   package var nextKeyspace: KeyspaceID
@@ -31,7 +31,7 @@ package struct ClusterMap: Hashable, Sendable {
   package var dropped: KeyspaceIDSet
 
   /// The initial state of the meta group, before bootstrap.
-  package static var unformed: ClusterMap {
+  package static var empty: ClusterMap {
     ClusterMap(
       epoch: Epoch(0), clusterID: 0, members: [], replicaSets: [],
       nextKeyspace: .default, keyspaces: [], dropped: [])
@@ -41,17 +41,17 @@ package struct ClusterMap: Hashable, Sendable {
   /// `mode`.
   package init(
     forming clusterID: UInt64, members: [MemberRecord], replicaSets: [ReplicaSet],
-    defaultMode mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings(),
+    defaultMode mode: KeyspaceMode, quorum: APSettings = APSettings(),
     replication: Int = 3
   ) {
     self.init(
       epoch: Epoch(1), clusterID: clusterID, members: members, replicaSets: replicaSets,
       nextKeyspace: KeyspaceID(KeyspaceID.default.rawValue + 1),
       keyspaces: [
-        KeyspaceDescriptor(id: .default, name: "default", mode: mode, quorum: quorum)
+        KeyspaceDescriptor(id: .default, name: "default", mode: mode, apSettings: quorum)
       ], dropped: [])
     self.replication = UInt8(clamping: replication)
-    hasHadQuorums = mode == .ap
+    hasHadAPKeyspace = mode == .ap
   }
 
   private init(
@@ -67,7 +67,7 @@ package struct ClusterMap: Hashable, Sendable {
     self.dropped = dropped
   }
 
-  package var isFormed: Bool { epoch > Epoch(0) }
+  package var isBootstrapped: Bool { epoch > Epoch(0) }
   package var partitions: Int { max(0, replicaSets.count - 1) }
 
   package func keyspace(named name: String) -> KeyspaceDescriptor? {
@@ -101,7 +101,7 @@ package struct ClusterMap: Hashable, Sendable {
     for set in replicaSets { set.encode(into: &writer) }
     writer.append(replication)
     writer.append(lastMove)
-    writer.append(hasHadQuorums)
+    writer.append(hasHadAPKeyspace)
     writer.append(nextKeyspace.rawValue)
     writer.append(UInt32(keyspaces.count))
     for keyspace in keyspaces { keyspace.encode(into: &writer) }
@@ -117,7 +117,7 @@ package struct ClusterMap: Hashable, Sendable {
     guard version == Self.formatVersion || version == 4 else {
       throw .unknownValue(what: "map version", value: UInt64(version))
     }
-    self = .unformed
+    self = .empty
     epoch = Epoch(try reader.read(UInt64.self))
     clusterID = try reader.read(UInt64.self)
     for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 22, what: "members")) {
@@ -126,12 +126,12 @@ package struct ClusterMap: Hashable, Sendable {
     let groups = try reader.readCount(
       limit: Limits.partitions + 1, minimumSize: 25, what: "replica sets")
     for _ in 0..<groups { replicaSets.append(try ReplicaSet(from: &reader)) }
-    guard isFormed ? partitions.nonzeroBitCount == 1 : groups == 0 else {
+    guard isBootstrapped ? partitions.nonzeroBitCount == 1 : groups == 0 else {
       throw .invalid("cluster map: the number of groups does not match its epoch")
     }
     replication = try reader.read(UInt8.self)
     lastMove = try reader.read(UInt32.self)
-    hasHadQuorums = try reader.readBool()
+    hasHadAPKeyspace = try reader.readBool()
     nextKeyspace = KeyspaceID(try reader.read(UInt32.self))
     let keyspaceCount = try reader.readCount(
       limit: Limits.keyspaces, minimumSize: 7, what: "keyspaces")

@@ -19,27 +19,27 @@ extension Command {
     writer.append(Self.formatVersion)
     switch body {
     case .mutate(let keyspace, let key, let mutation):
-      encodeHead(mutation.kind.rawValue, into: &writer)
+      encodeHeader(mutation.kind.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
       writer.append(short: key)
       mutation.encode(into: &writer)
     case .dropKeyspaceRecords(let keyspace):
-      encodeHead(Kind.dropKeyspaceRecords.rawValue, into: &writer)
+      encodeHeader(Kind.dropKeyspaceRecords.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
     case .expireSessions(let milliseconds):
-      encodeHead(Kind.expireSessions.rawValue, into: &writer)
+      encodeHeader(Kind.expireSessions.rawValue, into: &writer)
       writer.append(milliseconds)
-    case .endSession: encodeHead(Kind.endSession.rawValue, into: &writer)
+    case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
     case .saga(let entry):
-      encodeHead(Kind.saga.rawValue, into: &writer)
+      encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
     case .meta(let command):
-      encodeHead(command.kind.rawValue, into: &writer)
+      encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
     }
   }
 
-  private func encodeHead(_ kind: UInt8, into writer: inout ByteWriter) {
+  private func encodeHeader(_ kind: UInt8, into writer: inout ByteWriter) {
     writer.append(kind)
     writer.append(session.client.createdMilliseconds)
     writer.append(session.client.random)
@@ -92,7 +92,7 @@ extension Command {
   }
 
   /// Encoded size of the version, kind and session, in bytes.
-  private static let headSize = 34
+  private static let headerSize = 34
 
   /// Returns the client's creation time from a valid encoded command. The leader checks this time
   /// before it proposes the command.
@@ -104,7 +104,7 @@ extension Command {
   /// after the session, XORed with the kind. A retry has the same fingerprint even if its session
   /// stamp acknowledges more results.
   package static func fingerprint(ofEncoded bytes: Bytes) -> UInt64 {
-    XXH3.hash(bytes[headSize..<bytes.count]) ^ UInt64(bytes.load(UInt8.self, at: 1))
+    XXH3.hash(bytes[headerSize..<bytes.count]) ^ UInt64(bytes.load(UInt8.self, at: 1))
   }
 
   private static func decodeTarget(

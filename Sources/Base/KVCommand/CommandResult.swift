@@ -45,7 +45,7 @@ package enum CommandResult: Hashable, Sendable {
   case tooManyKeyspaces
   case invalidName
   /// The cluster map records a different data directory ID for the node.
-  case incarnationConflict(recorded: UInt64)
+  case directoryIDConflict(recorded: UInt64)
   /// A saga has locked the key; nothing changed.
   case locked(saga: Bytes)
   /// A saga or a saga step was rejected; nothing changed.
@@ -168,7 +168,7 @@ extension CommandResult {
     case .sagaAhead:
       .refused("the saga's creation time is in the future according to the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
-      .incarnationConflict:
+      .directoryIDConflict:
       .other
     }
   }
@@ -212,7 +212,7 @@ extension CommandResult {
     case .noSuchKeyspace: writer.append(UInt8(14))
     case .tooManyKeyspaces: writer.append(UInt8(15))
     case .invalidName: writer.append(UInt8(16))
-    case .incarnationConflict(let recorded):
+    case .directoryIDConflict(let recorded):
       writer.append(UInt8(17))
       writer.append(recorded)
     case .appended(let length, let version):
@@ -264,7 +264,7 @@ extension CommandResult {
     case 14: self = .noSuchKeyspace
     case 15: self = .tooManyKeyspaces
     case 16: self = .invalidName
-    case 17: self = .incarnationConflict(recorded: try reader.read(UInt64.self))
+    case 17: self = .directoryIDConflict(recorded: try reader.read(UInt64.self))
     case 18:
       let length = try reader.read(UInt32.self)
       self = .appended(length: length, version: LogIndex(try reader.read(UInt64.self)))

@@ -22,15 +22,15 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   package var name: String
   package var mode: KeyspaceMode
   /// The settings of an ap keyspace. A cp keyspace has the default values and ignores them.
-  package var quorum: QuorumSettings
+  package var apSettings: APSettings
 
   package init(
-    id: KeyspaceID, name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings()
+    id: KeyspaceID, name: String, mode: KeyspaceMode, apSettings: APSettings = APSettings()
   ) {
     self.id = id
     self.name = name
     self.mode = mode
-    self.quorum = quorum
+    self.apSettings = apSettings
   }
 
   /// The built-in keyspace through which sagas are started and inspected, keyed by saga ID. It
@@ -45,14 +45,14 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     writer.append(id.rawValue)
     writer.append(short: name)
     writer.append(mode.rawValue)
-    if mode == .ap { quorum.encode(into: &writer) }
+    if mode == .ap { apSettings.encode(into: &writer) }
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     id = KeyspaceID(try reader.read(UInt32.self))
     name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
     mode = try KeyspaceMode(from: &reader)
-    quorum = mode == .ap ? try QuorumSettings(from: &reader) : QuorumSettings()
+    apSettings = mode == .ap ? try APSettings(from: &reader) : APSettings()
   }
 
   /// Returns a message that explains why `name` is not a valid keyspace name, or `nil` if it is

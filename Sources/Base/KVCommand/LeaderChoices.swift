@@ -74,14 +74,14 @@ extension ClusterMap {
   }
 
   /// Sets the preferred leaders. If any of the nodes is not a voter in its group, nothing changes.
-  mutating func prefer(_ choices: [LeaderChoice]) -> CommandResult {
+  mutating func setPreferredLeaders(_ choices: [LeaderChoice]) -> CommandResult {
     let areVoters = choices.allSatisfy { choice in
       replicaSet(of: choice.group)?.voters.contains { $0.node == choice.node } ?? false
     }
     guard areVoters else { return .memberRefused(.notAVoter) }
     for choice in choices { leaderChoices[choice.group] = choice.node }
     leaderChoices.asOfMove = lastMove
-    changed()
+    advanceEpoch()
     return .done
   }
 }

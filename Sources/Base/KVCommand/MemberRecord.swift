@@ -15,7 +15,7 @@ package struct MemberRecord: Hashable, Sendable {
   package var node: NodeID
   /// The data directory ID, chosen at random when the directory is created, so a wiped disk gets a
   /// different ID. 0 until the node has registered.
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   /// The `host:port` at which the node serves.
   package var address: String
   /// The node's zone. Placement spreads replicas across zones.
@@ -24,12 +24,12 @@ package struct MemberRecord: Hashable, Sendable {
   /// 0 means that the node still has the disk that it was bootstrapped with.
   package var firstMove: UInt32 = 0
   /// IDs of the data directories that were declared lost. They are never admitted again.
-  package private(set) var replaced: [UInt64] = []
+  package private(set) var lostDirectoryIDs: [UInt64] = []
   package var state = State.active
 
-  package init(node: NodeID, incarnation: UInt64, address: String, zone: String = "") {
+  package init(node: NodeID, directoryID: UInt64, address: String, zone: String = "") {
     self.node = node
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     self.address = address
     self.zone = zone
   }
@@ -37,17 +37,17 @@ package struct MemberRecord: Hashable, Sendable {
   package var isLeaving: Bool { state == .leaving }
   /// Whether the node was added, or its disk was declared lost, and the node has not registered a
   /// data directory since.
-  package var isExpected: Bool { incarnation == 0 && firstMove > 0 }
+  package var isExpected: Bool { directoryID == 0 && firstMove > 0 }
 
   /// Whether `replica` was on a disk of this node that was declared lost.
   package func hasLost(_ replica: ReplicaID) -> Bool {
     replica.node == node && replica.ordinal < firstMove
   }
 
-  package mutating func giveDiskUp(firstMove: UInt32) {
-    replaced.append(incarnation)
-    if replaced.count > Limits.replacedDisks { replaced.removeFirst() }
-    incarnation = 0
+  package mutating func declareDiskLost(firstMove: UInt32) {
+    lostDirectoryIDs.append(directoryID)
+    if lostDirectoryIDs.count > Limits.replacedDisksPerMember { lostDirectoryIDs.removeFirst() }
+    directoryID = 0
     self.firstMove = firstMove
   }
 
@@ -55,22 +55,24 @@ package struct MemberRecord: Hashable, Sendable {
   /// of lost data directory IDs, u64 each, u8 state.
   package func encode(into writer: inout ByteWriter) {
     writer.append(node.rawValue)
-    writer.append(incarnation)
+    writer.append(directoryID)
     writer.append(short: address)
     writer.append(short: zone)
     writer.append(firstMove)
-    writer.append(UInt8(replaced.count))
-    for incarnation in replaced { writer.append(incarnation) }
+    writer.append(UInt8(lostDirectoryIDs.count))
+    for directoryID in lostDirectoryIDs { writer.append(directoryID) }
     writer.append(state.rawValue)
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     node = NodeID(try reader.read(UInt32.self))
-    incarnation = try reader.read(UInt64.self)
+    directoryID = try reader.read(UInt64.self)
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
     zone = try reader.readText(limit: Limits.addressBytes, what: "zone")
     firstMove = try reader.read(UInt32.self)
-    for _ in 0..<(try reader.read(UInt8.self)) { replaced.append(try reader.read(UInt64.self)) }
+    for _ in 0..<(try reader.read(UInt8.self)) {
+      lostDirectoryIDs.append(try reader.read(UInt64.self))
+    }
     let raw = try reader.read(UInt8.self)
     guard let state = State(rawValue: raw) else {
       throw .unknownValue(what: "member state", value: UInt64(raw))

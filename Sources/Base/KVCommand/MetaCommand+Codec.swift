@@ -6,13 +6,13 @@ extension MetaCommand {
     case createKeyspace = 32
     case dropKeyspace = 33
     case registerMember = 34
-    case form = 36
+    case bootstrap = 36
     case addMember = 37
     case removeMember = 38
     case replaceMember = 39
     case move = 40
-    case concludeMove = 41
-    case forgetMember = 42
+    case completeMove = 41
+    case deleteMember = 42
     case advanceMove = 43
     case drainMember = 44
     case undrainMember = 45
@@ -28,13 +28,13 @@ extension MetaCommand {
     case .createKeyspace: .createKeyspace
     case .dropKeyspace: .dropKeyspace
     case .registerMember: .registerMember
-    case .form: .form
+    case .bootstrap: .bootstrap
     case .addMember: .addMember
     case .removeMember: .removeMember
     case .replaceMember: .replaceMember
     case .move: .move
-    case .concludeMove: .concludeMove
-    case .forgetMember: .forgetMember
+    case .completeMove: .completeMove
+    case .deleteMember: .deleteMember
     case .advanceMove: .advanceMove
     case .drainMember: .drainMember
     case .undrainMember: .undrainMember
@@ -54,12 +54,12 @@ extension MetaCommand {
       if mode == .ap { quorum.encode(into: &writer) }
     case .dropKeyspace(let name): writer.append(short: name)
     case .registerMember(let member), .addMember(let member): member.encode(into: &writer)
-    case .removeMember(let node), .forgetMember(let node), .drainMember(let node),
+    case .removeMember(let node), .deleteMember(let node), .drainMember(let node),
       .undrainMember(let node):
       writer.append(node.rawValue)
-    case .replaceMember(let node, let incarnation):
+    case .replaceMember(let node, let directoryID):
       writer.append(node.rawValue)
-      writer.append(incarnation)
+      writer.append(directoryID)
     case .move(let group, let voters, let learners):
       writer.append(group.rawValue)
       for list in [voters, learners] {
@@ -70,10 +70,10 @@ extension MetaCommand {
       writer.append(group.rawValue)
       writer.append(number)
       writer.append(stage.rawValue)
-    case .concludeMove(let group, let number), .abortMove(let group, let number):
+    case .completeMove(let group, let number), .abortMove(let group, let number):
       writer.append(group.rawValue)
       writer.append(number)
-    case .form(let map): map.encode(into: &writer)
+    case .bootstrap(let map): map.encode(into: &writer)
     case .preferLeaders(let choices): LeaderChoice.encode(choices, into: &writer)
     case .pauseMoves(let isPaused): writer.append(isPaused)
     case .limitMoves(let atOnce, let bytesPerSecond):
@@ -88,7 +88,7 @@ extension MetaCommand {
     case .createKeyspace:
       let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
       let mode = try KeyspaceMode(from: &reader)
-      let quorum = mode == .ap ? try QuorumSettings(from: &reader) : QuorumSettings()
+      let quorum = mode == .ap ? try APSettings(from: &reader) : APSettings()
       self = .createKeyspace(name: name, mode: mode, quorum: quorum)
     case .dropKeyspace:
       let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
@@ -99,8 +99,8 @@ extension MetaCommand {
     case .removeMember: self = .removeMember(NodeID(try reader.read(UInt32.self)))
     case .replaceMember:
       let node = NodeID(try reader.read(UInt32.self))
-      self = .replaceMember(node, incarnation: try reader.read(UInt64.self))
-    case .forgetMember: self = .forgetMember(NodeID(try reader.read(UInt32.self)))
+      self = .replaceMember(node, directoryID: try reader.read(UInt64.self))
+    case .deleteMember: self = .deleteMember(NodeID(try reader.read(UInt32.self)))
     case .move:
       let group = GroupID(try reader.read(UInt32.self))
       let voters = try Self.nodes(from: &reader)
@@ -110,11 +110,11 @@ extension MetaCommand {
       let group = GroupID(try reader.read(UInt32.self))
       let number = try reader.read(UInt32.self)
       self = .advanceMove(group, number: number, to: try MoveStage(from: &reader))
-    case .concludeMove:
+    case .completeMove:
       let group = GroupID(try reader.read(UInt32.self))
-      self = .concludeMove(group, number: try reader.read(UInt32.self))
-    case .form:
-      self = .form(try ClusterMap(from: &reader))
+      self = .completeMove(group, number: try reader.read(UInt32.self))
+    case .bootstrap:
+      self = .bootstrap(try ClusterMap(from: &reader))
     case .drainMember: self = .drainMember(NodeID(try reader.read(UInt32.self)))
     case .undrainMember: self = .undrainMember(NodeID(try reader.read(UInt32.self)))
     case .preferLeaders: self = .preferLeaders(try LeaderChoice.list(from: &reader))

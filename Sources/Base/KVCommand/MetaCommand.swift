@@ -4,7 +4,7 @@ package import KVBase
 package enum MetaCommand: Hashable, Sendable {
   /// `quorum` applies only to mode `ap`.
   case createKeyspace(
-    name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings())
+    name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
   /// Records a member's data directory ID and address at first contact. Rejected if a different
   /// data directory ID is already recorded.
@@ -15,7 +15,7 @@ package enum MetaCommand: Hashable, Sendable {
   case removeMember(NodeID)
   /// Declares the node's data directory with the given ID permanently lost. A new data directory
   /// may then join under the same node ID.
-  case replaceMember(NodeID, incarnation: UInt64)
+  case replaceMember(NodeID, directoryID: UInt64)
   /// Makes the node transfer leadership of all groups that it leads.
   case drainMember(NodeID)
   /// Makes a drained or leaving node active again.
@@ -36,12 +36,12 @@ package enum MetaCommand: Hashable, Sendable {
   /// Records that the partition's ap replicas have reached the given stage of the move.
   case advanceMove(GroupID, number: UInt32, to: MoveStage)
   /// Records that the group has completed the move.
-  case concludeMove(GroupID, number: UInt32)
+  case completeMove(GroupID, number: UInt32)
   /// Deletes a leaving node from the cluster map once it holds no replicas.
-  case forgetMember(NodeID)
+  case deleteMember(NodeID)
   /// Installs the first version of the cluster map. Has no effect if the cluster is already
   /// bootstrapped.
-  indirect case form(ClusterMap)
+  indirect case bootstrap(ClusterMap)
 
   /// Whether only the meta group's leader may propose this command. Such a command is rejected if a
   /// client sends it.
@@ -50,7 +50,8 @@ package enum MetaCommand: Hashable, Sendable {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves:
       false
-    case .registerMember, .abortMove, .move, .advanceMove, .concludeMove, .forgetMember, .form: true
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+      true
     }
   }
 }

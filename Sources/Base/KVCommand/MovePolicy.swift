@@ -29,7 +29,7 @@ extension ClusterMap {
   /// Maximum number of partitions that may move concurrently.
   package var movesAtOnce: Int {
     if movePolicy.atOnce > 0 { return Int(movePolicy.atOnce) }
-    return hasHadQuorums ? Limits.stagedMovesAtOnce : Limits.movesAtOnce
+    return hasHadAPKeyspace ? Limits.stagedMovesAtOnce : Limits.movesAtOnce
   }
 
   /// Maximum rate at which a node may transfer replica data, in bytes per second.

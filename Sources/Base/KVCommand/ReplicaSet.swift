@@ -33,8 +33,8 @@ package struct ReplicaSet: Hashable, Sendable {
   }
 
   /// Whether the replica is a current member of the group or is listed in the group's move.
-  package func names(_ replica: ReplicaID) -> Bool {
-    voters.contains(replica) || learners.contains(replica) || move?.names(replica) ?? false
+  package func includes(_ replica: ReplicaID) -> Bool {
+    voters.contains(replica) || learners.contains(replica) || move?.includes(replica) ?? false
   }
 
   /// Encoding: u64 epoch; voters and learners (each u32 count, u64 ids); u8 whether a move follows.
@@ -128,7 +128,7 @@ package struct ReplicaMove: Hashable, Sendable {
     self.leaving = leaving
   }
 
-  package func names(_ replica: ReplicaID) -> Bool {
+  package func includes(_ replica: ReplicaID) -> Bool {
     voters.contains(replica) || learners.contains(replica) || leaving.contains(replica)
   }
 

@@ -22,7 +22,7 @@ extension Client {
     _ name: String, mode: KeyspaceMode = .cp, options: Options = Options()
   ) async throws(KVError) -> Keyspace {
     let outcome = await perform(
-      .createKeyspace(name: name, mode: mode.core, quorum: mode.quorum), options.core())
+      .createKeyspace(name: name, mode: mode.core, quorum: mode.apSettings), options.core())
     guard case .applied(.keyspace(let descriptor), _) = outcome else { throw KVError(outcome) }
     return Keyspace(descriptor)
   }

@@ -9,7 +9,7 @@ internal import KVWire
 extension Client {
   /// Maximum number of attempts to start a saga. More than one attempt is needed if this machine's
   /// clock differs from the nodes' clocks.
-  private static let startTries = 8
+  private static let maximumStartAttempts = 8
 
   /// Starts a saga from a JSON definition. Once this method returns, the cluster runs the saga to
   /// its end even if the client or a node fails.
@@ -70,7 +70,7 @@ extension Client {
   public func runSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
   ) async throws(KVError) -> Saga {
-    try await end(ofSaga: startSaga(saga, id: id, options: options), options)
+    try await waitForEnd(ofSaga: startSaga(saga, id: id, options: options), options)
   }
 
   /// Starts a saga from a JSON definition, and waits until it ends or is stuck.
@@ -89,10 +89,10 @@ extension Client {
     options: Options = Options()
   ) async throws(KVError) -> Saga {
     let id = try await startSaga(definition, inputs: inputs, id: id, options: options)
-    return try await end(ofSaga: id, options)
+    return try await waitForEnd(ofSaga: id, options)
   }
 
-  private func end(ofSaga id: String, _ options: Options) async throws(KVError) -> Saga {
+  private func waitForEnd(ofSaga id: String, _ options: Options) async throws(KVError) -> Saga {
     var last: Saga?
     do throws(KVError) {
       for try await saga in progress(ofSaga: id, options: options) { last = saga }
@@ -116,9 +116,9 @@ extension Client {
       return id
     }
     var outcome = Outcome.sessionsEnded
-    for _ in 0..<Self.startTries {
+    for _ in 0..<Self.maximumStartAttempts {
       let name = id ?? SagaName.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
-      outcome = await ask(.start(plan), of: name, options)
+      outcome = await submit(.start(plan), of: name, options)
       switch outcome {
       case .applied(.written, _): return name
       // This machine's clock is ahead of the cluster's. Retry with the cluster's time.
@@ -220,7 +220,7 @@ extension Client {
   ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
   ///   check with `saga(_:options:)`.
   public func retrySaga(_ id: String, options: Options = Options()) async throws(KVError) {
-    try await request(.order(.retry), of: id, options)
+    try await request(.command(.retry), of: id, options)
   }
 
   /// Skips the step or compensation at which a saga is stuck, so that the saga can continue. The
@@ -233,7 +233,7 @@ extension Client {
   ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
   ///   check with `saga(_:options:)` before you repeat it.
   public func skipSagaStep(_ id: String, options: Options = Options()) async throws(KVError) {
-    try await request(.order(.skip), of: id, options)
+    try await request(.command(.skip), of: id, options)
   }
 
   /// Ends a stuck saga without running or compensating any more steps. The saga's effects so far
@@ -246,7 +246,7 @@ extension Client {
   ///   common error (see `Client`). If the outcome is `unknown`, the request may have taken effect;
   ///   check with `saga(_:options:)`.
   public func resolveSaga(_ id: String, options: Options = Options()) async throws(KVError) {
-    try await request(.order(.resolve), of: id, options)
+    try await request(.command(.resolve), of: id, options)
   }
 
   /// Aborts a saga, so that its completed steps are compensated. If the pivot step is already in
@@ -260,16 +260,16 @@ extension Client {
   ///   (see `Client`). If the outcome is `unknown`, the request may have taken effect; check with
   ///   `saga(_:options:)`.
   public func abortSaga(_ id: String, options: Options = Options()) async throws(KVError) {
-    try await request(.order(.abort), of: id, options)
+    try await request(.command(.abort), of: id, options)
   }
 
   private func request(
     _ request: SagaRequest, of id: String, _ options: Options
   ) async throws(KVError) {
-    try Self.check(await ask(request, of: id, options))
+    try Self.check(await submit(request, of: id, options))
   }
 
-  private func ask(
+  private func submit(
     _ request: SagaRequest, of id: String, _ options: Options
   ) async -> Outcome {
     await perform(.mutate(key: Bytes(id), .put(value: request.encoded)), Self.core(options))

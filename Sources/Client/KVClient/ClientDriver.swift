@@ -23,9 +23,9 @@ package final class ClientDriver: @unchecked Sendable {
   private var connections: [PeerConnection?] = []
   private var isShutDown = false
   /// The callback passed to `close`. It is non-`nil` while the client is ending its sessions.
-  private var whenLeft: (() -> Void)?
+  private var onClosed: (() -> Void)?
   /// The ID of the internal `endSessions` call that `close` starts. No caller uses this ID.
-  private static let leaving = CallID(.max)
+  private static let endSessionsCallID = CallID(.max)
   /// Called exactly once for each call, with the call's outcome.
   package var onCompletion: CompletionHook
 
@@ -46,36 +46,36 @@ package final class ClientDriver: @unchecked Sendable {
   // MARK: Calls
 
   package func call(_ id: CallID, _ operation: ClientOperation, options: CallOptions) {
-    guard !isShutDown, whenLeft == nil else {
+    guard !isShutDown, onClosed == nil else {
       let failure = Failure(.cancelled, .shuttingDown, notStarted: true, "the client was closed")
       onCompletion(id, .rejected(failure))
       return
     }
     core.call(id, operation, options: options, now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
   }
 
   package func cancel(_ id: CallID) {
     core.cancel(id, now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
   }
 
   /// Cancels all calls and ends the client's sessions in the partitions, waiting at most
   /// `Limits.sessionEndTimeout`. Then closes all connections and calls `done`.
   package func close(_ done: @escaping () -> Void) {
-    guard !isShutDown, whenLeft == nil else { return done() }
+    guard !isShutDown, onClosed == nil else { return done() }
     core.cancelAll(now: SystemClock.now(), into: &outputs)
-    whenLeft = done
+    onClosed = done
     core.call(
-      Self.leaving, .endSessions, options: CallOptions(timeout: Limits.sessionEndTimeout),
+      Self.endSessionsCallID, .endSessions, options: CallOptions(timeout: Limits.sessionEndTimeout),
       now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
   }
 
-  private func hasLeft() {
+  private func finishClosing() {
     shutDown()
-    whenLeft?()
-    whenLeft = nil
+    onClosed?()
+    onClosed = nil
   }
 
   /// Cancels all calls and closes all connections and the timer. The driver cannot be used
@@ -84,7 +84,7 @@ package final class ClientDriver: @unchecked Sendable {
     guard !isShutDown else { return }
     isShutDown = true
     core.shutDown(now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
     timer?.close()
     timer = nil
   }
@@ -93,15 +93,15 @@ package final class ClientDriver: @unchecked Sendable {
 
   /// Executes the core's outputs until none are left. If `onCompletion` starts a new call, the loop
   /// that is already running executes that call's outputs too.
-  private func carryOut() {
+  private func executeOutputs() {
     guard !isDraining else { return }
     isDraining = true
     while !outputs.isEmpty {
       swap(&outputs, &draining)
-      for step in draining.steps { carryOut(step) }
+      for step in draining.steps { execute(step) }
       for completion in draining.completions {
-        if completion.call == Self.leaving {
-          hasLeft()
+        if completion.call == Self.endSessionsCallID {
+          finishClosing()
         } else {
           onCompletion(completion.call, completion.outcome)
         }
@@ -112,7 +112,7 @@ package final class ClientDriver: @unchecked Sendable {
     armTimer()
   }
 
-  private func carryOut(_ step: ClientOutputs.Step) {
+  private func execute(_ step: ClientOutputs.Step) {
     switch step {
     case .connect(let peer): open(peer)
     case .send(let send):
@@ -160,7 +160,7 @@ package final class ClientDriver: @unchecked Sendable {
   private func timerFired() {
     timerDue = .distantFuture
     core.tick(now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
     armTimer()
   }
 
@@ -175,7 +175,7 @@ package final class ClientDriver: @unchecked Sendable {
   func didOpen(_ connection: PeerConnection) {
     guard isCurrent(connection) else { return }
     core.opened(connection.peer, now: SystemClock.now(), into: &outputs)
-    carryOut()
+    executeOutputs()
   }
 
   func didReceive(_ frames: inout FrameDecoder, from connection: PeerConnection) {
@@ -193,10 +193,10 @@ package final class ClientDriver: @unchecked Sendable {
     } catch {
       core.receivedGarbage(error, from: connection.peer, now: now, into: &outputs)
     }
-    carryOut()
+    executeOutputs()
   }
 
-  func hasDrained(_ connection: PeerConnection) {
+  func didMakeWriteProgress(_ connection: PeerConnection) {
     if isCurrent(connection) { core.progressed(connection.peer, now: SystemClock.now()) }
   }
 
@@ -206,6 +206,6 @@ package final class ClientDriver: @unchecked Sendable {
     core.closed(
       connection.peer, refused: refused, because: because, now: SystemClock.now(),
       into: &outputs)
-    carryOut()
+    executeOutputs()
   }
 }

@@ -20,9 +20,9 @@ public enum KeyspaceMode: Hashable, Sendable {
   var core: KVCommand.KeyspaceMode { self == .cp ? .cp : .ap }
 
   /// The settings of an ap keyspace. For a cp keyspace, the default settings.
-  var quorum: QuorumSettings {
-    guard case .ap(let conflict, let level, let durability) = self else { return QuorumSettings() }
-    return QuorumSettings(
+  var apSettings: APSettings {
+    guard case .ap(let conflict, let level, let durability) = self else { return APSettings() }
+    return APSettings(
       conflict: conflict == .siblings ? .siblings : .lastWriteWins, level: level.core,
       isPeriodic: durability == .periodic)
   }
@@ -33,14 +33,14 @@ public enum KeyspaceMode: Hashable, Sendable {
       return
     }
     let level: QuorumLevel =
-      switch descriptor.quorum.level {
+      switch descriptor.apSettings.level {
       case .one: .one
       case .quorum: .quorum
       case .all: .all
       }
     self = .ap(
-      conflict: descriptor.quorum.conflict == .siblings ? .siblings : .lastWriteWins,
-      level: level, durability: descriptor.quorum.isPeriodic ? .periodic : .synced)
+      conflict: descriptor.apSettings.conflict == .siblings ? .siblings : .lastWriteWins,
+      level: level, durability: descriptor.apSettings.isPeriodic ? .periodic : .synced)
   }
 }
 

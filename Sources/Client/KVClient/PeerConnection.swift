@@ -23,7 +23,7 @@ final class PeerConnection: ConnectionHandler {
     guard let connection else { return }
     // A PING means that the peer has been silent, possibly because it is still receiving a large
     // request. If the peer has accepted more bytes, report that as progress.
-    if type == .ping, connection.hasDrained() { driver.hasDrained(self) }
+    if type == .ping, connection.hasDrained() { driver.didMakeWriteProgress(self) }
     let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
     unsafe bytes.withUnsafeBytes {
       unsafe connection.output.append(raw: UnsafeRawBufferPointer(rebasing: $0[start..<end]))

@@ -36,7 +36,7 @@ public struct Receipt: Hashable, Sendable {
     public var isSynced: Bool
 
     /// The wire receipt, keyspace and key are kept so that `SessionToken` can record them.
-    fileprivate let receipt: QuorumReceipt
+    fileprivate let receipt: APReceipt
     fileprivate let keyspace: String
     fileprivate let key: Bytes
   }
@@ -51,15 +51,15 @@ public struct Receipt: Hashable, Sendable {
   }
 
   /// Creates the receipt for a call that accessed `key` in an ap keyspace.
-  init(_ receipt: QuorumReceipt, keyspace: String, key: Bytes) {
+  init(_ receipt: APReceipt, keyspace: String, key: Bytes) {
     served = receipt.level.name
     node = receipt.node.rawValue
     group = GroupID(partition: receipt.partition).rawValue
     term = 0
     index = 0
-    replicas = receipt.answered.count
+    replicas = receipt.responders.count
     quorum = Quorum(
-      version: receipt.version.time.rawValue, answered: receipt.answered.map(\.rawValue),
+      version: receipt.version.time.rawValue, answered: receipt.responders.map(\.rawValue),
       repaired: receipt.repaired.map(\.rawValue), isSynced: receipt.isSynced, receipt: receipt,
       keyspace: keyspace, key: key)
   }

@@ -52,12 +52,12 @@ extension Saga {
         case .undone: .undone
         case .stuck: .stuck
         case .retried: .retried
-        case .ordered: .ordered
+        case .retryRequested: .ordered
         case .skipped: .skipped
         case .resolved: .resolved
-        case .begunAnew: .begunAnew
+        case .restarted: .begunAnew
         }
-      let isOfStep = event.kind != .begunAnew && event.step < names.count
+      let isOfStep = event.kind != .restarted && event.step < names.count
       step = isOfStep ? names[event.step] : nil
       milliseconds = event.milliseconds
     }

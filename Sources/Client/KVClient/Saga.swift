@@ -108,7 +108,7 @@ public struct Saga: Hashable, Sendable {
     let names = record.operations.map(\.name)
     let events = record.events.map { Event($0, names) }
     self.events = events
-    reason = SagaReason(record).sentence
+    reason = SagaReason(record).message
     steps = record.operations.indices.map { at in
       let operation = record.operations[at]
       let answer = record.results[at].flatMap { Answer($0) }
@@ -140,13 +140,13 @@ private struct SagaReason {
 
   init(_ record: SagaRecord) { self.record = record }
 
-  var sentence: String? {
+  var message: String? {
     switch record.state {
     case .stuck(let running, let refusal): return refused(running.step, refusal)
     case .compensating(let undoing):
       for (number, step) in undoing.steps.enumerated() {
         if case .stuck(let refusal) = step {
-          return "step '\(name(number))' cannot be compensated: \(words(refusal, of: number))"
+          return "step '\(name(number))' cannot be compensated: \(describe(refusal, of: number))"
         }
       }
     case .ended(.completed): return nil
@@ -162,14 +162,14 @@ private struct SagaReason {
   }
 
   private func refused(_ step: Int, _ refusal: CommandResult) -> String {
-    "step '\(name(step))' was refused: \(words(refusal, of: step))"
+    "step '\(name(step))' was refused: \(describe(refusal, of: step))"
   }
 
   private func name(_ step: Int) -> String {
     step < record.operations.count ? record.operations[step].name : "\(step + 1)"
   }
 
-  private func words(_ result: CommandResult, of step: Int) -> String {
+  private func describe(_ result: CommandResult, of step: Int) -> String {
     switch result.conclusion {
     case .conditionFailed:
       guard step < record.operations.count, case .put(let put) = record.operations[step].mutation,

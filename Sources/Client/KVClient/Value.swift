@@ -1,6 +1,6 @@
 internal import KVBase
 package import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// A stored value and its metadata.

@@ -6,7 +6,7 @@ internal import KVWire
 /// Sending calls: resolving the route, choosing a node, and scheduling retry rounds.
 extension ClientCore {
   /// Advances a call until it has to wait or finishes.
-  mutating func proceed(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
+  mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     guard now.instant < calls[slot].deadline else {
       expire(slot, now, &outputs)
       return
@@ -21,7 +21,7 @@ extension ClientCore {
   }
 
   /// Handles a call whose current wait has timed out or whose deadline has passed.
-  mutating func waitIsOver(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
+  mutating func handleTimeout(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     guard now.instant < calls[slot].deadline else {
       expire(slot, now, &outputs)
       return
@@ -40,7 +40,7 @@ extension ClientCore {
       } else {
         calls.wait(slot, calls[slot].state)
       }
-      peers.answerOverdue(peer, sentAt: calls[slot].attempts.lastSentAt, now.instant)
+      peers.responseOverdue(peer, sentAt: calls[slot].attempts.lastSentAt, now.instant)
     case .backingOff:
       calls[slot].round.begin()
       calls.makeReady(slot)
@@ -142,7 +142,7 @@ extension ClientCore {
           "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
         problem += " another with -k NAME)"
       }
-      finishUndone(
+      fail(
         slot, Failure(.invalidArgument, .wrongMode, notStarted: true, problem), now, &outputs)
       return false
     }
@@ -155,7 +155,7 @@ extension ClientCore {
       .notFound, .unknownKeyspace, notStarted: true,
       "keyspace '\(name)' does not exist; list keyspaces with 'kvctl keyspace ls' or create it with"
         + " 'kvctl keyspace create'")
-    finishUndone(slot, failure, now, &outputs)
+    fail(slot, failure, now, &outputs)
     return false
   }
 
@@ -179,7 +179,7 @@ extension ClientCore {
         .resourceExhausted, .overloaded, notStarted: true,
         "client overloaded: \(Limits.clientWaitingMutations) writes are queued for "
           + "\(name(ofGroup: group)); wait for some to finish, then retry")
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
       return false
     }
   }
@@ -200,7 +200,7 @@ extension ClientCore {
     {
       let peer = Int(candidates[position])
       calls[slot].round.markTried(position)
-      switch peers.standing(of: peer, now.instant) {
+      switch peers.availability(of: peer, now.instant) {
       case .ready where peers.isSilent(peer) && hasReadyCandidate(slot, candidates, now):
         calls[slot].round.blocked |= 1 << UInt64(position)
       case .ready:
@@ -223,7 +223,7 @@ extension ClientCore {
   private func hasReadyCandidate(_ slot: Int32, _ candidates: [Int32], _ now: Now) -> Bool {
     candidates.indices.contains { position in
       calls[slot].round.tried >> UInt64(position) & 1 == 0
-        && peers.standing(of: Int(candidates[position]), now.instant) == .ready
+        && peers.availability(of: Int(candidates[position]), now.instant) == .ready
         && !peers.isSilent(Int(candidates[position]))
     }
   }
@@ -268,7 +268,7 @@ extension ClientCore {
     guard calls.isLive(call), calls[call.slot].state == .waitingForConnection(peer: peer) else {
       return
     }
-    switch peers.standing(of: peer, now.instant) {
+    switch peers.availability(of: peer, now.instant) {
     case .ready: send(call.slot, to: peer, now, &outputs)
     case .busy, .unconnected, .unavailable: calls.makeReady(call.slot)
     }
@@ -292,7 +292,7 @@ extension ClientCore {
     guard calls[slot].state == .sent(peer: peer, stream: stream) else { return }
     markBlocked(slot, peer)
     if !calls[slot].mayResend {
-      finishUndone(
+      fail(
         slot,
         Failure(
           .unavailable, .none, notStarted: false,
@@ -326,8 +326,8 @@ extension ClientCore {
       }
       return
     }
-    if isBlocked, calls[slot].attempts.outstanding == 0, mayGiveUp(slot, now) {
-      giveUp(slot, candidates, now, &outputs)
+    if isBlocked, calls[slot].attempts.outstanding == 0, mayFailEarly(slot, now) {
+      failEarly(slot, candidates, now, &outputs)
       return
     }
     if calls[slot].round.number > 0, case .group = calls[slot].route { fetchMap(now) }
@@ -336,12 +336,12 @@ extension ClientCore {
     backOff(slot, atLeast: min(advised, .seconds(1)), now)
   }
 
-  private func mayGiveUp(_ slot: Int32, _ now: Now) -> Bool {
+  private func mayFailEarly(_ slot: Int32, _ now: Now) -> Bool {
     if case .peer = calls[slot].route { return true }
     // An ap keyspace has no leader, so there is no election to wait for.
-    let patience =
+    let timeout =
       calls[slot].mode == .ap ? settings.connectionWait : settings.noQuorumTimeout
-    return calls[slot].mayGiveUp(after: patience, now.instant)
+    return calls[slot].mayFailEarly(after: timeout, now.instant)
   }
 
   /// Schedules the next retry round with exponential back-off. Jitter keeps clients that failed

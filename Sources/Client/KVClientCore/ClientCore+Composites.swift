@@ -21,7 +21,7 @@ extension ClientCore {
     let left = sessions.endAll(now: now)
     guard !left.isEmpty else { return finish(slot, .sessionsEnded, now, &outputs) }
     calls.waitForParts(slot)
-    calls[slot].composite = composites.beginEnds()
+    calls[slot].composite = composites.beginEndSessions()
     for (group, client) in left { addPart(slot, .endSession(client, group: group)) }
   }
 

@@ -34,7 +34,7 @@ extension ClientCore {
     var isWanted = false
     for call in mapFetch.releaseWaiting()
     where calls.isLive(call) && calls[call.slot].state == .waitingForMap {
-      guard isBlocked, calls[call.slot].mayGiveUp(after: settings.noQuorumTimeout, now.instant)
+      guard isBlocked, calls[call.slot].mayFailEarly(after: settings.noQuorumTimeout, now.instant)
       else {
         mapFetch.wait(call)
         isWanted = true
@@ -44,7 +44,7 @@ extension ClientCore {
         .unavailable, .none, notStarted: true,
         "no node is reachable (\(peers.describeUsable(now.instant))); "
           + advice(on: peers.usable))
-      finishUndone(call.slot, failure, now, &outputs)
+      fail(call.slot, failure, now, &outputs)
     }
     if !isWanted, let fetch = mapFetch.abandon() { calls.remove(fetch.slot) }
     return isWanted

@@ -60,7 +60,7 @@ extension ClientCore {
   /// Fails a call that no response has confirmed. The outcome is `rejected` if every attempt is
   /// known to have had no effect, and `unknown` otherwise. A refused retry proves nothing about
   /// earlier attempts.
-  mutating func finishUndone(
+  mutating func fail(
     _ slot: Int32, _ failure: Failure, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     var failure = failure
@@ -72,7 +72,7 @@ extension ClientCore {
       if calls[slot].work.isMutation {
         failure.message +=
           "; an earlier attempt may have taken effect or may still do so;"
-          + " \(Self.readFirst(calls[slot].work))"
+          + " \(Self.adviceForUnknownOutcome(calls[slot].work))"
       }
       finish(slot, .unknown(failure), now, &outputs)
     }
@@ -86,7 +86,7 @@ extension ClientCore {
     if call.attempts.uncertain > 0 {
       let advice =
         call.work.isMutation
-        ? "; the write may have taken effect or may still do so; \(Self.readFirst(call.work))"
+        ? "; the write may have taken effect or may still do so; \(Self.adviceForUnknownOutcome(call.work))"
         : "; retry"
       finish(
         slot,
@@ -99,7 +99,7 @@ extension ClientCore {
     }
     var code = StatusCode.unavailable
     if call.lastFailure?.code == .resourceExhausted { code = .resourceExhausted }
-    let cause = whyNot(call, now)
+    let cause = failureCause(call, now)
     let advice = advice(for: call)
     finish(
       slot,
@@ -113,7 +113,7 @@ extension ClientCore {
 
   /// Fails a call before its deadline because every replica has been unreachable or without a
   /// quorum for long enough.
-  mutating func giveUp(
+  mutating func failEarly(
     _ slot: Int32, _ candidates: [Int32], _ now: Now, _ outputs: inout ClientOutputs
   ) {
     let call = calls[slot]
@@ -123,7 +123,7 @@ extension ClientCore {
       failure.reason == .tooOld || failure.reason == .clock
         || failure.reason == .noQuorum && call.mode == .ap
     {
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
       return
     }
     var states: [String] = []
@@ -154,7 +154,7 @@ extension ClientCore {
     default:
       message = "\(list); \(advice(for: call))"
     }
-    finishUndone(
+    fail(
       slot, Failure(.unavailable, .noQuorum, notStarted: true, message), now, &outputs)
   }
 
@@ -162,7 +162,7 @@ extension ClientCore {
 
   /// Returns the advice for a mutation whose outcome is unknown. Retries are deduplicated only
   /// within one call, so repeating the call could apply the mutation twice.
-  private static func readFirst(_ work: Work) -> String {
+  private static func adviceForUnknownOutcome(_ work: Work) -> String {
     guard case .mutate = work else { return "check the keyspaces or members before repeating it" }
     return "read the key before repeating the write, or it may be applied twice"
   }
@@ -195,7 +195,7 @@ extension ClientCore {
   }
 
   /// Returns the reason why the call could not be served, in parentheses, or an empty string.
-  private func whyNot(_ call: Call, _ now: Now) -> String {
+  private func failureCause(_ call: Call, _ now: Now) -> String {
     if let failure = call.lastFailure { return " (\(failure.message))" }
     switch call.state {
     case .waitingForMap:

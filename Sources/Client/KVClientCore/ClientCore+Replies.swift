@@ -6,7 +6,7 @@ internal import KVWire
 extension ClientCore {
   /// Handles the payload of a RESPONSE frame. Responses to finished calls and unsolicited responses
   /// are ignored. A response that cannot be decoded closes the connection.
-  mutating func response(
+  mutating func handleResponse(
     _ stream: UInt32, _ payload: Bytes, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     guard let call = peers.closeStream(peer, stream, now.instant) else { return }
@@ -25,38 +25,38 @@ extension ClientCore {
       if case .failed(let failure) = reply {
         let isDefinite = failure.notStarted || !calls[slot].work.isMutation
         calls[slot].attempts.end(at: peer, stream: stream, isCertain: isDefinite)
-        refused(slot, failure, by: peer, isCurrent: isCurrent, isDefinite, now, &outputs)
+        handleRefusal(slot, failure, by: peer, isCurrent: isCurrent, isDefinite, now, &outputs)
       } else {
         calls[slot].attempts.end(at: peer, stream: stream, isCertain: true)
-        answered(slot, reply, by: peer, isCurrent: isCurrent, now, &outputs)
+        handleReply(slot, reply, by: peer, isCurrent: isCurrent, now, &outputs)
       }
     }
-    peers.answerHandled(peer, now.instant, &outputs)
+    peers.responseHandled(peer, now.instant, &outputs)
   }
 
   // MARK: Successful responses
 
-  private mutating func answered(
+  private mutating func handleReply(
     _ slot: Int32, _ reply: Reply, by peer: Int, isCurrent: Bool, _ now: Now,
     _ outputs: inout ClientOutputs
   ) {
-    if calls[slot].mode == .ap { return quorumAnswered(slot, reply, by: peer, now, &outputs) }
+    if calls[slot].mode == .ap { return handleAPReply(slot, reply, by: peer, now, &outputs) }
     switch (calls[slot].work, reply) {
     case (.mutate, .applied(let result, let receipt)), (.meta, .applied(let result, let receipt)):
-      learn(slot, from: receipt, peer)
-      applied(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
+      learnLeader(slot, from: receipt, peer)
+      handleResult(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
     case (.endSession, .applied(.done, let receipt)):
-      learn(slot, from: receipt, peer)
+      learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(.done, receipt), now, &outputs)
     case (.get, .read(.record(let record), let receipt)):
-      learn(slot, from: receipt, peer)
+      learnLeader(slot, from: receipt, peer)
       finish(slot, .record(record, receipt), now, &outputs)
     case (.gets(let keys, _), .read(.records(let records), let receipt))
     where keys.count == records.count:
-      learn(slot, from: receipt, peer)
+      learnLeader(slot, from: receipt, peer)
       finish(slot, .records(records, [receipt]), now, &outputs)
     case (.page(_, let partition), .read(.page(let records, let more), let receipt)):
-      learn(slot, from: receipt, peer)
+      learnLeader(slot, from: receipt, peer)
       pageArrived(slot, partition, .records(records), more: more, by: peer, now, &outputs)
     case (.get, .read(.keyspaceDropped, _)), (.gets, .read(.keyspaceDropped, _)),
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
@@ -80,27 +80,27 @@ extension ClientCore {
   mutating func protocolViolation(
     _ slot: Int32, _ what: String, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    calls[slot].attempts.doubtAnswer()
+    calls[slot].attempts.distrustResponse()
     markBlocked(slot, peer)
     if !calls[slot].mayResend {
       let failure = Failure(
         .internal, .none, notStarted: false,
         "protocol violation by \(peers.name(of: peer)): \(what)")
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
     } else if case .sent = calls[slot].state {
       calls.makeReady(slot)
     }
     peers.violatedProtocol(peer, .invalid("response"), what, now.instant, &outputs)
   }
 
-  private mutating func learn(_ slot: Int32, from receipt: Receipt, _ peer: Int) {
+  private mutating func learnLeader(_ slot: Int32, from receipt: Receipt, _ peer: Int) {
     switch receipt.served {
     case .commit, .readIndex, .lease: routes.confirmLeader(peer, of: calls[slot].route)
     case .session, .stale: break
     }
   }
 
-  private mutating func applied(
+  private mutating func handleResult(
     _ slot: Int32, _ result: CommandResult, _ receipt: Receipt, isCurrent: Bool, _ now: Now,
     _ outputs: inout ClientOutputs
   ) {
@@ -171,7 +171,7 @@ extension ClientCore {
     guard calls[slot].attempts.uncertain == 0, failure.renewAt > 0,
       calls[slot].renewals < Limits.sessionRenewals, let ticket = calls[slot].ticket
     else {
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
       return
     }
     calls[slot].ticket = sessions.renewed(ticket, createdAt: failure.renewAt)
@@ -199,22 +199,22 @@ extension ClientCore {
 
   // MARK: Refusals
 
-  private mutating func refused(
+  private mutating func handleRefusal(
     _ slot: Int32, _ failure: Failure, by peer: Int, isCurrent: Bool, _ isDefinite: Bool,
     _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    followHint(slot, failure, by: peer)
+    followLeaderHint(slot, failure, by: peer)
     guard isCurrent else { return }
     calls[slot].lastFailure = failure
     if !isDefinite, !calls[slot].mayResend {
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
       return
     }
     switch failure.reason {
     case .notLeader, .noLeader, .starting, .shuttingDown, .leadershipLost, .expired:
       calls.makeReady(slot)
     case .notReplica, .mapBehind:
-      if failure.reason == .notReplica { follow(failure.route, now) }
+      if failure.reason == .notReplica { reroute(failure.route, now) }
       calls.makeReady(slot)
     case .noQuorum:
       calls[slot].round.withoutQuorum |= mask(of: peer, for: slot)
@@ -236,7 +236,7 @@ extension ClientCore {
     case .createdAhead:
       sessionRefused(slot, failure, isCurrent: true, now, &outputs)
     case .wrongMode, .malformed:
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
     case .none:
       refusedWithoutReason(slot, failure, now, &outputs)
     }
@@ -244,7 +244,7 @@ extension ClientCore {
 
   /// Reroutes after a request reached a node that has no replica of the group. The replica set in
   /// the response is enough to retry; the full cluster map is fetched in the background.
-  private mutating func follow(_ route: GroupRoute?, _ now: Now) {
+  private mutating func reroute(_ route: GroupRoute?, _ now: Now) {
     if let route, peers.count + route.replicas.count <= Limits.clientPeers {
       for replica in route.replicas where !replica.address.isEmpty {
         peers.learn(replica.id, replica.address)
@@ -264,18 +264,18 @@ extension ClientCore {
       if splitMultiGet(slot) { return }
       if calls[slot].mode == .ap {
         // The key has too many siblings or they are too large. Retrying would not help.
-        finishUndone(slot, failure, now, &outputs)
+        fail(slot, failure, now, &outputs)
         return
       }
       backOff(slot, atLeast: min(failure.retryAfter, .seconds(1)), now)
     case .ok, .unknown, .invalidArgument, .notFound, .alreadyExists, .permissionDenied,
       .failedPrecondition, .outOfRange, .unimplemented, .internal, .dataLoss, .unauthenticated:
-      finishUndone(slot, failure, now, &outputs)
+      fail(slot, failure, now, &outputs)
     }
   }
 
   /// Updates the presumed leader of the call's group from a refusal.
-  private mutating func followHint(_ slot: Int32, _ failure: Failure, by peer: Int) {
+  private mutating func followLeaderHint(_ slot: Int32, _ failure: Failure, by peer: Int) {
     guard case .group(let group) = calls[slot].route, calls[slot].mode == .cp else { return }
     switch failure.reason {
     case .notLeader, .noLeader, .noQuorum, .leadershipLost, .shuttingDown, .notReplica: break

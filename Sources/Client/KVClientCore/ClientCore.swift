@@ -116,7 +116,7 @@ package struct ClientCore: Sendable {
   /// Completes a call as cancelled. Does nothing if the call has already completed.
   package mutating func cancel(_ id: CallID, now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id == id {
-      finishUndone(
+      fail(
         slot, Failure(.cancelled, .none, notStarted: true, "the call was cancelled"), now,
         &outputs)
     }
@@ -133,7 +133,7 @@ package struct ClientCore: Sendable {
   /// Cancels all application calls because the client is about to close.
   package mutating func cancelAll(now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id != nil {
-      finishUndone(
+      fail(
         slot, Failure(.cancelled, .shuttingDown, notStarted: true, "the client was closed"), now,
         &outputs)
     }
@@ -145,7 +145,7 @@ package struct ClientCore: Sendable {
   private var hello: Hello {
     Hello(
       role: .client, clusterID: routes.clusterID, creationDigest: 0, node: NodeID(0),
-      incarnation: 0, isBlank: false, software: settings.software)
+      directoryID: 0, isEmptyNode: false, software: settings.software)
   }
 
   /// Called by the driver when a connection requested by a `connect` step has opened.
@@ -161,7 +161,7 @@ package struct ClientCore: Sendable {
     into outputs: inout ClientOutputs
   ) {
     if peers.receive(peer.index, type, stream, payload, now.instant, &outputs) {
-      response(stream, payload, by: peer.index, now, &outputs)
+      handleResponse(stream, payload, by: peer.index, now, &outputs)
     }
     run(now, &outputs)
   }
@@ -195,7 +195,7 @@ package struct ClientCore: Sendable {
 
   /// Accepts a peer's HELLO if it comes from the expected node and cluster. Otherwise refuses the
   /// connection with GOAWAY.
-  private mutating func judge(
+  private mutating func validateHello(
     _ peer: Int, _ hello: Hello, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     guard let (reason, problem) = problem(with: hello, from: peer) else {
@@ -223,7 +223,7 @@ package struct ClientCore: Sendable {
     _ event: PeerTable.Event, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     switch event {
-    case .hello(let peer, let hello): judge(peer, hello, now, &outputs)
+    case .hello(let peer, let hello): validateHello(peer, hello, now, &outputs)
     case .ready(let peer, let waiting):
       for call in waiting { connectionReady(call, to: peer, now, &outputs) }
     case .lost(let peer, let unanswered, let waiting):
@@ -257,7 +257,7 @@ package struct ClientCore: Sendable {
 
   package mutating func tick(now: Now, into outputs: inout ClientOutputs) {
     peers.tick(now.instant, &outputs)
-    while let slot = calls.popDue(now.instant) { waitIsOver(slot, now, &outputs) }
+    while let slot = calls.popDue(now.instant) { handleTimeout(slot, now, &outputs) }
     run(now, &outputs)
   }
 
@@ -266,7 +266,7 @@ package struct ClientCore: Sendable {
     while true {
       while let event = peers.popEvent() { handle(event, now, &outputs) }
       guard let slot = calls.popReady() else { return }
-      proceed(slot, now, &outputs)
+      advance(slot, now, &outputs)
     }
   }
 }

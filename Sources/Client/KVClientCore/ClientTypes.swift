@@ -61,7 +61,7 @@ package enum ClientOperation: Sendable {
   case scan(ScanQuery)
   /// `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
-    name: String, mode: KeyspaceMode, quorum: QuorumSettings = QuorumSettings())
+    name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
   /// Sends a membership command to the meta group, such as adding, removing or replacing a node.
   case changeMembers(MetaCommand)
@@ -132,10 +132,10 @@ package enum Outcome: Sendable {
   case page(ScanPage<ScannedRecord>)
   /// A put or delete in an ap keyspace was acknowledged by enough replicas for its consistency
   /// level.
-  case stored(QuorumReceipt)
+  case stored(APReceipt)
   /// This case and the next two are the results of `get`, `multiGet` and `scan` in an ap keyspace.
-  case values(FoundValues, QuorumReceipt)
-  case valuesOfKeys([FoundValues], [QuorumReceipt])
+  case values(FoundValues, APReceipt)
+  case valuesOfKeys([FoundValues], [APReceipt])
   case keyPage(ScanPage<FoundKey>)
   /// Every partition asked to end the client's session has responded or was unreachable.
   case sessionsEnded

@@ -112,7 +112,7 @@ package struct Link: Sendable {
     case .connecting(let giveUpAt): return giveUpAt
     case .greeting(let greeting): return greeting.giveUpAt
     case .ready(let ready):
-      guard ready.isWatched else { return nil }
+      guard ready.isMonitored else { return nil }
       let end = noticesSilence ? ready.silentSince + settings.silenceLimit : .distantFuture
       return pingDeadline(ready).map { min($0, end) } ?? end
     case .draining(let draining): return draining.giveUpAt
@@ -178,8 +178,8 @@ package struct Link: Sendable {
 
   /// Accepts the other side's HELLO in response to the `validate` action. If `isMonitored` is true,
   /// the link is closed when the other side goes silent.
-  package mutating func accept(isWatched: Bool, now: Instant) -> LinkAction {
-    guard case .greeting(let greeting) = state, let role = greeting.judged else { return .none }
+  package mutating func accept(isMonitored: Bool, now: Instant) -> LinkAction {
+    guard case .greeting(let greeting) = state, let role = greeting.peerRole else { return .none }
     let traffic: Traffic =
       switch side {
       case .dialsAsClient: .client
@@ -188,13 +188,13 @@ package struct Link: Sendable {
       }
     state = .ready(
       Ready(
-        since: now, traffic: traffic, isWatched: isWatched, silentSince: now, pingedAt: .zero))
+        since: now, traffic: traffic, isMonitored: isMonitored, silentSince: now, pingedAt: .zero))
     return side == .accepted ? .sendHello : .none
   }
 
   /// Rejects the other side's HELLO in response to the `validate` action.
   package mutating func refuse(_ goaway: Goaway, now: Instant) -> LinkAction {
-    guard case .greeting(let greeting) = state, greeting.judged != nil else { return .none }
+    guard case .greeting(let greeting) = state, greeting.peerRole != nil else { return .none }
     return end(.rejected(goaway), .closeAfter(goaway), now)
   }
 
@@ -214,7 +214,7 @@ package struct Link: Sendable {
       if draining.traffic.delivers(type) { return .deliver }
       return act(on: Reception(type, payload, on: draining.traffic), now)
     case .greeting(let greeting):
-      let reception = Reception(greeting: type, payload, isFirst: greeting.judged == nil)
+      let reception = Reception(greeting: type, payload, isFirst: greeting.peerRole == nil)
       return act(on: reception, now)
     // The frame came from a transport that has already been closed.
     case .idle, .connecting, .backingOff: return .none
@@ -229,9 +229,9 @@ package struct Link: Sendable {
       guard case .greeting(var greeting) = state else {
         preconditionFailure("HELLO was not rejected in state \(state)")
       }
-      greeting.judged = hello.role
+      greeting.peerRole = hello.role
       state = .greeting(greeting)
-      return .judge(hello)
+      return .validate(hello)
     case .goaway(let goaway): return receive(goaway, now)
     case .violation(let cause): return violation(cause, now)
     }
@@ -257,7 +257,7 @@ package struct Link: Sendable {
 
   private mutating func violation(_ cause: LinkEnd.Cause, _ now: Instant) -> LinkAction {
     var isFirst = false
-    if case .greeting(let greeting) = state { isFirst = greeting.judged == nil }
+    if case .greeting(let greeting) = state { isFirst = greeting.peerRole == nil }
     return end(cause, .closeAfter(Goaway(violation: cause, isFirst: isFirst)), now)
   }
 
@@ -272,17 +272,17 @@ package struct Link: Sendable {
   }
 
   /// Starts monitoring liveness: from now on, the link closes if the other side goes silent.
-  package mutating func watch(now: Instant) {
-    guard case .ready(var ready) = state, !ready.isWatched else { return }
-    ready.isWatched = true
+  package mutating func startMonitoring(now: Instant) {
+    guard case .ready(var ready) = state, !ready.isMonitored else { return }
+    ready.isMonitored = true
     ready.silentSince = now
     state = .ready(ready)
   }
 
   /// Stops monitoring liveness, because no response from the other side is pending.
-  package mutating func unwatch() {
+  package mutating func stopMonitoring() {
     guard case .ready(var ready) = state else { return }
-    ready.isWatched = false
+    ready.isMonitored = false
     state = .ready(ready)
   }
 
@@ -296,7 +296,7 @@ package struct Link: Sendable {
     case .greeting(let greeting):
       return now >= greeting.giveUpAt ? endGreeting(now) : .none
     case .ready(var ready):
-      guard ready.isWatched else { return .none }
+      guard ready.isMonitored else { return .none }
       if noticesSilence, now >= ready.silentSince + settings.silenceLimit {
         return end(.silence, .close, now)
       }
@@ -384,7 +384,7 @@ package struct Link: Sendable {
     }
     if !reconnects {
       state = .backingOff(until: .distantFuture)
-    } else if (isStable && cause.isOfTheNetwork) || !backsOff {
+    } else if (isStable && cause.isNetworkFailure) || !backsOff {
       state = .idle
       if settings.staysConnected {
         end.reopens = true

@@ -10,7 +10,7 @@ package enum LinkAction: Hashable, Sendable {
   /// Send HELLO.
   case sendHello
   /// Validate the other side's identity, then call `accept` or `refuse`.
-  indirect case judge(Hello)
+  indirect case validate(Hello)
   /// Process the received frame, which is meant for the owner.
   case deliver
   /// Send an empty PING.
@@ -74,7 +74,7 @@ package struct LinkEnd: Hashable, Sendable {
 
 extension LinkEnd.Cause {
   /// Whether the link ended because of a network failure and not by either side's decision.
-  var isOfTheNetwork: Bool {
+  var isNetworkFailure: Bool {
     switch self {
     case .lost, .silence: true
     case .refused, .connectTimeout, .helloTimeout, .goaway, .rejected, .version, .unreadable,

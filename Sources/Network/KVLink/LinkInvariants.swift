@@ -22,7 +22,7 @@ extension Link {
       return "still waiting for HELLO \(now - greeting.giveUpAt) after the timeout"
     case .ready(let ready):
       let limit = ready.silentSince + settings.silenceLimit
-      guard ready.isWatched, limit <= now else { return nil }
+      guard ready.isMonitored, limit <= now else { return nil }
       return "still open \(now - limit) after the silence limit expired"
     case .draining(let draining):
       guard draining.giveUpAt <= now else { return nil }

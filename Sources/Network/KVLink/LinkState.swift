@@ -7,14 +7,14 @@ extension Link {
     package var giveUpAt: Instant
     /// The role in the other side's HELLO, which the owner validates. `nil` until the HELLO
     /// arrives.
-    package var judged: Hello.Role?
+    package var peerRole: Hello.Role?
   }
 
   package struct Ready: Hashable, Sendable {
     package var since: Instant
     package var traffic: Traffic
     /// Whether liveness is monitored, so that silence closes the link.
-    package var isWatched: Bool
+    package var isMonitored: Bool
     /// The time of the last sign of life or the start of monitoring, whichever is later.
     package var silentSince: Instant
     package var pingedAt: Instant

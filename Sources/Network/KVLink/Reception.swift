@@ -40,7 +40,7 @@ enum Reception {
   private static func hello(decoding payload: Bytes) -> Reception {
     do throws(WireError) {
       let hello = try Hello(decoding: payload)
-      guard hello.speaksThisVersion else {
+      guard hello.supportsThisVersion else {
         return .violation(.version(lowest: hello.lowestVersion, highest: hello.highestVersion))
       }
       return .hello(hello)

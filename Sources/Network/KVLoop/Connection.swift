@@ -255,9 +255,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     state = .closed
     listener?.connectionDidClose()
     listener = nil
-    let told = handler
+    let notified = handler
     handler = nil
-    told?.connection(self, didClose: reason)
+    notified?.connection(self, didClose: reason)
     context = nil
   }
 }

@@ -30,7 +30,7 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
     }
     if status == 0 {
       status = unsafe uv_udp_recv_start(
-        rawAs(uv_udp_t.self), { unsafe DatagramSocket.provide($0, $1, $2) },
+        rawAs(uv_udp_t.self), { unsafe DatagramSocket.provideBuffer($0, $1, $2) },
         { unsafe DatagramSocket.received($0, $1, $2, $3, $4) })
     }
     guard status == 0 else {
@@ -68,7 +68,7 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
   override func loopIsStopping() { close() }
   override func didRelease() { body = nil }
 
-  private static func provide(
+  private static func provideBuffer(
     _ handle: UnsafeMutablePointer<uv_handle_t>?, _: Int,
     _ buffer: UnsafeMutablePointer<uv_buf_t>?
   ) {

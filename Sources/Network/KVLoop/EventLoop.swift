@@ -110,7 +110,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   }
 
   private func release() {
-    onTurnEndRelease()
+    releaseTurnEndHook()
     let status = unsafe uv_loop_close(raw)
     unsafe wake.deallocate()
     unsafe prepare.deallocate()
@@ -213,7 +213,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   private func advanceStop() {
     if phase == .running {
       phase = .stopping
-      unsafe uv_walk(raw, { unsafe EventLoop.closeUsersHandle($0, $1) }, nil)
+      unsafe uv_walk(raw, { unsafe EventLoop.closeUserHandle($0, $1) }, nil)
     }
     guard phase == .stopping, liveHandles == 0 else { return }
     inbox.withLock {
@@ -241,7 +241,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   }
 
   /// Releases the `onTurnEnd` closure and its captures when the loop ends.
-  private func onTurnEndRelease() {
+  private func releaseTurnEndHook() {
     if isCurrent { onTurnEnd = nil }
   }
 
@@ -265,7 +265,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     unsafe of(handle?.pointee.loop)?.endTurn()
   }
 
-  private static func closeUsersHandle(
+  private static func closeUserHandle(
     _ handle: UnsafeMutablePointer<uv_handle_t>?, _: UnsafeMutableRawPointer?
   ) {
     guard let handle = unsafe handle, unsafe uv_is_closing(handle) == 0,

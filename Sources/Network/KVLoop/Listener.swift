@@ -9,14 +9,14 @@ package protocol ListenerHandler: AnyObject {
   func listener(_ listener: Listener, didAccept connection: Connection)
   /// Called when the connection limit is reached and another connection is waiting. Returns true if
   /// the callee closed a connection to make room.
-  func listenerMadeRoom(_ listener: Listener) -> Bool
+  func listenerMakeRoom(_ listener: Listener) -> Bool
   /// Called when a connection was refused because the connection limit is reached. The callee
   /// should log this at a limited rate.
   func listener(_ listener: Listener, didRefuse error: LoopError)
 }
 
 extension ListenerHandler {
-  package func listenerMadeRoom(_ listener: Listener) -> Bool { false }
+  package func listenerMakeRoom(_ listener: Listener) -> Bool { false }
 }
 
 /// Accepts TCP connections, up to a limit that leaves file descriptors for other uses.
@@ -36,7 +36,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   private var pause: LoopTimer?
   private var isPaused = false
   /// Whether a connection arrived during the pause and libuv is holding it.
-  private var holdsOne = false
+  private var hasPendingConnection = false
 
   /// Listens on a numeric address or `localhost`. Port 0 selects a free port.
   package init(
@@ -60,7 +60,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     if status == 0 {
       status = unsafe uv_listen(
         rawAs(uv_stream_t.self), Int32(Limits.listenBacklog),
-        { unsafe Listener.connectionWaits($0, $1) })
+        { unsafe Listener.didReceiveConnection($0, $1) })
     }
     guard status == 0 else {
       self.handler = nil
@@ -97,7 +97,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
 
   func connectionDidClose() { connections -= 1 }
 
-  private static func connectionWaits(
+  private static func didReceiveConnection(
     _ stream: UnsafeMutablePointer<uv_stream_t>?, _ status: Int32
   ) {
     guard let data = unsafe stream?.pointee.data else { return }
@@ -106,14 +106,14 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     if status < 0 { return listener.refuse(LoopError(code: status, attempt: "accept")) }
     if listener.isPaused {
       // Leave the connection pending. libuv stops listening until it is accepted.
-      listener.holdsOne = true
+      listener.hasPendingConnection = true
     } else {
       listener.accept()
     }
   }
 
   private func accept() {
-    guard connections < connectionLimit || handler?.listenerMadeRoom(self) == true else {
+    guard connections < connectionLimit || handler?.listenerMakeRoom(self) == true else {
       Connection(acceptedBy: self)?.close()
       return refuse(
         LoopError(.tooManyFiles, attempt: "accept more than \(connectionLimit) connections"))
@@ -135,8 +135,8 @@ package final class Listener: LoopHandle, @unchecked Sendable {
 
   private func pauseEnded() {
     isPaused = false
-    guard unsafe raw != nil, holdsOne else { return }
-    holdsOne = false
+    guard unsafe raw != nil, hasPendingConnection else { return }
+    hasPendingConnection = false
     accept()
   }
 }

@@ -33,13 +33,13 @@ package final class NamedThread: Sendable {
   private static func entry(_ argument: UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? {
     guard let argument = unsafe argument else { return nil }
     let start = unsafe Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
-    show(start.name)
+    setCurrentThreadName(start.name)
     start.body()
     return nil
   }
 
   /// Sets the current thread's name, if the system supports it.
-  private static func show(_ name: String) {
+  private static func setCurrentThreadName(_ name: String) {
     #if os(Linux)
       let descriptor = unsafe open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
       guard descriptor >= 0 else { return }

@@ -5,13 +5,13 @@ package struct Hello: Hashable, Sendable {
   package enum Role: UInt8, Sendable { case client = 0, node = 1 }
 
   /// How far a node has progressed in bootstrapping or joining a cluster.
-  package enum Standing: UInt8, Sendable {
+  package enum BootstrapState: UInt8, Sendable {
     /// The node's meta group replica has entered a term, or the node knows its cluster.
-    case begun = 0
+    case active = 0
     /// The node has no durable replica and is asking to be admitted. It may have lost its disk.
-    case blank = 1
+    case empty = 1
     /// The node has a meta group replica that has not entered any term.
-    case unbegun = 2
+    case initialized = 2
   }
 
   /// Feature bit: the sender is joining an existing cluster.
@@ -33,8 +33,8 @@ package struct Hello: Hashable, Sendable {
   /// mode. It is the same on all nodes of a cluster.
   package var creationDigest: UInt64
   package var node: NodeID
-  package var incarnation: UInt64
-  package var standing: Standing
+  package var directoryID: UInt64
+  package var bootstrapState: BootstrapState
   package var frameBytes: UInt32 = UInt32(Limits.frameBytes)
   package var software: String
   /// The `host:port` at which the sender serves. Empty for a client.
@@ -42,22 +42,22 @@ package struct Hello: Hashable, Sendable {
   /// The start history of the sender's data directory. Sent only with the feature `comparesStarts`.
   package var starts = StartHistory()
 
-  package var isBlank: Bool { standing == .blank }
+  package var isEmptyNode: Bool { bootstrapState == .empty }
   /// Whether the sender supports this build's protocol version.
-  package var speaksThisVersion: Bool {
+  package var supportsThisVersion: Bool {
     lowestVersion <= Hello.protocolVersion && highestVersion >= Hello.protocolVersion
   }
 
   package init(
-    role: Role, clusterID: UInt64, creationDigest: UInt64, node: NodeID, incarnation: UInt64,
-    isBlank: Bool, software: String, address: String = ""
+    role: Role, clusterID: UInt64, creationDigest: UInt64, node: NodeID, directoryID: UInt64,
+    isEmptyNode: Bool, software: String, address: String = ""
   ) {
     self.role = role
     self.clusterID = clusterID
     self.creationDigest = creationDigest
     self.node = node
-    self.incarnation = incarnation
-    standing = isBlank ? .blank : .begun
+    self.directoryID = directoryID
+    bootstrapState = isEmptyNode ? .empty : .active
     self.software = software
     self.address = address
   }
@@ -74,8 +74,8 @@ package struct Hello: Hashable, Sendable {
     writer.append(clusterID)
     writer.append(creationDigest)
     writer.append(node.rawValue)
-    writer.append(incarnation)
-    writer.append(standing.rawValue)
+    writer.append(directoryID)
+    writer.append(bootstrapState.rawValue)
     writer.append(frameBytes)
     writer.append(short: software)
     writer.append(short: address)
@@ -95,12 +95,12 @@ package struct Hello: Hashable, Sendable {
     clusterID = try reader.read(UInt64.self)
     creationDigest = try reader.read(UInt64.self)
     node = NodeID(try reader.read(UInt32.self))
-    incarnation = try reader.read(UInt64.self)
-    let rawStanding = try reader.read(UInt8.self)
-    guard let standing = Standing(rawValue: rawStanding) else {
-      throw .unknownValue(what: "bootstrap state", value: UInt64(rawStanding))
+    directoryID = try reader.read(UInt64.self)
+    let rawState = try reader.read(UInt8.self)
+    guard let bootstrapState = BootstrapState(rawValue: rawState) else {
+      throw .unknownValue(what: "bootstrap state", value: UInt64(rawState))
     }
-    self.standing = standing
+    self.bootstrapState = bootstrapState
     frameBytes = try reader.read(UInt32.self)
     software = try reader.readText(limit: Limits.addressBytes, what: "software")
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
@@ -133,26 +133,26 @@ package struct Goaway: Hashable, Sendable {
     case wipedDisk = 9
     /// The receiver has an empty data directory, and the sender cannot tell yet whether it was a
     /// member before.
-    case cannotJudgeYet = 10
+    case cannotValidateYet = 10
     /// The receiver's node ID is not the one expected at that address, or is the sender's own ID.
     case wrongNode = 11
     /// The receiver's data directory was rolled back to an older copy, or is in use by two
     /// processes. This is permanent, and the receiver must stop.
-    case wentBack = 12
+    case rolledBack = 12
 
     /// Whether the refused node must stop, because waiting cannot change the decision.
-    package var isFinal: Bool { self == .wipedDisk || self == .notAMember || self == .wentBack }
+    package var isFinal: Bool { self == .wipedDisk || self == .notAMember || self == .rolledBack }
 
     /// The status code that corresponds to this reason.
     package var code: StatusCode {
       switch self {
       case .unspecified: .unknown
-      case .shuttingDown, .cannotJudgeYet: .unavailable
+      case .shuttingDown, .cannotValidateYet: .unavailable
       case .noHello: .deadlineExceeded
       case .protocolViolation: .invalidArgument
       case .version: .unimplemented
       case .tooManyClients: .resourceExhausted
-      case .wrongCluster, .notAMember, .creationDiffers, .wipedDisk, .wrongNode, .wentBack:
+      case .wrongCluster, .notAMember, .creationDiffers, .wipedDisk, .wrongNode, .rolledBack:
         .failedPrecondition
       }
     }

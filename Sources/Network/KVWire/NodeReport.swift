@@ -55,7 +55,7 @@ package struct NodeReport: Hashable, Sendable {
   }
 
   package var node: NodeID
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   package var clusterID: UInt64
   package var epoch: Epoch
   package var version: String
@@ -72,17 +72,17 @@ package struct NodeReport: Hashable, Sendable {
   /// If the node cannot serve yet, describes which nodes it is waiting for and why. Otherwise
   /// empty.
   package var waitsFor: String
-  package var quorum: QuorumReport
+  package var apReport: APReport
   package var replicas: ReplicaReport
 
   package init(
-    node: NodeID, incarnation: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
+    node: NodeID, directoryID: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
     uptimeMilliseconds: UInt64, logBytes: UInt64, stateBytes: UInt64, clientConnections: UInt32,
     load: UInt16 = 0, groups: [Group], peers: [Peer], waitsFor: String = "",
-    quorum: QuorumReport = QuorumReport(), replicas: ReplicaReport = ReplicaReport()
+    apReport: APReport = APReport(), replicas: ReplicaReport = ReplicaReport()
   ) {
     self.node = node
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     self.clusterID = clusterID
     self.epoch = epoch
     self.version = version
@@ -94,14 +94,14 @@ package struct NodeReport: Hashable, Sendable {
     self.groups = groups
     self.peers = peers
     self.waitsFor = waitsFor
-    self.quorum = quorum
+    self.apReport = apReport
     self.replicas = replicas
   }
 
   package func encode(into writer: inout ByteWriter) {
     writer.append(Self.formatVersion)
     writer.append(node.rawValue)
-    writer.append(incarnation)
+    writer.append(directoryID)
     writer.append(clusterID)
     writer.append(epoch.rawValue)
     writer.append(short: version)
@@ -130,7 +130,7 @@ package struct NodeReport: Hashable, Sendable {
       peer.member.encode(into: &writer)
     }
     writer.append(message: waitsFor)
-    quorum.encode(into: &writer)
+    apReport.encode(into: &writer)
     replicas.encode(into: &writer)
   }
 
@@ -142,7 +142,7 @@ package struct NodeReport: Hashable, Sendable {
       throw .unknownValue(what: "report version", value: UInt64(format))
     }
     node = NodeID(try reader.read(UInt32.self))
-    incarnation = try reader.read(UInt64.self)
+    directoryID = try reader.read(UInt64.self)
     clusterID = try reader.read(UInt64.self)
     epoch = Epoch(try reader.read(UInt64.self))
     version = try reader.readText(limit: Limits.addressBytes, what: "version")
@@ -167,7 +167,7 @@ package struct NodeReport: Hashable, Sendable {
       peers.append(peer)
     }
     waitsFor = try reader.readMessage()
-    quorum = try QuorumReport(from: &reader)
+    apReport = try APReport(from: &reader)
     replicas = try ReplicaReport(from: &reader)
   }
 }

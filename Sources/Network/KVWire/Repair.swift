@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// Asks a replica to run the next step of a repair, which compares all of an ap keyspace's records
 /// across a partition's replicas. The request's group identifies the partition.
@@ -11,7 +11,7 @@ package struct RepairCommand: Hashable, Sendable {
   package var isDryRun: Bool
 
   /// The error message for a repair request on a cp keyspace.
-  package static let refusalWithConsensus =
+  package static let cpKeyspaceMessage =
     "repair applies only to ap keyspaces: the Raft log keeps a cp keyspace's replicas identical"
 
   package init(keyspace: KeyspaceID, after: Bytes?, isDryRun: Bool) {

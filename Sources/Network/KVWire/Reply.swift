@@ -10,11 +10,11 @@ package enum Reply: Sendable {
   case applied(CommandResult, Receipt)
   case read(ReadResult, Receipt)
   /// A put or delete in an ap keyspace has met its consistency level.
-  case stored(QuorumReceipt)
-  case values(FoundValues, QuorumReceipt)
+  case stored(APReceipt)
+  case values(FoundValues, APReceipt)
   /// The values are in the order of the requested keys.
-  case valuesOfKeys([FoundValues], QuorumReceipt)
-  case keyPage([FoundKey], more: Bool, QuorumReceipt)
+  case valuesOfKeys([FoundValues], APReceipt)
+  case keyPage([FoundKey], more: Bool, APReceipt)
   case map(ClusterView)
   case status(NodeReport)
   case health(HealthReport)
@@ -41,25 +41,25 @@ extension Reply {
   package func encode(into writer: inout ByteWriter) {
     switch self {
     case .applied(let result, let receipt):
-      Self.head(.applied, into: &writer)
+      Self.encodeHeader(.applied, into: &writer)
       receipt.encode(into: &writer)
       result.encode(into: &writer)
     case .read(let result, let receipt):
       Self.encode(result, receipt, into: &writer)
     case .stored(let receipt):
-      Self.head(.stored, into: &writer)
+      Self.encodeHeader(.stored, into: &writer)
       receipt.encode(into: &writer)
     case .values(let found, let receipt):
-      Self.head(.values, into: &writer)
+      Self.encodeHeader(.values, into: &writer)
       receipt.encode(into: &writer)
       found.encode(into: &writer)
     case .valuesOfKeys(let found, let receipt):
-      Self.head(.valuesOfKeys, into: &writer)
+      Self.encodeHeader(.valuesOfKeys, into: &writer)
       receipt.encode(into: &writer)
       writer.append(UInt32(found.count))
       for found in found { found.encode(into: &writer) }
     case .keyPage(let keys, let more, let receipt):
-      Self.head(.keyPage, into: &writer)
+      Self.encodeHeader(.keyPage, into: &writer)
       receipt.encode(into: &writer)
       writer.append(more)
       writer.append(UInt32(keys.count))
@@ -68,16 +68,16 @@ extension Reply {
         key.found.encode(into: &writer)
       }
     case .map(let view):
-      Self.head(.map, into: &writer)
+      Self.encodeHeader(.map, into: &writer)
       view.encode(into: &writer)
     case .status(let report):
-      Self.head(.status, into: &writer)
+      Self.encodeHeader(.status, into: &writer)
       report.encode(into: &writer)
     case .health(let report):
-      Self.head(.health, into: &writer)
+      Self.encodeHeader(.health, into: &writer)
       report.encode(into: &writer)
     case .repair(let step):
-      Self.head(.repair, into: &writer)
+      Self.encodeHeader(.repair, into: &writer)
       step.encode(into: &writer)
     case .failed(let failure):
       writer.append(failure.code.rawValue)
@@ -92,7 +92,7 @@ extension Reply {
     }
   }
 
-  private static func head(_ kind: Kind, into writer: inout ByteWriter) {
+  private static func encodeHeader(_ kind: Kind, into writer: inout ByteWriter) {
     writer.append(StatusCode.ok.rawValue)
     writer.append(UInt8(0))
     writer.append(kind.rawValue)
@@ -103,16 +103,16 @@ extension Reply {
   ) {
     switch result {
     case .record(let record):
-      head(.record, into: &writer)
+      encodeHeader(.record, into: &writer)
       receipt.encode(into: &writer)
       encode(record, into: &writer)
     case .records(let records):
-      head(.records, into: &writer)
+      encodeHeader(.records, into: &writer)
       receipt.encode(into: &writer)
       writer.append(UInt32(records.count))
       for record in records { encode(record, into: &writer) }
     case .page(let records, let more):
-      head(.page, into: &writer)
+      encodeHeader(.page, into: &writer)
       receipt.encode(into: &writer)
       writer.append(more)
       writer.append(UInt32(records.count))
@@ -129,7 +129,7 @@ extension Reply {
         )
       ).encode(into: &writer)
     case .keyspaceDropped:
-      head(.applied, into: &writer)
+      encodeHeader(.applied, into: &writer)
       receipt.encode(into: &writer)
       CommandResult.keyspaceDropped.encode(into: &writer)
     }
@@ -174,18 +174,18 @@ extension Reply {
     case .page:
       let receipt = try Receipt(from: &reader)
       self = .read(try Self.page(from: &reader), receipt)
-    case .stored: self = .stored(try QuorumReceipt(from: &reader))
+    case .stored: self = .stored(try APReceipt(from: &reader))
     case .values:
-      let receipt = try QuorumReceipt(from: &reader)
+      let receipt = try APReceipt(from: &reader)
       self = .values(try FoundValues(from: &reader), receipt)
     case .valuesOfKeys:
-      let receipt = try QuorumReceipt(from: &reader)
+      let receipt = try APReceipt(from: &reader)
       let count = try reader.readCount(limit: Limits.multiGetKeys, minimumSize: 4, what: "keys")
       var found: [FoundValues] = []
       for _ in 0..<count { found.append(try FoundValues(from: &reader)) }
       self = .valuesOfKeys(found, receipt)
     case .keyPage:
-      let receipt = try QuorumReceipt(from: &reader)
+      let receipt = try APReceipt(from: &reader)
       let more = try reader.readBool()
       let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 6, what: "keys")
       var keys: [FoundKey] = []

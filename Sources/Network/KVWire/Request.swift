@@ -1,6 +1,6 @@
 package import KVBase
 package import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 
 /// A request's method ID. The high byte is the service and the low byte is the method.
 package enum Method: UInt16, Sendable, CaseIterable {
@@ -42,12 +42,12 @@ package struct Request: Sendable {
   /// client session.
   package var group: GroupID?
   /// Options for a request to an ap keyspace.
-  package var quorum: QuorumTerms?
+  package var apOptions: APRequestOptions?
 
   package init(
     _ body: Body, deadline: TimeAmount? = nil, consistency: Consistency? = nil,
     epoch: Epoch? = nil, after: LogIndex? = nil, maximumAge: TimeAmount? = nil,
-    group: GroupID? = nil, quorum: QuorumTerms? = nil
+    group: GroupID? = nil, apOptions: APRequestOptions? = nil
   ) {
     self.body = body
     self.deadline = deadline
@@ -56,7 +56,7 @@ package struct Request: Sendable {
     self.after = after
     self.maximumAge = maximumAge
     self.group = group
-    self.quorum = quorum
+    self.apOptions = apOptions
   }
 
   package var method: Method {
@@ -105,16 +105,16 @@ extension Request {
     pair(.maximumAge, maximumAge?.microseconds)
     pair(.group, group?.rawValue)
     if case .read(.pending) = body { pair(.pending, UInt8(1)) }
-    if let quorum {
-      pair(.timeToLive, quorum.timeToLive?.microseconds)
-      pair(.clock, quorum.clock?.rawValue)
-      if let seen = quorum.seen {
+    if let apOptions {
+      pair(.timeToLive, apOptions.timeToLive?.microseconds)
+      pair(.clock, apOptions.clock?.rawValue)
+      if let seen = apOptions.seen {
         writer.append(Tag.seen.rawValue)
         writer.append(UInt16(Version.encodedSize))
         seen.encode(into: &writer)
         count += 1
       }
-      if let context = quorum.context {
+      if let context = apOptions.context {
         writer.append(Tag.context.rawValue)
         writer.append(short: context)
         count += 1
@@ -174,24 +174,24 @@ extension Request {
     case .after: after = LogIndex(try reader.read(UInt64.self))
     case .maximumAge: maximumAge = try Self.microseconds(&reader)
     case .group: group = GroupID(try reader.read(UInt32.self))
-    case .context: quorum = with { $0.context = reader.readRest() }
+    case .context: apOptions = updatedAPOptions { $0.context = reader.readRest() }
     case .timeToLive:
       // Cap the value. A time to live beyond the clock's range means that the value never expires.
       let life = TimeAmount.microseconds(min(try reader.read(UInt64.self), UInt64.max / 1000))
-      quorum = with { $0.timeToLive = life }
+      apOptions = updatedAPOptions { $0.timeToLive = life }
     case .clock:
       let clock = HybridTime(try reader.read(UInt64.self))
-      quorum = with { $0.clock = clock }
+      apOptions = updatedAPOptions { $0.clock = clock }
     case .seen:
       let version = try Version(from: &reader)
-      quorum = with { $0.seen = version }
+      apOptions = updatedAPOptions { $0.seen = version }
     case .pending: _ = reader.readRest()
     }
     try reader.finish()
   }
 
-  private func with(_ change: (inout QuorumTerms) -> Void) -> QuorumTerms {
-    var terms = quorum ?? .none
+  private func updatedAPOptions(_ change: (inout APRequestOptions) -> Void) -> APRequestOptions {
+    var terms = apOptions ?? .none
     change(&terms)
     return terms
   }

@@ -18,7 +18,7 @@ package struct StartHistory: Hashable, Sendable {
   package init() {}
 
   /// Records a new start. It must be durable before any other node learns about it.
-  package mutating func begin(nonce: UInt64, logEnd: LogPosition) {
+  package mutating func recordStart(nonce: UInt64, logEnd: LogPosition) {
     if latest.count == Limits.rememberedStarts { latest.removeFirst() }
     latest.append(Start(nonce: nonce, logEnd: logEnd))
     count += 1

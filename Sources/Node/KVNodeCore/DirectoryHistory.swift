@@ -8,7 +8,7 @@ package struct DirectoryHistory: Hashable, Sendable {
   /// The last known state of another node's data directory.
   package struct Peer: Hashable, Sendable {
     package var node: NodeID
-    package var incarnation: UInt64
+    package var directoryID: UInt64
     /// The sequence number and the nonce of the directory's latest start.
     package var start: UInt64
     package var nonce: UInt64
@@ -35,7 +35,7 @@ package struct DirectoryHistory: Hashable, Sendable {
     writer.append(UInt16(peers.count))
     for peer in peers {
       writer.append(peer.node.rawValue)
-      for number in [peer.incarnation, peer.start, peer.nonce, peer.position.rawValue] {
+      for number in [peer.directoryID, peer.start, peer.nonce, peer.position.rawValue] {
         writer.append(number)
       }
     }
@@ -56,7 +56,7 @@ package struct DirectoryHistory: Hashable, Sendable {
     for _ in 0..<(try reader.read(UInt16.self)) {
       peers.append(
         Peer(
-          node: NodeID(try reader.read(UInt32.self)), incarnation: try reader.read(UInt64.self),
+          node: NodeID(try reader.read(UInt32.self)), directoryID: try reader.read(UInt64.self),
           start: try reader.read(UInt64.self), nonce: try reader.read(UInt64.self),
           position: LogPosition(try reader.read(UInt64.self))))
     }

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// An ap replica's progress in a replica move, as reported to the leader of the meta group.
-package struct QuorumStanding: Hashable, Sendable {
+package struct APMoveProgress: Hashable, Sendable {
   /// The replica set epoch that the replica has joined. It ignores coordinators with an older
   /// epoch.
   package var joined: Epoch
@@ -24,7 +24,7 @@ package struct MoveReport: Hashable, Sendable {
     /// The Raft group has reached the move's target configuration.
     case concluded
     /// The progress of an ap replica.
-    case standing(QuorumStanding)
+    case apProgress(APMoveProgress)
   }
 
   /// The sender. For an ap replica this is its replica ID; otherwise only the node part is
@@ -55,11 +55,11 @@ package struct MoveReport: Hashable, Sendable {
     }
     switch fact {
     case .concluded: head(1)
-    case .standing(let standing):
+    case .apProgress(let progress):
       head(2)
-      writer.append(standing.joined.rawValue)
-      writer.append(standing.since.rawValue)
-      writer.append(standing.stable.rawValue)
+      writer.append(progress.joined.rawValue)
+      writer.append(progress.since.rawValue)
+      writer.append(progress.stable.rawValue)
     }
   }
 
@@ -72,8 +72,8 @@ package struct MoveReport: Hashable, Sendable {
     switch kind {
     case 1: fact = .concluded
     case 2:
-      fact = .standing(
-        QuorumStanding(
+      fact = .apProgress(
+        APMoveProgress(
           joined: Epoch(try reader.read(UInt64.self)),
           since: HybridTime(try reader.read(UInt64.self)),
           stable: HybridTime(try reader.read(UInt64.self))))

@@ -42,16 +42,16 @@ package struct NodeConfiguration: Sendable {
   package var replication: Int = 3
   package var defaultMode: KeyspaceMode = .cp
   /// The settings of the keyspace `default` if its mode is ap.
-  package var defaultQuorum = QuorumSettings()
+  package var defaultAPSettings = APSettings()
   package var linearizableReads: LinearizableReads = .readIndex
   package var raft = RaftSettings()
   /// A random ID that is generated when the data directory is created.
-  package var incarnation: UInt64
+  package var directoryID: UInt64
   /// The cluster ID from the data directory's identity file, or 0 if it is not known yet.
   package var clusterID: UInt64 = 0
   /// The highest gossip incarnation number that the node may have used. See
   /// `NodeOutputs.incarnation`.
-  package var announcement: UInt64 = 0
+  package var incarnation: UInt64 = 0
   /// The data directory's history. It is already durable and includes the current start as its
   /// latest.
   package var history = DirectoryHistory()
@@ -78,10 +78,10 @@ package struct NodeConfiguration: Sendable {
   /// Only the simulator lowers it.
   package var backlogBytes: Int = Limits.backlogBytes
 
-  package init(node: NodeID, members: [Member], incarnation: UInt64) {
+  package init(node: NodeID, members: [Member], directoryID: UInt64) {
     self.node = node
     self.members = members.sorted { $0.node < $1.node }
-    self.incarnation = incarnation
+    self.directoryID = directoryID
     address = members.first { $0.node == node }?.address ?? ""
   }
 

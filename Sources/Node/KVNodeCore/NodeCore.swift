@@ -24,45 +24,45 @@ package struct NodeCore: Sendable {
   private var host: Host
   private var shard: Shard
   private let node: NodeID
-  private let incarnation: UInt64
+  private let directoryID: UInt64
   private let software: String
   private let startedAt: Instant
   /// The host's pending commands for the shard. The buffer is reused and is empty between inputs.
-  private var orders: [ShardInput] = []
+  private var shardInputs: [ShardInput] = []
 
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, random: SeededRandom, now: Now
   ) {
     var random = random
     node = configuration.node
-    incarnation = configuration.incarnation
+    directoryID = configuration.directoryID
     software = configuration.software
     startedAt = now.instant
     let map =
       recovery.groups.first { $0.group == .meta }?.status.meta
-      ?? .unformed
+      ?? .empty
     shard = Shard(
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(
       configuration, recovery: recovery, map: map, random: random, now: now.instant)
-    host.update(shard.standing)
+    host.update(shard.bootstrapState)
   }
 
   // MARK: Inputs
 
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
     // Refresh the bootstrap state before this input can cause any message to a peer.
-    if host.standing != .begun { host.update(shard.standing) }
+    if host.bootstrapState != .active { host.update(shard.bootstrapState) }
     switch input {
     case .tick(let gauges):
       // Give the host the latest applied cluster map first. Replicas are created and removed based
       // on the map, so it must be as fresh as `metaStatus` claims.
       updateMap(now: now, &outputs)
-      host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &orders, &outputs)
+      host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
       #if PlantedFaults
         if plantedFault == .gossipDecidesOwnership { disownMembersDown(now: now.instant) }
       #endif
-      carryOutOrders(now: now, &outputs)
+      deliverShardInputs(now: now, &outputs)
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
       host.accepted(connection, from: remote, now: now.instant)
@@ -71,44 +71,45 @@ package struct NodeCore: Sendable {
       receive(frame, on: connection, now: now, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
-      host.unreadable(connection, error, now: now.instant, &orders, &outputs)
+      host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
     case .closed(let connection, let isRefused, let because):
       host.closed(
-        connection, isRefused: isRefused, because: because, now: now.instant, &orders, &outputs)
+        connection, isRefused: isRefused, because: because, now: now.instant, &shardInputs, &outputs
+      )
     case .persisted(let number, let end):
       host.logIsDurable(to: end, now: now.instant, &outputs)
       while let done = host.nextPersisted(through: number, now: now.instant) {
         shard.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
       }
-    case .quorumApplied(let results): shard.quorumApplied(results, now: now, &outputs)
-    case .quorumRead(let number, let answer):
-      shard.quorumRead(number, answer, now: now, &outputs)
+    case .apApplied(let results): shard.apApplied(results, now: now, &outputs)
+    case .apRead(let number, let answer):
+      shard.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): shard.applied(results, now: now, &outputs)
     case .readDone(let number, let result): shard.readDone(number, result, &outputs)
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
       shard.snapshotStep(transfer, step, now: now, &outputs)
-    case .stateFlushed(let groups): host.stateFlushed(groups, &orders)
-    case .datagram(let payload): host.receive(datagram: payload, now: now, &orders, &outputs)
-    case .announced(let number): host.announced(number)
+    case .stateFlushed(let groups): host.stateFlushed(groups, &shardInputs)
+    case .datagram(let payload): host.receive(datagram: payload, now: now, &shardInputs, &outputs)
+    case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
     case .historySaved: host.historySaved()
-    case .shutdown: host.beginShutdown(now: now.instant, &orders, &outputs)
+    case .shutdown: host.beginShutdown(now: now.instant, &shardInputs, &outputs)
     }
-    while let client = host.nextEndedClient() { shard.clientLeft(client) }
-    carryOutOrders(now: now, &outputs)
+    while let client = host.nextEndedClient() { shard.clientDisconnected(client) }
+    deliverShardInputs(now: now, &outputs)
   }
 
   private mutating func receive(
     _ frame: Frame, on connection: ConnectionID, now: Now, _ outputs: inout NodeOutputs
   ) {
-    switch host.receive(frame, on: connection, now: now.instant, &orders, &outputs) {
+    switch host.receive(frame, on: connection, now: now.instant, &shardInputs, &outputs) {
     case .none, .report: return
-    case .judge(let hello):
+    case .validate(let hello):
       // The HELLO is validated against the host's cluster map, which must be as fresh as
       // `metaStatus` claims.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
-      host.judge(hello, on: connection, mapAsOf: asOf, now: now.instant, &orders, &outputs)
+      host.validate(hello, on: connection, mapAsOf: asOf, now: now.instant, &shardInputs, &outputs)
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
       switch shard.request(frame.payload, caller: caller, now: now, &outputs) {
@@ -119,30 +120,30 @@ package struct NodeCore: Sendable {
       }
     case .gossip:
       do throws(WireError) {
-        try host.receive(gossip: frame.payload, by: .link, now: now, &orders, &outputs)
+        try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
       } catch {
-        host.unreadable(connection, error, now: now.instant, &orders, &outputs)
+        host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
       }
     case .peer(let node):
       guard host.isAdmitted else { return }
       do throws(WireError) {
         try shard.peerFrame(from: node, frame.payload, now: now, &outputs)
       } catch {
-        host.unreadable(connection, error, now: now.instant, &orders, &outputs)
+        host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
       }
     }
   }
 
-  private mutating func carryOutOrders(now: Now, _ outputs: inout NodeOutputs) {
-    guard !orders.isEmpty else { return }
-    for order in orders { shard.step(order, now: now, &outputs) }
-    orders.removeAll(keepingCapacity: true)
+  private mutating func deliverShardInputs(now: Now, _ outputs: inout NodeOutputs) {
+    guard !shardInputs.isEmpty else { return }
+    for shardInput in shardInputs { shard.step(shardInput, now: now, &outputs) }
+    shardInputs.removeAll(keepingCapacity: true)
   }
 
   private mutating func updateMap(now: Now, _ outputs: inout NodeOutputs) {
     guard let map = shard.takeAppliedMap() else { return }
-    host.mapApplied(map, now: now.instant, &orders, &outputs)
-    carryOutOrders(now: now, &outputs)
+    host.mapApplied(map, now: now.instant, &shardInputs, &outputs)
+    deliverShardInputs(now: now, &outputs)
   }
 
   /// Ends an event loop iteration. The output of all groups is combined into one log write and one
@@ -153,7 +154,7 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    host.dismissClientsIfDue(hasHandedOver: hasHandedOver, now: now.instant, &outputs)
+    host.dismissClientsIfDue(hasHandedOver: areReplicasDrained, now: now.instant, &outputs)
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
@@ -165,8 +166,8 @@ package struct NodeCore: Sendable {
   // MARK: Status
 
   /// Whether the node has finished all work after `shutdown` and can exit.
-  package var isDrained: Bool { hasHandedOver && host.haveClientsLeft }
-  private var hasHandedOver: Bool { host.isShuttingDown && shard.isDrained }
+  package var isDrained: Bool { areReplicasDrained && host.haveClientsLeft }
+  private var areReplicasDrained: Bool { host.isShuttingDown && shard.isDrained }
 
   /// The directory history, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
@@ -189,14 +190,14 @@ package struct NodeCore: Sendable {
 
   func report(now: Now) -> NodeReport {
     NodeReport(
-      node: node, incarnation: incarnation, clusterID: host.clusterID, epoch: host.map.epoch,
+      node: node, directoryID: directoryID, clusterID: host.clusterID, epoch: host.map.epoch,
       version: software, uptimeMilliseconds: (now.instant - startedAt).milliseconds,
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
       stateBytes: UInt64(max(0, host.gauges.disk.stateBytes)),
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
       groups: shard.groupReports,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
-      quorum: shard.quorumReport(now: now),
+      apReport: shard.apReport(now: now),
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
         receivedBytes: shard.receivedBytes, bytesPerSecond: UInt64(host.transferRate.bytesPerSecond)
@@ -242,7 +243,7 @@ package struct NodeCore: Sendable {
       for at in map.replicaSets.indices {
         map.replicaSets[at].voters.removeAll { down.contains($0.node) }
       }
-      orders.append(.map(map))
+      shardInputs.append(.map(map))
     }
 
     /// Enables a planted fault in this node and all of its components.

@@ -1,5 +1,5 @@
 package import KVBase
-package import KVQuorum
+package import KVLeaderless
 package import KVState
 package import KVWire
 
@@ -27,9 +27,9 @@ package enum NodeInput: Sendable {
   /// Response to `NodeOutputs.applies`.
   case applied([ApplyResult])
   /// Response to `NodeOutputs.apApplies`.
-  case quorumApplied([QuorumStatus])
+  case apApplied([APStatus])
   /// Response to `NodeOutputs.apReads`.
-  case quorumRead(UInt64, StateAnswer)
+  case apRead(UInt64, APQueryResponse)
   /// Response to `NodeOutputs.reads`. The result is `nil` if the group's state no longer exists.
   case readDone(UInt64, AppliedRead?)
   /// Response to `NodeOutputs.logReads`. The result is `nil` if the entries have been compacted.
@@ -41,7 +41,7 @@ package enum NodeInput: Sendable {
   /// A datagram arrived at the node's address.
   case datagram(Bytes)
   /// Response to `NodeOutputs.incarnation`: the gossip incarnation number is durable.
-  case announced(UInt64)
+  case gossipNumberSaved(UInt64)
   /// Response to `NodeOutputs.history`: the history is durable.
   case historySaved
   /// Starts a graceful shutdown. The node rejects new work, transfers its leaderships, and finishes

@@ -1,7 +1,7 @@
 package import KVBase
 package import KVCommand
+package import KVLeaderless
 package import KVLog
-package import KVQuorum
 package import KVState
 package import KVWire
 
@@ -74,7 +74,7 @@ package struct NodeOutputs: Sendable {
 
   /// An action on a connection. After the core closes a connection, the driver reports no further
   /// events for it.
-  package enum ConnectionOrder: Sendable {
+  package enum ConnectionAction: Sendable {
     /// Connect to `host:port`. Report `opened` on success and `closed` on failure.
     case open(ConnectionID, address: String)
     /// Close the connection, or cancel the attempt to open it.
@@ -102,10 +102,10 @@ package struct NodeOutputs: Sendable {
   }
 
   /// Query the state of an ap replica, then report `apRead(number, …)`.
-  package struct QuorumRead: Sendable {
+  package struct APRead: Sendable {
     package var number: UInt64
     package var partition: PartitionID
-    package var query: QuorumQuery
+    package var query: APQuery
     /// Set if the query is part of a client's read.
     package var client: ReadingClient?
     package var connection: ConnectionID? { client?.connection }
@@ -154,7 +154,7 @@ package struct NodeOutputs: Sendable {
   /// iteration.
   var ownReplies: [(stream: UInt32, reply: KVWire.Reply)] = []
   package var frames: [LinkFrame] = []
-  package var connections: [ConnectionOrder] = []
+  package var connections: [ConnectionAction] = []
   package var datagrams: [Datagram] = []
   /// The payloads of PEER frames.
   package var peerFrames = PeerFrames()
@@ -165,8 +165,8 @@ package struct NodeOutputs: Sendable {
   package var applies: [ApplyRequest] = []
   package var reads: [Read] = []
   /// Apply these entries to the ap replicas, then report `apApplied`.
-  package var quorumApplies: [QuorumApplyRequest] = []
-  package var quorumReads: [QuorumRead] = []
+  package var apApplies: [APApplyRequest] = []
+  package var apReads: [APRead] = []
   package var logReads: [LogRead] = []
   package var snapshots: [Snapshot] = []
   /// Compact each group's log through the given index.
@@ -175,14 +175,14 @@ package struct NodeOutputs: Sendable {
   /// they block segment recycling. See `LogStore.rewrite`. No response.
   package var rewrites: [GroupID] = []
   /// Seal the log, unless more has been written in the meantime. No response.
-  package var coversLog = false
+  package var sealsLog = false
   /// Flush the state store, then report `stateFlushed`.
   package var flushState = false
   /// The node has learned its cluster ID. Write the ID to the identity file.
   package var clusterID: UInt64?
   /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
   /// `NodeConfiguration.incarnation` at the next start.
-  package var announcement: UInt64?
+  package var incarnation: UInt64?
   /// Make this history durable, then report `historySaved`. It becomes `NodeConfiguration.history`
   /// at the next start.
   package var history: DirectoryHistory?
@@ -195,10 +195,10 @@ package struct NodeOutputs: Sendable {
   package var isEmpty: Bool {
     persists.isEmpty && replies.isEmpty && frames.isEmpty && connections.isEmpty
       && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
-      && applies.isEmpty && reads.isEmpty && quorumApplies.isEmpty && quorumReads.isEmpty
+      && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
-      && !coversLog && !flushState
-      && datagrams.isEmpty && announcement == nil && clusterID == nil && events.isEmpty
+      && !sealsLog && !flushState
+      && datagrams.isEmpty && incarnation == nil && clusterID == nil && events.isEmpty
       && history == nil && fatal == nil
   }
 
@@ -214,16 +214,16 @@ package struct NodeOutputs: Sendable {
     removals.empty()
     applies.empty()
     reads.empty()
-    quorumApplies.empty()
-    quorumReads.empty()
+    apApplies.empty()
+    apReads.empty()
     logReads.empty()
     snapshots.empty()
     compactions.empty()
     rewrites.empty()
-    coversLog = false
+    sealsLog = false
     flushState = false
     clusterID = nil
-    announcement = nil
+    incarnation = nil
     history = nil
     events.empty()
     fatal = nil

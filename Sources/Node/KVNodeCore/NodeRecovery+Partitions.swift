@@ -1,13 +1,13 @@
 package import KVBase
+internal import KVLeaderless
 package import KVLog
-internal import KVQuorum
 package import KVState
 
 extension NodeRecovery {
   /// Opens the state of each ap replica in the log and replays the log records that the state does
   /// not yet contain.
   package mutating func openPartitions<Store>(
-    _ log: borrowing some LogStore, _ states: QuorumStates<Store>
+    _ log: borrowing some LogStore, _ states: APStates<Store>
   ) throws(StorageError) {
     for recovered in log.recoveredPartitions {
       let partition = recovered.partition
@@ -19,7 +19,7 @@ extension NodeRecovery {
         let batches = try replay.records.map { (record) throws(StorageError) in
           try Self.entries(record, of: partition)
         }
-        let request = QuorumApplyRequest(
+        let request = APApplyRequest(
           partition: partition, batches: Self.replayed(batches, by: states), end: next ?? log.end)
         status = try states.apply([request], tier: .all).results.last ?? status
       }
@@ -31,16 +31,16 @@ extension NodeRecovery {
   /// Returns the batches to replay, unchanged. Their entries were validated when they were appended
   /// and must not be validated again.
   private static func replayed<Store>(
-    _ batches: [QuorumEntries], by states: QuorumStates<Store>
-  ) -> [QuorumEntries] {
+    _ batches: [APEntries], by states: APStates<Store>
+  ) -> [APEntries] {
     #if PlantedFaults
-      if states.plantedFault == .fenceJudgedAtReplay { return judgedAgain(batches) }
+      if states.plantedFault == .fenceJudgedAtReplay { return revalidated(batches) }
     #endif
     return batches
   }
 
   #if PlantedFaults
-    private static func judgedAgain(_ batches: [QuorumEntries]) -> [QuorumEntries] {
+    private static func revalidated(_ batches: [APEntries]) -> [APEntries] {
       var fence = HybridTime.zero
       for case .fence(let through) in batches.flatMap(\.entries) { fence = max(fence, through) }
       return batches.map { batch in
@@ -58,12 +58,12 @@ extension NodeRecovery {
 
   private static func entries(
     _ record: PositionedRecord, of partition: PartitionID
-  ) throws(StorageError) -> QuorumEntries {
+  ) throws(StorageError) -> APEntries {
     do throws(WireError) {
       guard case .data(_, _, let payload) = record.record else {
         throw .invalid("log record: it does not belong to an ap replica")
       }
-      return try QuorumEntries(decoding: payload)
+      return try APEntries(decoding: payload)
     } catch {
       throw .damaged(
         "can't decode the log record of \(partition) at position \(record.position): \(error)")

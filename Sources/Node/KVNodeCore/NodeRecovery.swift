@@ -38,11 +38,11 @@ package struct NodeRecovery: Sendable {
   /// The recovered Raft groups, sorted by group ID.
   package var groups: [Group]
   /// The ap replicas, after the whole log has been applied to them.
-  package var partitions: [QuorumStatus]
-  /// State left behind by replicas that are no longer on this node; see `StateMachines.removeLeft`.
-  package var left: [LeftState] = []
+  package var partitions: [APStatus]
+  /// State left behind by replicas that are no longer on this node; see `StateMachines.removeOrphanedState`.
+  package var left: [OrphanedState] = []
 
-  package init(groups: [Group], partitions: [QuorumStatus] = []) {
+  package init(groups: [Group], partitions: [APStatus] = []) {
     self.groups = groups
     self.partitions = partitions
   }

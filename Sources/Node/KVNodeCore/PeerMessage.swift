@@ -30,7 +30,7 @@ package enum SnapshotMessage: Hashable, Sendable {
   case offer(transfer: UInt64, index: LogIndex, term: Term)
   /// Follower to leader: requests the next chunk and gives the digest of the chunks received so
   /// far.
-  case request(transfer: UInt64, SnapshotPlace)
+  case request(transfer: UInt64, SnapshotPosition)
   case chunk(transfer: UInt64, sequence: UInt64, isLast: Bool, bytes: Bytes)
   /// Follower to leader: the snapshot was installed durably, or the installation was aborted.
   case done(transfer: UInt64, succeeded: Bool)
@@ -131,10 +131,10 @@ extension PeerMessage {
       writer.append(transfer)
       writer.append(index.rawValue)
       writer.append(term.rawValue)
-    case .request(let transfer, let place):
+    case .request(let transfer, let position):
       writer.append(transfer)
-      writer.append(place.sequence)
-      writer.append(place.digest)
+      writer.append(position.sequence)
+      writer.append(position.digest)
     case .chunk(let transfer, let sequence, let isLast, let bytes):
       writer.append(transfer)
       writer.append(sequence)
@@ -265,7 +265,7 @@ extension PeerMessage {
     case .snapshotRequest:
       let sequence = try reader.read(UInt64.self)
       let digest = try reader.read(UInt64.self)
-      return .request(transfer: transfer, SnapshotPlace(sequence: sequence, digest: digest))
+      return .request(transfer: transfer, SnapshotPosition(sequence: sequence, digest: digest))
     case .snapshotChunk:
       let sequence = try reader.read(UInt64.self)
       let isLast = try reader.readBool()

@@ -3,7 +3,7 @@ package import KVBase
 /// The component of the receiving node that a peer message is addressed to.
 package enum PeerService: UInt8, Sendable {
   case raft = 1
-  case quorum = 2
+  case ap = 2
   case clock = 3
   case saga = 4
   case move = 5
@@ -13,7 +13,7 @@ package enum PeerService: UInt8, Sendable {
 /// service, u64 sender, u64 recipient.
 package struct PeerEnvelope: Hashable, Sendable {
   /// The byte that appears in place of a message kind to signal that an envelope follows.
-  static let mark: UInt8 = 0
+  static let marker: UInt8 = 0
 
   var service: PeerService
   var from: ReplicaID
@@ -22,7 +22,7 @@ package struct PeerEnvelope: Hashable, Sendable {
   /// Appends the envelope, unless it equals the previous message's envelope.
   func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     guard last != self else { return }
-    writer.append(Self.mark)
+    writer.append(Self.marker)
     writer.append(service.rawValue)
     writer.append(from.rawValue)
     writer.append(to.rawValue)
@@ -50,9 +50,9 @@ package struct PeerEnvelope: Hashable, Sendable {
 /// envelope, introduced by kind 0, unless the previous message in the frame has the same envelope.
 package enum PeerPayload: Hashable, Sendable {
   case group(PeerMessage)
-  case partition(QuorumMessage)
+  case partition(APMessage)
   case clock(ClockMessage)
-  case saga(SagaPost)
+  case saga(SagaEnvelope)
   case move(MoveReport)
 
   /// The sending replica.
@@ -73,7 +73,7 @@ package enum PeerPayload: Hashable, Sendable {
     case .group(let message):
       message.encode(after: &last, into: &writer)
     case .partition(let message):
-      PeerEnvelope(service: .quorum, from: message.from, to: message.to)
+      PeerEnvelope(service: .ap, from: message.from, to: message.to)
         .encode(after: &last, into: &writer)
       message.encode(into: &writer)
     case .clock(let message):
@@ -96,7 +96,7 @@ package enum PeerPayload: Hashable, Sendable {
   package init(
     from reader: inout ByteReader, after envelope: inout PeerEnvelope?
   ) throws(WireError) {
-    if try reader.read(UInt8.self) == PeerEnvelope.mark {
+    if try reader.read(UInt8.self) == PeerEnvelope.marker {
       envelope = try PeerEnvelope(from: &reader)
     } else {
       // The byte was the message's kind and not an envelope marker, so put it back.
@@ -105,9 +105,9 @@ package enum PeerPayload: Hashable, Sendable {
     guard let envelope else { throw .invalid("peer message: missing envelope") }
     switch envelope.service {
     case .raft: self = .group(try PeerMessage(from: &reader, between: envelope))
-    case .quorum: self = .partition(try QuorumMessage(from: &reader, between: envelope))
+    case .ap: self = .partition(try APMessage(from: &reader, between: envelope))
     case .clock: self = .clock(try ClockMessage(from: &reader, between: envelope))
-    case .saga: self = .saga(try SagaPost(from: &reader, between: envelope))
+    case .saga: self = .saga(try SagaEnvelope(from: &reader, between: envelope))
     case .move: self = .move(try MoveReport(from: &reader, between: envelope))
     }
   }
@@ -119,7 +119,7 @@ package struct ClockMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case request(round: UInt64)
     /// The responder's hybrid clock, and its physical clock in milliseconds since 1970.
-    case answer(round: UInt64, HybridTime, physical: UInt64)
+    case response(round: UInt64, HybridTime, physical: UInt64)
   }
 
   package var from: ReplicaID
@@ -139,7 +139,7 @@ package struct ClockMessage: Hashable, Sendable {
     case .request(let round):
       writer.append(UInt8(1))
       writer.append(round)
-    case .answer(let round, let time, let physical):
+    case .response(let round, let time, let physical):
       writer.append(UInt8(2))
       writer.append(round)
       writer.append(time.rawValue)
@@ -158,7 +158,7 @@ package struct ClockMessage: Hashable, Sendable {
     case 1: body = .request(round: round)
     case 2:
       let time = HybridTime(try reader.read(UInt64.self))
-      body = .answer(round: round, time, physical: try reader.read(UInt64.self))
+      body = .response(round: round, time, physical: try reader.read(UInt64.self))
     default: throw .unknownValue(what: "clock message", value: UInt64(kind))
     }
   }

@@ -9,7 +9,7 @@ internal import KVState
 /// their space can be reclaimed.
 struct DiskSpace: Sendable {
   /// A partition that uses fewer bytes than this is not worth a compaction.
-  private static let leastReclaimedBytes: UInt64 = 4 << 20
+  private static let minimumReclaimedBytes: UInt64 = 4 << 20
   private static let idleLoad: UInt16 = 100
 
   /// The most recent measurement.
@@ -41,7 +41,7 @@ struct DiskSpace: Sendable {
   mutating func nextToReclaim(_ map: ClusterMap, own: NodeID, load: UInt16) -> PartitionID? {
     let isIdle = load < Self.idleLoad && !map.isChangingMembers
     guard !isReclaiming, isIdle || usage.freeBytes < usage.stateBytes else { return nil }
-    for (at, bytes) in usage.partitionBytes.enumerated() where bytes >= Self.leastReclaimedBytes {
+    for (at, bytes) in usage.partitionBytes.enumerated() where bytes >= Self.minimumReclaimedBytes {
       let partition = PartitionID(UInt16(at))
       guard let set = map.replicaSet(of: GroupID(partition: partition)),
         set.replica(on: own) == nil, set.move?.replica(on: own) == nil,

@@ -11,7 +11,7 @@ final class LogThread: Sendable {
     case persist(NodeOutputs.Persist)
     case compact(GroupID, through: LogIndex)
     case rewrite(GroupID)
-    case cover
+    case seal
   }
 
   private let queue = BlockingQueue<Work>()
@@ -25,7 +25,7 @@ final class LogThread: Sendable {
 
   /// Starts the thread. `done` is called on the log thread after each sync, or with an error that
   /// stops the node.
-  init(log: SegmentedLog, done: @escaping @Sendable (Result<Durable, StorageError>) -> Void) {
+  init(log: FileLog, done: @escaping @Sendable (Result<Durable, StorageError>) -> Void) {
     let queue = queue
     // This is safe because the log requires only that append, sync and compact are called from a
     // single thread, and only this thread calls them.
@@ -42,7 +42,7 @@ final class LogThread: Sendable {
   }
 
   private static func run(
-    _ queue: BlockingQueue<Work>, _ log: SegmentedLog,
+    _ queue: BlockingQueue<Work>, _ log: FileLog,
     _ done: @Sendable (Result<Durable, StorageError>) -> Void
   ) {
     while let work = queue.takeAll() {
@@ -52,13 +52,13 @@ final class LogThread: Sendable {
         }
       #endif
       do throws(StorageError) {
-        try carryOut(work, log) { done(.success($0)) }
+        try execute(work, log) { done(.success($0)) }
       } catch {
         return done(.failure(error))
       }
     }
     // A failed seal loses no data. It only means that damage to the last batch would go undetected.
-    _ = try? log.cover()
+    _ = try? log.seal()
   }
 
   #if PlantedFaults
@@ -71,8 +71,8 @@ final class LogThread: Sendable {
 
   /// Executes all of `work`. If more has accumulated than fits in one batch, it is written as
   /// several batches. A large amount is also synced in steps, so that the node sees progress.
-  static func carryOut(
-    _ work: [Work], _ log: SegmentedLog, durable: (Durable) -> Void
+  static func execute(
+    _ work: [Work], _ log: FileLog, durable: (Durable) -> Void
   ) throws(StorageError) {
     // Compact before writing. A compaction refers to entries that were durable when it was
     // requested, and a later record may recreate the group.
@@ -112,10 +112,10 @@ final class LogThread: Sendable {
     // batches are durable.
     let writes = work.last { item in
       switch item {
-      case .persist, .cover: true
+      case .persist, .seal: true
       case .compact, .rewrite: false
       }
     }
-    if case .cover? = writes { try log.cover() }
+    if case .seal? = writes { try log.seal() }
   }
 }

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVNodeCore
-internal import KVQuorum
 
 /// Client reads that are deferred because there is no room for more replies. A read waits if this
 /// event loop iteration has produced too many reply bytes, if its client is not reading replies, or
@@ -9,7 +9,7 @@ internal import KVQuorum
 struct ReadQueue {
   enum Read {
     case group(NodeOutputs.Read)
-    case partition(NodeOutputs.QuorumRead)
+    case partition(NodeOutputs.APRead)
 
     var connection: ConnectionID? {
       switch self {
@@ -33,7 +33,7 @@ struct ReadQueue {
 
   /// Limits the concurrent disk reads of one class. Single-record reads and larger reads are
   /// separate classes, so that neither waits for the other.
-  struct Files {
+  struct DiskReads {
     private let limit: Int
     private var running = 0
     /// The queue cannot overflow, because its limit is the core's limit on open cp and ap reads.
@@ -66,25 +66,25 @@ struct ReadQueue {
     var since: Instant
   }
 
-  var records = Files(limit: Limits.recordReads)
-  var pages = Files(limit: Limits.pageReads)
+  var records = DiskReads(limit: Limits.recordReads)
+  var pages = DiskReads(limit: Limits.pageReads)
   /// Reads of ap keyspaces that wait because other ap reads already hold the maximum number of
   /// bytes while they wait for replicas.
-  var quorums = RingQueue<Read>(limit: Limits.queries)
-  private var ofNextTurn: [Read] = []
+  var apReads = RingQueue<Read>(limit: Limits.queries)
+  private var nextTurnReads: [Read] = []
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before
   /// iterating.
   private var congestions: [ConnectionID: Congestion] = [:]
 
   /// Removes and returns the reads that were deferred to this event loop iteration.
   mutating func takeHeld() -> [Read] {
-    defer { ofNextTurn = [] }
-    return ofNextTurn
+    defer { nextTurnReads = [] }
+    return nextTurnReads
   }
 
-  mutating func holdForNextTurn(_ read: Read) { ofNextTurn.append(read.detached) }
+  mutating func holdForNextTurn(_ read: Read) { nextTurnReads.append(read.detached) }
 
-  mutating func holdForOthers(_ read: Read) { quorums.append(read.detached) }
+  mutating func holdAPRead(_ read: Read) { apReads.append(read.detached) }
 
   /// Marks a connection as congested because its client is not reading replies. Its reads are
   /// deferred.
@@ -106,7 +106,7 @@ struct ReadQueue {
   }
 
   /// Defers the read if its connection is congested, and returns whether it did.
-  mutating func holds(_ read: Read) -> Bool {
+  mutating func holdIfCongested(_ read: Read) -> Bool {
     guard !congestions.isEmpty, let connection = read.connection,
       congestions[connection] != nil
     else { return false }
@@ -116,6 +116,6 @@ struct ReadQueue {
 
   /// Releases the deferred reads of a connection that is no longer congested or has closed.
   mutating func release(_ connection: ConnectionID) {
-    ofNextTurn += congestions.removeValue(forKey: connection)?.reads ?? []
+    nextTurnReads += congestions.removeValue(forKey: connection)?.reads ?? []
   }
 }

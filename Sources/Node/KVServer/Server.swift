@@ -96,9 +96,9 @@ package final class Server: Sendable {
 /// The data directory and stores, which are opened before the node starts serving.
 struct OpenedStores: Sendable {
   let directory: DataDirectory
-  let log: SegmentedLog
+  let log: FileLog
   let machines: Unchecked<StateMachines<RocksStore>>
-  let quorums: Unchecked<QuorumStates<RocksStore>>
+  let apStates: Unchecked<APStates<RocksStore>>
   let recovery: NodeRecovery
 
   /// The cluster map as of the last flush.
@@ -115,7 +115,7 @@ struct OpenedStores: Sendable {
     var random = SystemRandomNumberGenerator()
     let directory = try DataDirectory.open(
       path, node: node, creationDigest: configuration.node.creationDigest,
-      incarnation: max(1, random.next()),
+      directoryID: max(1, random.next()),
       difference: CreationDifference(configuration.node).sentence)
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
@@ -124,10 +124,10 @@ struct OpenedStores: Sendable {
       options.plantedFault = configuration.plantedFault
     #endif
     if directory.isNew {
-      log = try SegmentedLog.create(
+      log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     } else {
-      log = try SegmentedLog.open(
+      log = try FileLog.open(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     }
     if log.tornTailBytes > 0 {
@@ -140,9 +140,9 @@ struct OpenedStores: Sendable {
     if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
-    configuration.node.incarnation = directory.identity.incarnation
+    configuration.node.directoryID = directory.identity.directoryID
     configuration.node.clusterID = directory.identity.clusterID
-    configuration.node.announcement = try directory.announcement()
+    configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
     configuration.node.clientLimit = Listener.defaultConnectionLimit
     let machines = machines.value
@@ -151,9 +151,9 @@ struct OpenedStores: Sendable {
         group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
         configuration: log.configurations.first?.configuration)
     }
-    recovery.left = try machines.removeLeft(besides: recovery.groups.map(\.group))
-    quorums = Unchecked(QuorumStates(store: machines.store))
-    try recovery.openPartitions(log, quorums.value)
+    recovery.left = try machines.removeOrphanedState(besides: recovery.groups.map(\.group))
+    apStates = Unchecked(APStates(store: machines.store))
+    try recovery.openPartitions(log, apStates.value)
     self.recovery = recovery
     if directory.isNew { try directory.commit() }
     self.directory = directory
@@ -169,7 +169,7 @@ struct OpenedStores: Sendable {
       if configuration.plantedFault?.comparesStarts == false { return }
     #endif
     var random = SystemRandomNumberGenerator()
-    history.starts.begin(nonce: random.next(), logEnd: log.end)
+    history.starts.recordStart(nonce: random.next(), logEnd: log.end)
     try directory.save(history)
     configuration.node.history = history
   }

@@ -17,14 +17,14 @@ struct StartNotices: Sendable {
     let directory = configuration.dataDirectory
     let given = configuration.node.members
     var all: [String] = []
-    if clusterID == 0, map?.isFormed != true, given.count == 1 {
+    if clusterID == 0, map?.isBootstrapped != true, given.count == 1 {
       all.append(
         "creating a single-node cluster in \(directory) because --peers lists no other node. Data "
           + "is not replicated until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
     // Warn only if no replica has ever moved. After a membership change, `--peers` is expected to
     // differ from the cluster map.
-    if let map, map.isFormed, map.lastMove == 0, given.count > 1,
+    if let map, map.isBootstrapped, map.lastMove == 0, given.count > 1,
       given.map(\.node) != map.members.map(\.node)
     {
       all.append(
@@ -33,10 +33,10 @@ struct StartNotices: Sendable {
           + "\(Self.list(map.members.map(\.node))), but --peers lists "
           + "\(Self.list(given.map(\.node))). \(DirectoryAdvice.formed)")
     }
-    if let map, map.isFormed { all += Self.ignored(configuration, map) }
+    if let map, map.isBootstrapped { all += Self.ignored(configuration, map) }
     let member = map?.member(configuration.node.node)
     // Without `--peers` the node advertises no address, so the cluster map keeps the old one.
-    if map?.isFormed == true, let member, configuration.node.address.isEmpty,
+    if map?.isBootstrapped == true, let member, configuration.node.address.isEmpty,
       member.address != configuration.listen
     {
       all.append(

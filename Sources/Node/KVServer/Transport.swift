@@ -44,7 +44,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     // A PING means that the peer has been silent. It may still be receiving a large backlog, which
     // counts as progress.
     if type == .ping, connection.hasDrained() {
-      worker.assumeIsolated { $0.give(.progressed(id)) }
+      worker.assumeIsolated { $0.step(.progressed(id)) }
     }
     // Once this node has sent its HELLO, the other side may send full-size frames.
     if type == .hello { decoder.limit = Limits.frameBytes }
@@ -76,7 +76,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   var hasDrained: Bool { connection?.hasDrained() ?? false }
 
   /// Closes the connection and reports it to the core as if the other side had closed it.
-  func cut() { connection?.close() }
+  func disconnect() { connection?.close() }
 
   /// Closes the connection without reporting any further events to the core.
   func close() {
@@ -95,7 +95,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   // MARK: Connection events
 
   func connectionDidOpen(_ connection: Connection) {
-    worker.assumeIsolated { $0.give(.opened(id)) }
+    worker.assumeIsolated { $0.step(.opened(id)) }
   }
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
@@ -104,11 +104,11 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     worker.assumeIsolated { worker in
       decoder.feed(bytes)
       do throws(WireError) {
-        guard let first = try decoder.next() else { return worker.give(.progressed(id)) }
-        worker.give(.frame(id, first))
-        while let frame = try decoder.next() { worker.give(.frame(id, frame)) }
+        guard let first = try decoder.next() else { return worker.step(.progressed(id)) }
+        worker.step(.frame(id, first))
+        while let frame = try decoder.next() { worker.step(.frame(id, frame)) }
       } catch {
-        worker.give(.unreadable(id, error))
+        worker.step(.unreadable(id, error))
       }
     }
   }
@@ -143,7 +143,7 @@ final class Acceptor: ListenerHandler {
     worker.assumeIsolated { $0.accepted(connection) }
   }
 
-  func listenerMadeRoom(_ listener: Listener) -> Bool {
+  func listenerMakeRoom(_ listener: Listener) -> Bool {
     worker.assumeIsolated { $0.makeRoom(limit: listener.connectionLimit) }
   }
 
@@ -161,12 +161,12 @@ extension Worker {
     let transport = Transport(accepted: connection, worker: self)
     connection.handler = transport
     transports[transport.id] = transport
-    give(.accepted(transport.id, from: connection.remoteAddress ?? "a disconnected peer"))
+    step(.accepted(transport.id, from: connection.remoteAddress ?? "a disconnected peer"))
   }
 
   func transportClosed(_ id: ConnectionID, isRefused: Bool, because: String?) {
     transports[id] = nil
-    give(.closed(id, isRefused: isRefused, because: because))
+    step(.closed(id, isRefused: isRefused, because: because))
     reads.release(id)
     beginHeldReads()
   }
@@ -179,33 +179,33 @@ extension Worker {
     // Close the connection now instead of at the end of the event loop iteration, so that the new
     // connection can take its slot. Earlier connection actions stay queued, because they must run
     // after this iteration's frames.
-    carryOut(Array(outputs.connections[before...]))
+    execute(Array(outputs.connections[before...]))
     outputs.connections.removeSubrange(before...)
     return true
   }
 
-  func sendFrames(_ asked: inout NodeOutputs) {
-    for frame in asked.frames {
+  func sendFrames(_ requested: inout NodeOutputs) {
+    for frame in requested.frames {
       transports[frame.connection]?.send(frame.type, stream: frame.stream, frame.payload)
     }
-    asked.peerFrames.forEach { connection, writer, range in
+    requested.peerFrames.forEach { connection, writer, range in
       transports[connection]?.send(.peer, stream: 0, writer, range)
     }
-    for reply in asked.replies {
+    for reply in requested.replies {
       transports[reply.connection]?.send(
-        .response, stream: reply.stream, asked.replyBytes, reply.start..<reply.end)
+        .response, stream: reply.stream, requested.replyBytes, reply.start..<reply.end)
     }
   }
 
-  func carryOut(_ orders: [NodeOutputs.ConnectionOrder]) {
-    for order in orders {
-      switch order {
+  func execute(_ actions: [NodeOutputs.ConnectionAction]) {
+    for action in actions {
+      switch action {
       case .open(let id, let address):
         if let target = HostPort(parsing: address) {
           transports[id] = Transport(dialing: id, target, worker: self)
         } else {
           report("warning: invalid peer address '\(address)': expected host:port")
-          give(.closed(id, isRefused: false))
+          step(.closed(id, isRefused: false))
         }
       case .close(let id):
         transports.removeValue(forKey: id)?.close()
@@ -218,10 +218,10 @@ extension Worker {
   }
 
   func reportRefusal(_ text: String, from remote: String? = nil) {
-    guard let leftOut = refusedReports.take(text, SystemClock.instant()) else { return }
+    guard let suppressed = refusedReports.take(text, SystemClock.instant()) else { return }
     report(
       (remote.map { "closing the connection from \($0): " } ?? "") + text
-        + (leftOut > 0 ? " (\(leftOut) similar messages suppressed)" : ""))
+        + (suppressed > 0 ? " (\(suppressed) similar messages suppressed)" : ""))
   }
 }
 
@@ -229,21 +229,23 @@ extension Worker {
 /// second. A repeated reason, such as a node that keeps retrying, is logged at most once per
 /// minute.
 struct RefusalReports {
-  private var ofAll = RateLimit(every: .seconds(1))
-  private var ofOne: [(text: String, limit: RateLimit)] = []
+  private var overallLimit = RateLimit(every: .seconds(1))
+  private var reasonLimits: [(text: String, limit: RateLimit)] = []
   /// Maximum number of reasons tracked. At the limit, the oldest is dropped.
-  private static let kept = 16
+  private static let maximumReasons = 16
 
   /// Returns `nil` if this message should be suppressed. Otherwise returns the number of similar
   /// messages suppressed since the last one was logged.
   mutating func take(_ text: String, _ now: Instant) -> Int? {
-    if let at = ofOne.firstIndex(where: { $0.text == text }) { return ofOne[at].limit.take(now) }
-    guard let leftOut = ofAll.take(now) else { return nil }
-    if ofOne.count == Self.kept { ofOne.removeFirst() }
+    if let at = reasonLimits.firstIndex(where: { $0.text == text }) {
+      return reasonLimits[at].limit.take(now)
+    }
+    guard let suppressed = overallLimit.take(now) else { return nil }
+    if reasonLimits.count == Self.maximumReasons { reasonLimits.removeFirst() }
     var limit = RateLimit(every: .seconds(60))
     _ = limit.take(now)
-    ofOne.append((text, limit))
-    return leftOut
+    reasonLimits.append((text, limit))
+    return suppressed
   }
 }
 
@@ -251,7 +253,7 @@ struct RefusalReports {
 struct RateLimit {
   let interval: TimeAmount
   private var last: Instant?
-  private var leftOut = 0
+  private var suppressed = 0
 
   init(every interval: TimeAmount) { self.interval = interval }
 
@@ -259,11 +261,11 @@ struct RateLimit {
   /// suppressed since the last one was allowed.
   mutating func take(_ now: Instant) -> Int? {
     if let last, now - last < interval {
-      leftOut += 1
+      suppressed += 1
       return nil
     }
     last = now
-    defer { leftOut = 0 }
-    return leftOut
+    defer { suppressed = 0 }
+    return suppressed
   }
 }

@@ -1,8 +1,8 @@
 package import KVBase
 internal import KVCommand
 internal import KVFiles
+package import KVLeaderless
 internal import KVNodeCore
-package import KVQuorum
 internal import KVRocks
 internal import KVState
 
@@ -21,7 +21,7 @@ package struct UnstableRecords {
       throw .foreign("\(directory) is not the data directory of a cluster member")
     }
     var configuration = ServerConfiguration(
-      node: NodeConfiguration(node: node, members: [], incarnation: 0), dataDirectory: directory,
+      node: NodeConfiguration(node: node, members: [], directoryID: 0), dataDirectory: directory,
       listen: "")
     stores = try OpenedStores(&configuration) { _ in }
     partitions = stores.recovery.partitions.map(\.partition)[...]
@@ -47,8 +47,8 @@ package struct UnstableRecords {
   package mutating func next() throws(StorageError) -> [(key: Bytes, values: [VersionedValue])]? {
     guard let partition = partitions.first else { return nil }
     let range = RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)
-    let found = try stores.quorums.value.read(partition, .page(range), tier: .all)
-    guard let found, case .page(let records, _) = found.answer, let last = records.last else {
+    let found = try stores.apStates.value.read(partition, .page(range), tier: .all)
+    guard let found, case .page(let records, _) = found.result, let last = records.last else {
       partitions.removeFirst()
       from = Bytes()
       return []

@@ -10,7 +10,7 @@ extension Worker {
   func apply(_ requests: [ApplyRequest]) {
     orStop { () throws(StorageError) in
       let outcome = try machines.value.applyInMemory(requests)
-      if !outcome.results.isEmpty { give(.applied(outcome.results)) }
+      if !outcome.results.isEmpty { step(.applied(outcome.results)) }
       for parked in outcome.parked { lookups.append(parked) }
     }
     beginLookups()

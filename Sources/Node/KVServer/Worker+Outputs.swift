@@ -10,36 +10,36 @@ internal import KVWire
 
 /// Executes the core's outputs.
 extension Worker {
-  func carryOut(_ asked: inout NodeOutputs, now: Now) {
-    for persist in asked.persists { logThread?.append(.persist(persist)) }
-    if asked.coversLog, asked.persists.isEmpty { logThread?.append(.cover) }
-    sendFrames(&asked)
-    if !asked.connections.isEmpty { carryOut(asked.connections) }
-    for datagram in asked.datagrams { send(datagram) }
+  func execute(_ requested: inout NodeOutputs, now: Now) {
+    for persist in requested.persists { logThread?.append(.persist(persist)) }
+    if requested.sealsLog, requested.persists.isEmpty { logThread?.append(.seal) }
+    sendFrames(&requested)
+    if !requested.connections.isEmpty { execute(requested.connections) }
+    for datagram in requested.datagrams { send(datagram) }
     // Run removals before creations, so that a group that is removed and added again in one
     // iteration starts empty.
-    for group in asked.removals {
+    for group in requested.removals {
       discardLoader(of: group)
       orStop { () throws(StorageError) in try machines.value.remove(group) }
     }
-    for creation in asked.creations { create(creation) }
-    for step in asked.snapshots { snapshot(step) }
-    if !asked.applies.isEmpty { apply(asked.applies) }
-    if !asked.quorumApplies.isEmpty { apply(asked.quorumApplies) }
+    for creation in requested.creations { create(creation) }
+    for step in requested.snapshots { snapshot(step) }
+    if !requested.applies.isEmpty { apply(requested.applies) }
+    if !requested.apApplies.isEmpty { apply(requested.apApplies) }
     beginHeldReads()
-    for read in asked.reads { begin(.group(read)) }
-    for read in asked.quorumReads { begin(.partition(read)) }
-    for read in asked.logReads { readLog(read) }
-    for (group, through) in asked.compactions {
+    for read in requested.reads { begin(.group(read)) }
+    for read in requested.apReads { begin(.partition(read)) }
+    for read in requested.logReads { readLog(read) }
+    for (group, through) in requested.compactions {
       logThread?.append(.compact(group, through: through))
     }
-    for group in asked.rewrites { logThread?.append(.rewrite(group)) }
-    if asked.flushState { flushState() }
-    if let id = asked.clusterID { name(id) }
-    if let number = asked.announcement { announce(number) }
-    if let history = asked.history { save(history) }
-    for event in asked.events { note(event, now: now) }
-    guard let problem = asked.fatal else { return }
+    for group in requested.rewrites { logThread?.append(.rewrite(group)) }
+    if requested.flushState { flushState() }
+    if let id = requested.clusterID { saveClusterID(id) }
+    if let number = requested.incarnation { saveGossipNumber(number) }
+    if let history = requested.history { save(history) }
+    for event in requested.events { logEvent(event, now: now) }
+    guard let problem = requested.fatal else { return }
     if core.hasLeft { report("this node has left the cluster; its data is on the other nodes") }
     stop(core.hasLeft ? nil : problem)
   }
@@ -67,7 +67,7 @@ extension Worker {
   /// drained.
   func beginHeldReads() {
     for read in reads.takeHeld() { begin(read) }
-    while core.heldReadBytes < Limits.quorumReadBytes, let read = reads.quorums.popFirst() {
+    while core.heldReadBytes < Limits.apReadBytes, let read = reads.apReads.popFirst() {
       begin(read)
     }
   }
@@ -77,16 +77,16 @@ extension Worker {
     guard outputs.replyBytes.count < Limits.turnReplyBytes else {
       return reads.holdForNextTurn(read)
     }
-    guard !reads.holds(read) else { return }
+    guard !reads.holdIfCongested(read) else { return }
     switch read {
     case .group(let read): self.read(read)
-    case .partition(let asked):
+    case .partition(let requested):
       // This limit applies only to reads that this node coordinates. Other nodes limit their own
       // reads.
-      guard asked.client?.isHeld != true || core.heldReadBytes < Limits.quorumReadBytes else {
-        return reads.holdForOthers(read)
+      guard requested.client?.isHeld != true || core.heldReadBytes < Limits.apReadBytes else {
+        return reads.holdAPRead(read)
       }
-      self.read(asked)
+      self.read(requested)
     }
   }
 
@@ -94,7 +94,7 @@ extension Worker {
   private func read(_ read: NodeOutputs.Read) {
     orStop { () throws(StorageError) in
       if let found = try machines.value.readInMemory(read.group, read.command) {
-        return give(.readDone(read.number, found))
+        return step(.readDone(read.number, found))
       }
       if case .get = read.command {
         if reads.records.begin(.group(read)) { try self.read(read, on: threads.reads, \.records) }
@@ -106,22 +106,22 @@ extension Worker {
 
   private func read(
     _ read: NodeOutputs.Read, on pool: ThreadPool,
-    _ files: any WritableKeyPath<ReadQueue, ReadQueue.Files> & Sendable
+    _ files: any WritableKeyPath<ReadQueue, ReadQueue.DiskReads> & Sendable
   ) throws(StorageError) {
     // Copy the command, because a slice would keep the request's whole receive buffer alive.
     let command = read.command.detached()
     // From now on, only the background thread uses the read.
-    let begun = Unchecked(try machines.value.beginRead(read.group, command))
+    let started = Unchecked(try machines.value.beginRead(read.group, command))
     inBackground(pool) { () throws(StorageError) in
-      try begun.value?.finish()
+      try started.value?.finish()
     } then: { worker, found in
-      worker.give(.readDone(read.number, found))
+      worker.step(.readDone(read.number, found))
       worker.fileReadEnded(files)
     }
   }
 
   /// Frees the slot of a finished disk read and starts queued reads.
-  func fileReadEnded(_ files: any WritableKeyPath<ReadQueue, ReadQueue.Files> & Sendable) {
+  func fileReadEnded(_ files: any WritableKeyPath<ReadQueue, ReadQueue.DiskReads> & Sendable) {
     reads[keyPath: files].end()
     while let next = reads[keyPath: files].next() { begin(next) }
   }
@@ -130,7 +130,7 @@ extension Worker {
     let machines = machines
     // Capture the ap log positions before the flush, as for the Raft groups. Entries applied during
     // the flush may or may not be included in it.
-    let released = quorums.value.releasePositions()
+    let released = apStates.value.releasePositions()
     inBackground(threads.flushes) { () throws(StorageError) in
       try machines.value.flush()
     } then: { worker, applied in
@@ -138,7 +138,7 @@ extension Worker {
         for (partition, position) in released {
           try worker.log.value.release(.ap, partition, before: position)
         }
-        worker.give(try worker.configuration.node.flushed(applied, log: worker.log.value))
+        worker.step(try worker.configuration.node.flushed(applied, log: worker.log.value))
       }
     }
   }
@@ -147,7 +147,7 @@ extension Worker {
 
   func logWritten(_ result: Result<LogThread.Durable, StorageError>) {
     switch result {
-    case .success(let durable): give(.persisted(durable.number, end: durable.end))
+    case .success(let durable): step(.persisted(durable.number, end: durable.end))
     case .failure(let error): stop(error.description)
     }
   }
@@ -162,7 +162,7 @@ extension Worker {
         return nil
       }
     } then: { worker, entries in
-      worker.give(.logRead(read.number, entries))
+      worker.step(.logRead(read.number, entries))
     }
   }
 
@@ -203,7 +203,7 @@ extension Worker {
   /// Writes the cluster ID to the identity file, after which the bootstrap flags are ignored. The
   /// cluster map is flushed first. Otherwise the next start could have neither the flags nor the
   /// map.
-  private func name(_ id: UInt64) {
+  private func saveClusterID(_ id: UInt64) {
     let machines = machines
     let directory = directory
     inBackground(threads.flushes) { () throws(StorageError) in
@@ -216,12 +216,12 @@ extension Worker {
     }
   }
 
-  private func announce(_ number: UInt64) {
+  private func saveGossipNumber(_ number: UInt64) {
     let directory = directory
     inBackground(threads.flushes) { () throws(StorageError) in
-      try directory.setAnnouncement(number)
+      try directory.setIncarnation(number)
     } then: { worker, _ in
-      worker.give(.announced(number))
+      worker.step(.gossipNumberSaved(number))
     }
   }
 
@@ -229,11 +229,11 @@ extension Worker {
     inBackground(threads.flushes) { [directory] () throws(StorageError) in
       try directory.save(history)
     } then: { worker, _ in
-      worker.give(.historySaved)
+      worker.step(.historySaved)
     }
   }
 
-  private func note(_ event: NodeEvent, now: Now) {
+  private func logEvent(_ event: NodeEvent, now: Now) {
     events?.append((event, now.wallMilliseconds))
     switch event {
     case .note(let severity, let text):

@@ -5,8 +5,8 @@ internal import KVState
 
 /// Reads snapshots for other nodes and installs snapshots received from them.
 extension Worker {
-  func snapshot(_ step: NodeOutputs.Snapshot) {
-    switch step {
+  func snapshot(_ operation: NodeOutputs.Snapshot) {
+    switch operation {
     case .open(let transfer, let group):
       let machines = machines
       inBackground(threads.snapshots) { () throws(StorageError) in
@@ -16,21 +16,21 @@ extension Worker {
         // with it.
         guard let reader else { return }
         worker.snapshotReaders[transfer] = reader
-        worker.give(.snapshot(transfer, .opened(reader.value.status)))
+        worker.step(.snapshot(transfer, .opened(reader.value.status)))
       }
     case .read(let transfer, let cursor, let maxBytes):
       guard let reader = snapshotReaders[transfer] else { return }
       inBackground(threads.snapshots) { () throws(StorageError) in
         try reader.value.chunk(at: cursor, maxBytes: maxBytes)
       } then: { worker, chunk in
-        worker.give(.snapshot(transfer, .chunk(chunk.bytes, next: chunk.next)))
+        worker.step(.snapshot(transfer, .chunk(chunk.bytes, next: chunk.next)))
       }
     case .close(let transfer): snapshotReaders[transfer] = nil
     case .beginInstall(let transfer, let group, let generation):
       discardLoader(of: group)
       orStop { () throws(StorageError) in
         try machines.value.beginInstall(group, generation: generation)
-        give(.snapshot(transfer, .stepDone(problem: nil)))
+        step(.snapshot(transfer, .stepDone(problem: nil)))
       }
     case .installChunk(let transfer, let group, let generation, let bytes):
       install(bytes, transfer, group, generation)
@@ -71,15 +71,15 @@ extension Worker {
       } catch .damaged(let problem) {
         // The chunk is corrupt but the store is intact, so reject the chunk and keep the node
         // running.
-        return give(.snapshot(transfer, .stepDone(problem: problem)))
+        return step(.snapshot(transfer, .stepDone(problem: problem)))
       }
       guard let rows = pending.map({ Unchecked($0) }) else {
-        return give(.snapshot(transfer, .stepDone(problem: nil)))
+        return step(.snapshot(transfer, .stepDone(problem: nil)))
       }
       inBackground(threads.snapshots) { () throws(StorageError) in
         try rows.value.write()
       } then: { worker, _ in
-        worker.give(.snapshot(transfer, .stepDone(problem: nil)))
+        worker.step(.snapshot(transfer, .stepDone(problem: nil)))
       }
     }
   }
@@ -92,7 +92,7 @@ extension Worker {
       do throws(StorageError) {
         status = try machines.value.sealInstall(group, generation: generation)
       } catch .damaged {
-        return give(.snapshot(transfer, .installed(nil)))
+        return step(.snapshot(transfer, .installed(nil)))
       }
       let machines = machines
       let loader = Unchecked(machines.value.loader(of: group))
@@ -110,7 +110,7 @@ extension Worker {
           }
         }
         worker.prepared[group] = prepared
-        worker.give(.snapshot(transfer, .installed(status)))
+        worker.step(.snapshot(transfer, .installed(status)))
       }
     }
   }

@@ -24,9 +24,9 @@ actor Worker {
   var reads = ReadQueue()
 
   var directory: DataDirectory
-  let log: Unchecked<SegmentedLog>
+  let log: Unchecked<FileLog>
   let machines: Unchecked<StateMachines<RocksStore>>
-  let quorums: Unchecked<QuorumStates<RocksStore>>
+  let apStates: Unchecked<APStates<RocksStore>>
   private let reports: WriterThread<String>
   private let onStop: @Sendable (String?) -> Void
   let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)>?
@@ -63,7 +63,7 @@ actor Worker {
     directory = stores.directory
     log = Unchecked(stores.log)
     machines = stores.machines
-    quorums = stores.quorums
+    apStates = stores.apStates
     var seed = SystemRandomNumberGenerator()
     core = NodeCore(
       configuration: configuration.node, recovery: stores.recovery,
@@ -86,7 +86,7 @@ actor Worker {
   }
 
   func start(_ listen: HostPort) throws(LoopError) {
-    RocksStore.quietThread()
+    RocksStore.disablePerfCounters()
     let loop = loop
     logThread = LogThread(log: log.value) { [weak self] result in
       guard let self else { return }
@@ -108,7 +108,7 @@ actor Worker {
       self?.assumeIsolated { $0.needsTurn = true }
     }
     // Start any background work that the ap replicas need after log replay.
-    apply([QuorumApplyRequest]())
+    apply([APApplyRequest]())
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -128,7 +128,7 @@ actor Worker {
   private func receiveDatagrams(on address: HostPort) {
     do throws(LoopError) {
       datagrams = try DatagramSocket(loop: loop, on: address) { [weak self] payload in
-        self?.assumeIsolated { $0.give(.datagram(payload)) }
+        self?.assumeIsolated { $0.step(.datagram(payload)) }
       }
     } catch {
       report("warning: \(error): UDP is unavailable, so gossip probes use TCP only")
@@ -148,7 +148,7 @@ actor Worker {
   // MARK: Event loop iterations
 
   /// Passes an input to the core. `finishTurn` runs at the end of the current event loop iteration.
-  func give(_ input: NodeInput) {
+  func step(_ input: NodeInput) {
     core.step(input, now: SystemClock.now(), into: &outputs)
     needsTurn = true
   }
@@ -163,13 +163,13 @@ actor Worker {
       let stalled = reads.stalled(now: SystemClock.instant()) {
         transports[$0]?.hasDrained ?? false
       }
-      for connection in stalled { transports[connection]?.cut() }
+      for connection in stalled { transports[connection]?.disconnect() }
     }
     // Other reads may have finished without producing an output that would resume the deferred
     // reads.
     beginHeldReads()
     let log = log.value.statistics
-    give(
+    step(
       .tick(
         NodeGauges(
           logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
@@ -225,11 +225,11 @@ actor Worker {
       core.finishTurn(now: now, into: &outputs)
       guard !outputs.isEmpty else { break }
       swap(&outputs, &spareOutputs)
-      var asked = NodeOutputs()
-      swap(&asked, &spareOutputs)
-      carryOut(&asked, now: now)
-      asked.removeAll()
-      swap(&asked, &spareOutputs)
+      var requested = NodeOutputs()
+      swap(&requested, &spareOutputs)
+      execute(&requested, now: now)
+      requested.removeAll()
+      swap(&requested, &spareOutputs)
     }
     // Check for shutdown last, after the final replies have been handed to their connections.
     if let deadline = shutdownDeadline, !hasStopped,
@@ -245,7 +245,7 @@ actor Worker {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
     report("shutting down: transferring leaderships")
     shutdownDeadline = SystemClock.instant() + .seconds(10)
-    give(.shutdown)
+    step(.shutdown)
   }
 
   /// Stops the node immediately. `problem` is the reason for an unplanned stop, or `nil` for a

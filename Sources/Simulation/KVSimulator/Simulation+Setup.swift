@@ -11,7 +11,7 @@ extension Simulation {
     _ world: inout World, _ random: inout SeededRandom
   ) throws -> [SimulatedNode] {
     let profile = world.options.profile
-    let members = (0..<profile.formingNodes).map {
+    let members = (0..<profile.bootstrapNodes).map {
       NodeConfiguration.Member(
         node: NodeID(UInt32($0 + 1)), address: Transports.address(of: $0))
     }
@@ -26,16 +26,16 @@ extension Simulation {
     let late = lateNode(profile, &random)
     // Half of the ap runs track only a few recent keys, which forces anti-entropy rounds to compare
     // all records.
-    let remembersFewKeys = profile.quorum != nil && random.chance(1, in: 2)
+    let remembersFewKeys = profile.apSettings != nil && random.chance(1, in: 2)
     return try (0..<profile.nodes).map { index in
       var configuration = NodeConfiguration(
-        node: NodeID(UInt32(index + 1)), members: members, incarnation: random.next() | 1)
+        node: NodeID(UInt32(index + 1)), members: members, directoryID: random.next() | 1)
       configuration.address = Transports.address(of: index)
       configuration.partitions = profile.partitions
       configuration.replication = min(3, profile.nodes)
-      if let quorum = profile.quorum {
+      if let quorum = profile.apSettings {
         configuration.defaultMode = .ap
-        configuration.defaultQuorum = quorum
+        configuration.defaultAPSettings = quorum
       }
       configuration.linearizableReads = usesLease ? .lease : .readIndex
       configuration.flushBytes = profile.flushBytes
@@ -83,7 +83,7 @@ extension Simulation {
   private static func lateNode(
     _ profile: SimulationProfile, _ random: inout SeededRandom
   ) -> (node: Int, delay: UInt64)? {
-    guard profile.formingNodes == 5, !profile.changesMembers, random.chance(1, in: 2) else {
+    guard profile.bootstrapNodes == 5, !profile.changesMembers, random.chance(1, in: 2) else {
       return nil
     }
     return (Int(random.below(5)), 1_000_000_000 + random.below(5_000_000_000))
@@ -97,7 +97,7 @@ extension Simulation {
     // Clients prefer a partition's first replica. Pinning each client to one node makes every node
     // coordinate ap requests.
     let haveHomes =
-      profile.quorum != nil && random.chance(1, in: 2) && !profile.changesMembers
+      profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in
       var settings = ClientSettings(endpoints: endpoints)
       // Every second client has a short attempt timeout, so that it retries requests that were
@@ -105,17 +105,17 @@ extension Simulation {
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
       let client = SimulatedClient(
         index: index, endpoint: profile.nodes + index,
-        home: haveHomes ? index % profile.nodes : nil, lanes: profile.workload.lanes,
+        pinnedNode: haveHomes ? index % profile.nodes : nil, lanes: profile.workload.lanes,
         groups: profile.groups, settings: settings,
         clockAhead: profile.clientClocksAhead[index % profile.clientClocksAhead.count],
         random: random.fork())
       for lane in 0..<profile.workload.lanes {
         world.schedule(
-          .clientThink(client: index, lane: lane),
+          .clientNextOperation(client: index, lane: lane),
           at: 300_000_000 + client.random.below(500_000_000))
       }
       return client
     }
-    return ClientRunner(clients, workload: profile.workload, quorum: profile.quorum)
+    return ClientRunner(clients, workload: profile.workload, apSettings: profile.apSettings)
   }
 }

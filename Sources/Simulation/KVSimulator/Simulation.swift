@@ -67,11 +67,11 @@ package final class Simulation {
   package func run() -> SimulationReport {
     faults.schedule(&world)
     let profile = world.options.profile
-    if let span = profile.faultSpan, let limit = profile.formsWithinNanoseconds {
-      world.schedule(.formationDue, at: span.upperBound + limit)
+    if let span = profile.faultSpan, let limit = profile.bootstrapLimitNanoseconds {
+      world.schedule(.bootstrapDeadline, at: span.upperBound + limit)
     }
-    if profile.changesMembers { world.schedule(.operatorTurn, at: 1_000_000_000) }
-    if profile.changesAddresses { world.schedule(.addressTurn, at: 1_000_000_000) }
+    if profile.changesMembers { world.schedule(.memberOperatorStep, at: 1_000_000_000) }
+    if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true, &world)
@@ -85,7 +85,7 @@ package final class Simulation {
     if !world.isOver {
       for node in nodes {
         node.checkStates(&world)
-        if profile.quorum != nil { node.checkQuorums(&world) }
+        if profile.apSettings != nil { node.checkAPReplicas(&world) }
         if profile.workload.hasSagas, !profile.changesMembers { node.checkSagas(&world) }
       }
       if profile.workload.hasSagas, profile.changesMembers {
@@ -106,7 +106,7 @@ package final class Simulation {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
     while !world.isOver, world.time < world.loadEnds + Recovery.limit(world.options.profile),
-      !recovery.isComplete(clients, world) || !areMembersSettled
+      !recovery.isComplete(clients, world) || !isMembershipStable
     {
       let before = world.time
       runUntil(before + Self.recoveryPoll)
@@ -118,17 +118,17 @@ package final class Simulation {
     }
     guard !world.isOver else { return 0 }
     if !recovery.isComplete(clients, world) { recovery.reportMissing(clients, &world) }
-    if !areMembersSettled {
+    if !isMembershipStable {
       world.violate(
         .liveness,
         "replica moves or joins are still incomplete after all faults were healed: "
-          + members.unsettled)
+          + members.pendingChanges)
     }
     return world.time
   }
 
-  private var areMembersSettled: Bool {
-    !world.options.profile.changesMembers || members.isSettled
+  private var isMembershipStable: Bool {
+    !world.options.profile.changesMembers || members.isComplete
   }
 
   private func dispatch(_ event: SimulationEvent) {
@@ -139,19 +139,20 @@ package final class Simulation {
     case .tick(let life): running(life)?.tick(&world)
     case .syncDone(let life): running(life)?.syncDone(&world)
     case .flushDone(let life): running(life)?.flushDone(&world)
-    case .answer(let life, let input): running(life)?.receive(input, &world)
+    case .input(let life, let input): running(life)?.receive(input, &world)
     case .start(let index): nodes[index].start(&world)
     case .powerLoss(let life): running(life)?.stop(losesPower: true, &world)
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt, &world)
     case .clientWake(let index): clients.wake(index, &world)
-    case .clientThink(let index, let lane): clients.think(index, lane: lane, &world)
+    case .clientNextOperation(let index, let lane):
+      clients.startNextOperation(index, lane: lane, &world)
     case .faultBegins(let index): faults.begin(index, &world)
     case .faultEnds(let index): faults.end(index, &world)
     case .unmute(let node): world.unmute(node)
-    case .formationDue: checkFormation()
-    case .operatorTurn: members.act(&world)
-    case .addressTurn: addresses?.act(&world)
+    case .bootstrapDeadline: checkBootstrap()
+    case .memberOperatorStep: members.act(&world)
+    case .addressOperatorStep: addresses?.act(&world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, &world)
     }
@@ -175,7 +176,7 @@ package final class Simulation {
 
   /// Checks that every node has bootstrapped. Runs a fixed time after the initial faults have
   /// ended.
-  private func checkFormation() {
+  private func checkBootstrap() {
     for node in nodes where !node.knowsCluster {
       world.violate(
         .liveness, "\(node.id) did not bootstrap within the time limit after the faults ended")
@@ -189,7 +190,7 @@ package final class Simulation {
   private func checkHistory() -> [String] {
     guard !world.isOver else { return [] }
     var undecided: [String] = []
-    for finding in clients.answers.checkHistory() {
+    for finding in clients.responses.checkHistory() {
       switch finding {
       case .violated(let what, let witness):
         world.observer.violate(.linearizability, what, witness: witness, at: world.time)
@@ -209,15 +210,15 @@ package final class Simulation {
     counts.entriesChecked = observer.raft.entriesChecked
     counts.readsChecked = observer.effects.readsChecked
     counts.duplicatesSuppressed = observer.effects.duplicatesSuppressed
-    counts.imagesCompared =
-      observer.states.imagesCompared + observer.quorums.statesCompared
-    counts.leaseReads = clients.answers.count(of: .lease)
+    counts.statesCompared =
+      observer.states.statesCompared + observer.ap.statesCompared
+    counts.leaseReads = clients.responses.count(of: .lease)
     var report = SimulationReport(
       seed: world.options.seed, profile: world.options.profile.name,
       simulatedNanoseconds: world.time, violations: observer.violations, undecided: undecided,
       counts: counts, faults: faults.counts, injected: faults.injected,
       traceHash: observer.trace.hash,
-      traceLines: observer.trace.lines, history: clients.answers.history, plan: faults.plan,
+      traceLines: observer.trace.lines, history: clients.responses.history, plan: faults.plan,
       recoveryNanoseconds: recoveredAt > world.loadEnds ? recoveredAt - world.loadEnds : 0)
     report.records = observer.sagaRecords
     return report

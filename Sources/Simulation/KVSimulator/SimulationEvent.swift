@@ -10,18 +10,18 @@ enum SimulationEvent: Sendable {
   case tick(SimulatedNode.Life)
   case syncDone(SimulatedNode.Life)
   case flushDone(SimulatedNode.Life)
-  case answer(SimulatedNode.Life, LoopInput)
+  case input(SimulatedNode.Life, LoopInput)
   case start(node: Int)
   case powerLoss(SimulatedNode.Life)
   case drainCheck(SimulatedNode.Life, giveUpAt: UInt64)
   case clientWake(client: Int)
-  case clientThink(client: Int, lane: Int)
+  case clientNextOperation(client: Int, lane: Int)
   case faultBegins(Int)
   case faultEnds(Int)
   case unmute(node: Int)
-  case formationDue
-  case operatorTurn
-  case addressTurn
+  case bootstrapDeadline
+  case memberOperatorStep
+  case addressOperatorStep
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }
@@ -37,6 +37,6 @@ enum LoopInput: Sendable {
   /// The records that a parked apply request was waiting for have been read from disk.
   indirect case lookedUp(ApplyRequest)
   /// The records that a parked apply request of an ap replica was waiting for have been read.
-  indirect case quorumLookedUp(QuorumApplyRequest)
-  case quorumStep(PartitionID)
+  indirect case apLookedUp(APApplyRequest)
+  case apStep(PartitionID)
 }

@@ -17,7 +17,7 @@ package struct SimulationProfile: Sendable {
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.
-  package var quorum: QuorumSettings?
+  package var apSettings: APSettings?
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000
@@ -25,7 +25,7 @@ package struct SimulationProfile: Sendable {
   /// serves requests until the end of the load.
   package var faultSpan: Range<UInt64>?
   /// Time after `faultSpan` within which every node must have bootstrapped; `nil` for no deadline.
-  package var formsWithinNanoseconds: UInt64?
+  package var bootstrapLimitNanoseconds: UInt64?
   /// Maximum error of a clock's rate. The lease's drift margin allows 45,000 ppm on both sides.
   package var clockBoundPartsPerMillion = 45_000
   package var reads = Reads.mixed
@@ -64,7 +64,7 @@ package struct SimulationProfile: Sendable {
   package enum Reads: Sendable { case readIndex, lease, mixed }
 
   /// Number of nodes that bootstrap the cluster.
-  var formingNodes: Int {
+  var bootstrapNodes: Int {
     if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
     return changesMembers ? min(3, nodes) : nodes
   }
@@ -103,7 +103,7 @@ extension SimulationProfile {
   package static var ap: SimulationProfile {
     var profile = cp
     profile.name = "ap"
-    profile.quorum = QuorumSettings()
+    profile.apSettings = APSettings()
     // This fault triggers on a leader's commit, and ap clients write nothing to the Raft groups.
     profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 600_000_000
@@ -123,7 +123,7 @@ extension SimulationProfile {
   package static var apSiblings: SimulationProfile {
     var profile = ap
     profile.name = "ap-siblings"
-    profile.quorum = QuorumSettings(conflict: .siblings)
+    profile.apSettings = APSettings(conflict: .siblings)
     return profile
   }
 
@@ -136,7 +136,7 @@ extension SimulationProfile {
         (.crash, 6), (.isolate, 6), (.pause, 4), (.unruly, 5), (.slowLinks, 4), (.oneWay, 3),
         (.slowDisk, 2),
       ])
-    profile.quorum = QuorumSettings()
+    profile.apSettings = APSettings()
     profile.meanGapNanoseconds = 2_000_000_000
     profile.longestFaultNanoseconds = 8_000_000_000
     profile.latenessNanoseconds = 4_000_000_000
@@ -171,7 +171,7 @@ extension SimulationProfile {
         (.slowDisk, 6), (.pause, 4), (.isolate, 3), (.slowLinks, 3), (.breakConnections, 3),
         (.halves, 2), (.unruly, 2),
       ])
-    profile.quorum = QuorumSettings(isPeriodic: true)
+    profile.apSettings = APSettings(isPeriodic: true)
     profile.diskSlowness = 20
     profile.meanGapNanoseconds = 700_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
@@ -186,7 +186,7 @@ extension SimulationProfile {
         (.wallJump, 8), (.clockRate, 4), (.crash, 4), (.isolate, 3), (.pause, 3), (.halves, 2),
         (.slowDisk, 2),
       ])
-    profile.quorum = QuorumSettings()
+    profile.apSettings = APSettings()
     profile.meanGapNanoseconds = 500_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
     return profile
@@ -315,7 +315,7 @@ extension SimulationProfile {
     profile.longestFaultNanoseconds = 80_000_000
     // Slow disks make bootstrap take about as long as the interval between two crashes.
     profile.diskSlowness = 100
-    profile.formsWithinNanoseconds = 4_000_000_000
+    profile.bootstrapLimitNanoseconds = 4_000_000_000
     return profile
   }
 

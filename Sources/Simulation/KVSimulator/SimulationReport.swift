@@ -3,7 +3,7 @@ package import JepsenHistory
 /// How often one kind of fault was injected, and how often it took effect.
 package struct FaultCount: Hashable, Sendable {
   package var injected: UInt64 = 0
-  package var bit: UInt64 = 0
+  package var effective: UInt64 = 0
 
   package init() {}
 }
@@ -36,7 +36,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var readsChecked: UInt64 = 0
   package var duplicatesSuppressed: UInt64 = 0
   package var leaseReads: UInt64 = 0
-  package var imagesCompared: UInt64 = 0
+  package var statesCompared: UInt64 = 0
   /// Attempts and successes per kind of operation, indexed by `OperationKind.index`.
   package var kinds = [OperationCount](
     repeating: OperationCount(), count: OperationKind.allCases.count)
@@ -92,7 +92,7 @@ extension SimulationCounts {
     readsChecked += other.readsChecked
     duplicatesSuppressed += other.duplicatesSuppressed
     leaseReads += other.leaseReads
-    imagesCompared += other.imagesCompared
+    statesCompared += other.statesCompared
     for kind in kinds.indices {
       kinds[kind].tried += other.kinds[kind].tried
       kinds[kind].succeeded += other.kinds[kind].succeeded

@@ -84,7 +84,7 @@ struct World {
   }
 
   /// Executes a connection command from a node's core.
-  mutating func carryOut(_ order: NodeOutputs.ConnectionOrder, of node: Int) {
+  mutating func execute(_ order: NodeOutputs.ConnectionAction, of node: Int) {
     switch order {
     case .open(let connection, let address):
       guard let peer = transports.node(at: address) else {

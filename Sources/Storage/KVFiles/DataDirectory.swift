@@ -14,7 +14,7 @@ package struct DataDirectory {
   /// different creation digest, `difference` describes the settings that it was created with, or
   /// returns `nil` if they are unknown.
   package static func open(
-    _ path: String, node: NodeID, creationDigest: UInt64, incarnation: @autoclosure () -> UInt64,
+    _ path: String, node: NodeID, creationDigest: UInt64, directoryID: @autoclosure () -> UInt64,
     difference: (_ recordedDigest: UInt64) -> String? = { _ in nil }
   ) throws(StorageError) -> DataDirectory {
     let file = path + "/identity"
@@ -26,7 +26,7 @@ package struct DataDirectory {
     }
     // A file named `identity` could belong to another program, so also require node data or the
     // magic number.
-    if let found, holdsData || IdentityFormat.isMarked(found) {
+    if let found, holdsData || IdentityFormat.hasMagic(found) {
       let identity = try IdentityFormat.decode(found, file: file)
       guard identity.node == node else {
         throw .foreign(
@@ -55,7 +55,7 @@ package struct DataDirectory {
     try Files.makeDirectory(path)
     let lock = try acquireLock(path)
     let identity = Identity(
-      node: node, clusterID: 0, creationDigest: creationDigest, incarnation: incarnation())
+      node: node, clusterID: 0, creationDigest: creationDigest, directoryID: directoryID())
     return DataDirectory(path: path, identity: identity, isNew: true, lock: lock)
   }
 
@@ -102,7 +102,7 @@ package struct DataDirectory {
 
   /// Returns the highest incarnation number that this node may have gossiped. Returns 0 if none is
   /// stored; the node then learns its last number from its peers.
-  package func announcement() throws(StorageError) -> UInt64 {
+  package func incarnation() throws(StorageError) -> UInt64 {
     guard let bytes = try Files.read(path + "/announcement", limit: 64), bytes.count == 16 else {
       return 0
     }
@@ -112,7 +112,7 @@ package struct DataDirectory {
 
   /// Durably stores the incarnation number in the file `announcement`: u64 number, u64 XXH3-64 of
   /// the number.
-  package func setAnnouncement(_ number: UInt64) throws(StorageError) {
+  package func setIncarnation(_ number: UInt64) throws(StorageError) {
     var writer = ByteWriter()
     writer.append(number)
     writer.append(writer.checksum(from: 0))

@@ -9,7 +9,7 @@ package final class EventsFile {
   private let node: NodeID
   private var line = ""
   /// Whether the last line was only partially written.
-  private var isCut = false
+  private var isLastLinePartial = false
 
   package convenience init(path: String, node: NodeID) throws(StorageError) {
     let opened = unsafe open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
@@ -24,7 +24,7 @@ package final class EventsFile {
 
   package func append(_ event: NodeEvent, wallMilliseconds: UInt64) {
     // Terminate a partially written line, so that this event starts on a new line.
-    line = isCut ? "\n" : ""
+    line = isLastLinePartial ? "\n" : ""
     line += "{\"time_ms\":\(wallMilliseconds),\"node\":\(node.rawValue),"
     switch event {
     case .role(let group, let role, let term, let leader):
@@ -61,6 +61,6 @@ package final class EventsFile {
     let written = line.withUTF8 {
       unsafe PosixCalls.write(UnsafeRawBufferPointer($0), to: handle.descriptor).done
     }
-    if written > 0 { isCut = written < count }
+    if written > 0 { isLastLinePartial = written < count }
   }
 }

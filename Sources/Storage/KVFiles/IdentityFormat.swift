@@ -10,13 +10,13 @@ package struct Identity: Hashable, Sendable {
   /// mode.
   package var creationDigest: UInt64
   /// The data directory ID, chosen at random when the directory is created.
-  package var incarnation: UInt64
+  package var directoryID: UInt64
 
-  package init(node: NodeID, clusterID: UInt64, creationDigest: UInt64, incarnation: UInt64) {
+  package init(node: NodeID, clusterID: UInt64, creationDigest: UInt64, directoryID: UInt64) {
     self.node = node
     self.clusterID = clusterID
     self.creationDigest = creationDigest
-    self.incarnation = incarnation
+    self.directoryID = directoryID
   }
 }
 
@@ -34,14 +34,14 @@ package enum IdentityFormat {
     writer.append(identity.node.rawValue)
     writer.append(identity.clusterID)
     writer.append(identity.creationDigest)
-    writer.append(identity.incarnation)
+    writer.append(identity.directoryID)
     writer.append(writer.checksum(from: 0))
     return writer.bytes
   }
 
   /// Whether the bytes start with the identity file's magic number, regardless of the format
   /// version.
-  static func isMarked(_ bytes: [UInt8]) -> Bool {
+  static func hasMagic(_ bytes: [UInt8]) -> Bool {
     var reader = ByteReader(Bytes(bytes))
     return (try? reader.read(UInt64.self)) == magic
   }
@@ -59,14 +59,14 @@ package enum IdentityFormat {
       let node = NodeID(try reader.read(UInt32.self))
       let clusterID = try reader.read(UInt64.self)
       let creationDigest = try reader.read(UInt64.self)
-      let incarnation = try reader.read(UInt64.self)
+      let directoryID = try reader.read(UInt64.self)
       let checksum = try reader.read(UInt64.self)
       try reader.finish()
       guard checksum == XXH3.hash(Bytes(bytes)[0..<size - 8]) else {
         throw .checksum(expected: checksum, found: 0)
       }
       return Identity(
-        node: node, clusterID: clusterID, creationDigest: creationDigest, incarnation: incarnation)
+        node: node, clusterID: clusterID, creationDigest: creationDigest, directoryID: directoryID)
     } catch {
       switch error {
       case .unknownValue(_, let format):

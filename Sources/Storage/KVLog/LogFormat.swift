@@ -119,13 +119,13 @@ package struct SegmentHeader: Hashable, Sendable {
     writer.append(writer.checksum(from: start))
   }
 
-  package enum Fault: Error, Hashable, Sendable {
+  package enum HeaderError: Error, Hashable, Sendable {
     case damaged
     /// The header is intact, but its format version is older or newer than this build's.
     case otherFormat(UInt16)
   }
 
-  package init(_ bytes: Bytes) throws(Fault) {
+  package init(_ bytes: Bytes) throws(HeaderError) {
     let size = LogFormat.segmentHeaderSize
     guard bytes.count >= size, bytes.load(UInt64.self, at: 0) == LogFormat.magic,
       bytes.load(UInt64.self, at: size - 8) == XXH3.hash(bytes[0..<size - 8])
@@ -151,7 +151,7 @@ package enum BatchKind: UInt8, Sendable {
   case end = 3
   /// One of the two batches of a seal. It has no records and only states how much of the segment
   /// was durable before it.
-  case cover = 4
+  case seal = 4
 }
 
 /// The header of a batch: u64 checksum (XXH3-64 of the rest of the batch, XORed with the segment's

@@ -33,7 +33,7 @@ package enum LogRecordCodec {
   /// Size of the header of a data record, in bytes.
   package static var dataHeaderSize: Int { 16 }
   /// Offset of the first byte that a record's own checksum covers.
-  private static var checkedFrom: Int { 9 }
+  private static var checksummedOffset: Int { 9 }
 
   /// One decoded item of a batch: a log record, or a replica's state in a checkpoint.
   package enum Decoded: Sendable, Hashable {
@@ -88,12 +88,12 @@ package enum LogRecordCodec {
       writer.append(plane.rawValue)
       writer.append(partition.rawValue)
       writer.append(sized: payload)
-      finishChecked(from: start, salt: salt, in: &writer)
+      writeChecksum(from: start, salt: salt, in: &writer)
     }
   }
 
-  private static func finishChecked(from start: Int, salt: UInt64, in writer: inout ByteWriter) {
-    writer.overwrite(writer.checksum(from: start + checkedFrom) ^ salt, at: start + 1)
+  private static func writeChecksum(from start: Int, salt: UInt64, in writer: inout ByteWriter) {
+    writer.overwrite(writer.checksum(from: start + checksummedOffset) ^ salt, at: start + 1)
   }
 
   private static func encode(
@@ -108,7 +108,7 @@ package enum LogRecordCodec {
     let first = writer.count
     for entry in entries { entry.encode(into: &writer) }
     writer.overwrite(UInt32(writer.count - first), at: first - 4)
-    finishChecked(from: start, salt: salt, in: &writer)
+    writeChecksum(from: start, salt: salt, in: &writer)
   }
 
   package static func encode(
@@ -164,7 +164,7 @@ package enum LogRecordCodec {
         RecoveredPartition(
           partition: partition, releasedBefore: LogPosition(try reader.read(UInt64.self)),
           neededFrom: try decodeNeededFrom(from: &reader)))
-    default: return try decodeOfGroup(kind, from: &reader)
+    default: return try decodeGroupRecord(kind, from: &reader)
     }
   }
 
@@ -185,7 +185,7 @@ package enum LogRecordCodec {
     return raw == 0 ? nil : LogPosition(raw)
   }
 
-  private static func decodeOfGroup(
+  private static func decodeGroupRecord(
     _ kind: UInt8, from reader: inout ByteReader
   ) throws(WireError) -> Decoded {
     let group = GroupID(try reader.read(UInt32.self))
@@ -232,7 +232,7 @@ package enum LogRecordCodec {
     let kind = try reader.read(UInt8.self)
     guard kind == Kind.entries || kind == Kind.data else { throw .invalid("record kind") }
     let expected = try reader.read(UInt64.self)
-    let found = XXH3.hash(record[checkedFrom..<record.count]) ^ salt
+    let found = XXH3.hash(record[checksummedOffset..<record.count]) ^ salt
     guard found == expected else { throw .checksum(expected: expected, found: found) }
     reader = ByteReader(record)
     guard case .record(let decoded) = try decode(from: &reader) else {

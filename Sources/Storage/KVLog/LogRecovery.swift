@@ -18,14 +18,14 @@ struct LogRecovery<Directory: SegmentDirectory> {
   private(set) var groups = LogGroups()
   private(set) var state = RecordIndex<Directory.File>.State()
   /// Segment files that precede the oldest needed segment.
-  private(set) var leftovers: [String] = []
+  private(set) var obsoleteSegments: [String] = []
   private(set) var spares: [String] = []
   private(set) var tornTailBytes = 0
   /// The bytes of the last segment between the end of the part known to be durable and the end of
   /// the log.
   private(set) var tail = Bytes()
   /// Whether the last segment ends with a complete seal or contains only its checkpoint.
-  private(set) var isCovered = true
+  private(set) var isSealed = true
   /// Whether the space after the end of the log must be zeroed, because it contains nonzero bytes
   /// or the file is too short.
   private(set) var mustClear = false
@@ -46,9 +46,9 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
     let lastFile = try open(last)
     guard lastFile.header.firstNeeded <= last else { throw damagedHeader(last) }
-    leftovers = present.prefix { $0 < lastFile.header.firstNeeded }
+    obsoleteSegments = present.prefix { $0 < lastFile.header.firstNeeded }
       .map(LogFormat.segmentName)
-    let needed = Array(present.dropFirst(leftovers.count))
+    let needed = Array(present.dropFirst(obsoleteSegments.count))
     var expected = lastFile.header.firstNeeded
     var files: [(file: Directory.File, header: SegmentHeader)] = []
     for sequence in needed {
@@ -79,7 +79,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     do {
       header = try SegmentHeader(
         try file.read(at: 0, count: min(file.size, LogFormat.segmentHeaderSize)))
-    } catch let fault as SegmentHeader.Fault {
+    } catch let fault as SegmentHeader.HeaderError {
       guard case .otherFormat(let version) = fault else { throw damagedHeader(sequence) }
       throw otherFormat(version)
     } catch let error as StorageError {
@@ -118,7 +118,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     try replay(checkpoint, at: segment.end, of: bytes, header, isLast: next == nil)
     segment.end += checkpoint.length
     var synced = segment.end
-    isCovered = true
+    isSealed = true
     var halves = 0
     let limit = next.map { $0.begin - header.begin } ?? bytes.count
     while segment.end < limit, let batch = BatchHeader(at: segment.end, of: bytes, in: header) {
@@ -130,11 +130,11 @@ struct LogRecovery<Directory: SegmentDirectory> {
       case .records:
         try replay(batch, at: segment.end, of: bytes, header, isLast: next == nil)
         halves = 0
-      case .cover: halves += 1
+      case .seal: halves += 1
       case .checkpoint, .end:
         throw damaged(header, segment.end, "found a checkpoint in the middle of the segment")
       }
-      isCovered = halves >= 2
+      isSealed = halves >= 2
       synced = max(synced, batch.synced)
       segment.end += batch.length
     }
@@ -203,7 +203,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
       }
     }
     guard batch.kind == .checkpoint else { return }
-    do throws(Disagreement) {
+    do throws(CheckpointMismatch) {
       try adopt(checkpoint, header, isLast: isLast)
     } catch {
       throw damaged(header, offset, error.description)
@@ -218,7 +218,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     var partitions: [RecoveredPartition] = []
   }
 
-  private enum Disagreement: Error {
+  private enum CheckpointMismatch: Error {
     case withSegmentsBefore
     case missing(LogReplica, from: LogPosition)
 
@@ -236,7 +236,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
   /// the earlier segments, except for compacted entries and released data.
   private mutating func adopt(
     _ checkpoint: Checkpoint, _ header: SegmentHeader, isLast: Bool
-  ) throws(Disagreement) {
+  ) throws(CheckpointMismatch) {
     let sorted = checkpoint.groups.sorted
     if !state.segments.isEmpty {
       for (group, log) in sorted { groups.compact(group, through: log.baseIndex) }
@@ -250,20 +250,20 @@ struct LogRecovery<Directory: SegmentDirectory> {
       state.restore(
         group, base: log.baseIndex, last: log.lastIndex, neededFrom: neededFrom,
         checkpoint: header.begin)
-      try compare(.cp(group), neededFrom, header, isLast: isLast)
+      try checkNeededFrom(.cp(group), neededFrom, header, isLast: isLast)
     }
     for partition in checkpoint.partitions {
       state.restore(partition.partition, releasedBefore: partition.releasedBefore)
-      try compare(.ap(partition.partition), partition.neededFrom, header, isLast: isLast)
+      try checkNeededFrom(.ap(partition.partition), partition.neededFrom, header, isLast: isLast)
     }
   }
 
   /// Checks that the first record that the checkpoint lists as needed for a replica is the first
   /// record that recovery found. Earlier checkpoints may refer to segments that have since been
   /// recycled, but the last checkpoint must not.
-  private func compare(
+  private func checkNeededFrom(
     _ replica: LogReplica, _ neededFrom: LogPosition?, _ header: SegmentHeader, isLast: Bool
-  ) throws(Disagreement) {
+  ) throws(CheckpointMismatch) {
     if let neededFrom, neededFrom < state.segments.first?.begin ?? header.begin {
       if isLast { throw .missing(replica, from: neededFrom) }
     } else if state.retention(of: replica)?.neededFrom != neededFrom {

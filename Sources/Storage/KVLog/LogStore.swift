@@ -102,7 +102,7 @@ package protocol LogStore: AnyObject {
   /// when no writes are expected for a while. Without a seal, damage to the most recently synced
   /// batches cannot be distinguished from a write torn by a crash. Does nothing if nothing was
   /// appended since the last seal.
-  func cover() throws(StorageError)
+  func seal() throws(StorageError)
 
   /// Returns consecutive entries of a group from `from` up to and including `through`. The result
   /// is limited to `maxBytes` of encoded entries but contains at least one entry. It may be shorter

@@ -31,25 +31,25 @@ extension SegmentLog where Directory == MemoryDirectory {
   private func crash(
     _ survival: MemorySurvival, _ random: inout SeededRandom
   ) throws(StorageError) -> MemoryLog {
-    die()
+    markStopped()
     return try Self.open(
-      in: directory.image(survival, &random), identity: identity, options: options)
+      in: directory.afterPowerLoss(survival, &random), identity: identity, options: options)
   }
 
   /// Simulates a process restart without a power loss. All written data survives, whether or not it
   /// was synced.
   package func restart() throws(StorageError) -> MemoryLog {
-    die()
+    markStopped()
     return try Self.open(in: directory, identity: identity, options: options)
   }
 
   /// Simulates a wiped disk by returning a new, empty log.
   package func wiped() throws(StorageError) -> MemoryLog {
-    die()
+    markStopped()
     return try Self.create(in: MemoryDirectory(), identity: identity, options: options)
   }
 
-  private func die() { index.fail(.io("the log is closed because its node has stopped")) }
+  private func markStopped() { index.fail(.io("the log is closed because its node has stopped")) }
 
   package func inject(_ fault: MemoryLogFault) { directory.inject(fault) }
 

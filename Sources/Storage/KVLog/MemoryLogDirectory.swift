@@ -24,7 +24,7 @@ final class MemoryLogFaults: Sendable {
 
   /// Called before every write, sync and directory change. Throws if a simulated power cut has
   /// occurred.
-  func admit() throws(StorageError) {
+  func checkPower() throws(StorageError) {
     let hasPower = pending.withLock { pending in
       for (i, fault) in pending.enumerated() {
         guard case .powerCut(let left) = fault else { continue }
@@ -56,7 +56,7 @@ final class MemoryLogFaults: Sendable {
     }
   }
 
-  func holds(_ fault: MemoryLogFault) -> Bool { pending.withLock { $0.contains(fault) } }
+  func contains(_ fault: MemoryLogFault) -> Bool { pending.withLock { $0.contains(fault) } }
 }
 
 /// Which part of the unsynced data survives a power loss.
@@ -109,7 +109,7 @@ package final class MemoryFile: SegmentFile {
   }
 
   package func write(_ bytes: [UInt8], at offset: Int) throws(StorageError) {
-    try faults.admit()
+    try faults.checkPower()
     guard let count = faults.consumeFailedWrite() else {
       state.withLock { Self.write(bytes[...], at: offset, &$0) }
       return
@@ -135,9 +135,9 @@ package final class MemoryFile: SegmentFile {
   }
 
   package func sync() throws(StorageError) {
-    try faults.admit()
+    try faults.checkPower()
     let fails = faults.consumeFailedSync()
-    if faults.holds(.syncsDoNothing) { return }
+    if faults.contains(.syncsDoNothing) { return }
     state.withLock { state in
       if fails {
         state.lost += state.unsynced
@@ -155,7 +155,7 @@ package final class MemoryFile: SegmentFile {
   }
 
   /// Returns the file as it would be on disk after a power loss.
-  func image(
+  func afterPowerLoss(
     _ survival: MemorySurvival, _ random: inout SeededRandom, faults: MemoryLogFaults
   ) -> MemoryFile {
     let (now, durable, ranges, size) = state.withLock { state in
@@ -284,7 +284,7 @@ package final class MemoryDirectory: SegmentDirectory {
   private func change(
     _ body: (inout [String: MemoryFile]) -> Void
   ) throws(StorageError) {
-    try faults.admit()
+    try faults.checkPower()
     state.withLock { state in
       var names = state.now
       body(&names)
@@ -293,13 +293,13 @@ package final class MemoryDirectory: SegmentDirectory {
   }
 
   package func sync() throws(StorageError) {
-    try faults.admit()
-    if faults.holds(.directorySyncsDoNothing) { return }
+    try faults.checkPower()
+    if faults.contains(.directorySyncsDoNothing) { return }
     state.withLock { $0.steps.removeFirst($0.steps.count - 1) }
   }
 
   /// Returns the directory as it would be on disk after a power loss.
-  func image(_ survival: MemorySurvival, _ random: inout SeededRandom) -> MemoryDirectory {
+  func afterPowerLoss(_ survival: MemorySurvival, _ random: inout SeededRandom) -> MemoryDirectory {
     let steps = state.withLock { $0.steps }
     let names =
       switch survival {
@@ -310,7 +310,7 @@ package final class MemoryDirectory: SegmentDirectory {
     let faults = MemoryLogFaults()
     var files: [String: MemoryFile] = [:]
     for name in names.keys.sorted() {
-      files[name] = names[name]?.image(survival, &random, faults: faults)
+      files[name] = names[name]?.afterPowerLoss(survival, &random, faults: faults)
     }
     return MemoryDirectory(files, faults)
   }

@@ -22,14 +22,14 @@ package struct LogStatistics: Sendable, Hashable {
   package var batches = 0
   package var syncs = 0
   package var bytesWritten = 0
-  package var segmentsBegun = 0
+  package var segmentsStarted = 0
   package var segmentsRecycled = 0
   package var segments = 0
   package var retainedBytes = 0
 }
 
 /// The earlier records that each replica still needs, as stored in a checkpoint.
-struct CheckpointNeeds: Sendable {
+struct CheckpointRetention: Sendable {
   /// The first position that each group needs. Groups that need no records are omitted.
   var groups: [GroupID: LogPosition] = [:]
   var partitions: [RecoveredPartition] = []
@@ -158,8 +158,8 @@ extension RecordIndex.State {
   /// Returns the needed positions for the next checkpoint. Must be called in the same critical
   /// section as `collectCompactions`, so that the checkpoint never refers to records in segments
   /// that it allows to be recycled.
-  mutating func checkpointNeeds() -> CheckpointNeeds {
-    CheckpointNeeds(
+  mutating func checkpointRetention() -> CheckpointRetention {
+    CheckpointRetention(
       groups: groups.compactMapValues(\.neededFrom), partitions: sortedPartitions,
       oldestSegment: findOldestNeeded().flatMap { segment(at: $0)?.sequence })
   }

@@ -23,7 +23,7 @@ extension SegmentLog {
     let file = try directory.create(name, size: options.segmentBytes)
     let groups = LogGroups()
     let active = try SegmentWriter.prepare(
-      header, header.encoded(with: groups, CheckpointNeeds()), capacity: options.segmentBytes,
+      header, header.encoded(with: groups, CheckpointRetention()), capacity: options.segmentBytes,
       from: SegmentWriter.Spare(name: name, file: file), in: directory)
     var state = RecordIndex<Directory.File>.State()
     state.segments = [active]
@@ -32,7 +32,7 @@ extension SegmentLog {
     #endif
     var writer = SegmentWriter(
       directory: directory, identity: identity, options: options,
-      index: RecordIndex(state), groups: groups, active: active, isCovered: true, spares: [],
+      index: RecordIndex(state), groups: groups, active: active, isSealed: true, spares: [],
       nextSpareNumber: 2)
     try writer.clear(leftovers: [])
     return SegmentLog(writer: writer, recovered: [], recoveredPartitions: [], tornTailBytes: 0)
@@ -56,7 +56,7 @@ extension SegmentLog {
     }
     try makeDurable(active, tail: recovery.tail, clearsAfterEnd: recovery.mustClear)
     var spares: [SegmentWriter<Directory>.Spare] = []
-    var leftovers = recovery.leftovers
+    var leftovers = recovery.obsoleteSegments
     for name in recovery.spares {
       let file = try directory.open(name)
       // A spare whose creation was interrupted is too short to use.
@@ -70,7 +70,7 @@ extension SegmentLog {
     var writer = SegmentWriter(
       directory: directory, identity: identity, options: options,
       index: RecordIndex(recovery.state), groups: recovery.groups, active: active,
-      isCovered: recovery.isCovered, spares: spares, nextSpareNumber: highest + 1)
+      isSealed: recovery.isSealed, spares: spares, nextSpareNumber: highest + 1)
     try writer.clear(leftovers: leftovers)
     return SegmentLog(
       writer: writer, recovered: recovery.groups.sorted,

@@ -93,7 +93,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
 
   @discardableResult
   package func append(_ records: [LogRecord]) throws(StorageError) -> LogSpan {
-    try writing { (writer) throws(StorageError) in try writer.append(records) }
+    try withWriter { (writer) throws(StorageError) in try writer.append(records) }
   }
 
   package func sync() throws(StorageError) {
@@ -103,21 +103,21 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
         return writer.withLock { $0.syncIgnoringFailure() }
       }
     #endif
-    try writing { (writer) throws(StorageError) in try writer.sync() }
+    try withWriter { (writer) throws(StorageError) in try writer.sync() }
   }
 
-  package func cover() throws(StorageError) {
+  package func seal() throws(StorageError) {
     #if PlantedFaults
       if plantedFault == .skippedSync || plantedFault == .failedSyncIgnored { return }
     #endif
-    try writing { (writer) throws(StorageError) in try writer.cover() }
+    try withWriter { (writer) throws(StorageError) in try writer.seal() }
   }
 
   #if PlantedFaults
     package var plantedFault: PlantedFault? { options.plantedFault }
   #endif
 
-  private func writing<R: Sendable>(
+  private func withWriter<R: Sendable>(
     _ body: (inout SegmentWriter<Directory>) throws(StorageError) -> R
   ) throws(StorageError) -> R {
     do {
@@ -131,7 +131,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
   // MARK: Retention
 
   package func compact(_ group: GroupID, through: LogIndex) throws(StorageError) {
-    try changingNeeds { (state) throws(StorageError) in
+    try updateRetention { (state) throws(StorageError) in
       try state.compact(group, through: through)
     }
   }
@@ -162,12 +162,12 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
   package func release(
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError) {
-    try changingNeeds { (state) throws(StorageError) in
+    try updateRetention { (state) throws(StorageError) in
       try state.release(plane, partition, before: position)
     }
   }
 
-  private func changingNeeds(
+  private func updateRetention(
     _ body: (inout RecordIndex<Directory.File>.State) throws(StorageError) -> Void
   ) throws(StorageError) {
     do {

@@ -17,7 +17,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   /// Number of durable bytes in the active segment.
   var synced: Int
   /// Whether nothing has been appended since the last seal or the segment's checkpoint.
-  private(set) var isCovered: Bool
+  private(set) var isSealed: Bool
   var spares: [Spare]
   var nextSpareNumber: UInt64
   /// Encoding buffer, reused across batches.
@@ -29,7 +29,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   init(
     directory: Directory, identity: LogIdentity, options: LogOptions,
     index: RecordIndex<Directory.File>, groups: LogGroups,
-    active: Segment<Directory.File>, isCovered: Bool, spares: [Spare], nextSpareNumber: UInt64
+    active: Segment<Directory.File>, isSealed: Bool, spares: [Spare], nextSpareNumber: UInt64
   ) {
     self.directory = directory
     self.identity = identity
@@ -38,7 +38,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     self.groups = groups
     self.active = active
     synced = active.end
-    self.isCovered = isCovered
+    self.isSealed = isSealed
     self.spares = spares
     self.nextSpareNumber = nextSpareNumber
   }
@@ -67,7 +67,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try publish(records)
     let start = active.endPosition + LogFormat.batchHeaderSize
     active.end += size
-    isCovered = false
+    isSealed = false
     if buffer.count > Self.keptBufferBytes { buffer = ByteWriter(capacity: 64 << 10) }
     return LogSpan(start: start, end: active.endPosition)
   }
@@ -115,10 +115,10 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
 
   /// Appends a seal, so that damage to the last batch can no longer be mistaken for a torn tail.
   /// Writes nothing if the log already ends with a seal.
-  mutating func cover() throws(StorageError) {
+  mutating func seal() throws(StorageError) {
     // A seal records that the preceding batches are durable, so sync them first.
     try sync()
-    guard !isCovered else { return }
+    guard !isSealed else { return }
     let half = LogFormat.batchHeaderSize
     let page =
       (active.end + half + LogFormat.pageSize - 1) / LogFormat.pageSize
@@ -126,13 +126,13 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     // Always leave room for the segment's end marker.
     guard page + 2 * half <= active.capacity else { return try beginSegment(room: 0) }
     buffer.removeAll()
-    appendCover(length: page - active.end)
-    appendCover(length: half)
+    appendSealBatch(length: page - active.end)
+    appendSealBatch(length: half)
     try active.file.write(buffer.bytes, at: active.end)
     try active.file.sync()
     active.end += buffer.count
     synced = active.end
-    isCovered = true
+    isSealed = true
     try index.withState { state in
       state.segments[state.segments.count - 1].end += buffer.count
       state.statistics.bytesWritten += buffer.count
@@ -140,12 +140,12 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     }
   }
 
-  private mutating func appendCover(length: Int) {
+  private mutating func appendSealBatch(length: Int) {
     let start = buffer.count
     BatchHeader.begin(into: &buffer)
     while buffer.count - start < length { buffer.append(UInt64(0)) }
     BatchHeader.finish(
-      from: start, kind: .cover, records: 0, synced: synced, sequence: active.sequence,
+      from: start, kind: .seal, records: 0, synced: synced, sequence: active.sequence,
       salt: active.salt, in: &buffer)
   }
 
@@ -161,7 +161,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     let sequence = active.sequence + 1
     try sync()
     let (compactions, needs) = try index.withState {
-      ($0.collectCompactions(), $0.checkpointNeeds())
+      ($0.collectCompactions(), $0.checkpointRetention())
     }
     applyCompactions(compactions)
     let firstNeeded = needs.oldestSegment ?? sequence
@@ -176,13 +176,13 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try endActiveSegment()
     try index.withState { state in
       state.segments.append(next)
-      state.statistics.segmentsBegun += 1
+      state.statistics.segmentsStarted += 1
       state.statistics.bytesWritten += begin.count
       state.statistics.syncs += 1
     }
     active = next
     synced = next.end
-    isCovered = true
+    isSealed = true
     try recycle(before: firstNeeded)
   }
 
@@ -268,7 +268,7 @@ extension LogOptions {
 
 extension SegmentHeader {
   /// Encodes the start of a segment: the header followed by the checkpoint.
-  func encoded(with groups: LogGroups, _ needs: CheckpointNeeds) -> [UInt8] {
+  func encoded(with groups: LogGroups, _ needs: CheckpointRetention) -> [UInt8] {
     var writer = ByteWriter(capacity: 4096)
     encode(into: &writer)
     let start = writer.count

@@ -24,7 +24,7 @@ package final class RocksLoader: StateLoader {
   deinit { discard() }
 
   /// Deletes loader files that a crash left in the store's directory.
-  static func removeLeftFiles(in directory: String) {
+  static func removeLeftoverFiles(in directory: String) {
     var found = unsafe glob_t()
     defer { unsafe globfree(&found) }
     let escaped = directory.map { "*?[\\".contains($0) ? "\\\($0)" : "\($0)" }.joined()

@@ -56,7 +56,7 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_max_bytes_for_level_base(raw, 8 * fileBytes)
     unsafe rocksdb_options_set_level_compaction_dynamic_level_bytes(raw, 1)
     unsafe rocksdb_options_set_level0_file_num_compaction_trigger(
-      raw, Int32(options.levelZeroMerge))
+      raw, Int32(options.levelZeroCompactionTrigger))
     unsafe rocksdb_options_set_level0_slowdown_writes_trigger(
       raw, Int32(options.levelZeroSlowdown))
     unsafe rocksdb_options_set_level0_stop_writes_trigger(raw, Int32(options.levelZeroStop))

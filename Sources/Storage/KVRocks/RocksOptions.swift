@@ -14,7 +14,7 @@ package struct RocksOptions: Sendable, Hashable {
   package var blockCacheBytes: Int
   package var maximumOpenFiles: Int
   /// Number of level 0 files that triggers a compaction into level 1.
-  package var levelZeroMerge: Int
+  package var levelZeroCompactionTrigger: Int
   /// Number of level 0 files at which writes are slowed down. At `levelZeroStop` files, writes
   /// stop.
   package var levelZeroSlowdown: Int
@@ -32,7 +32,7 @@ package struct RocksOptions: Sendable, Hashable {
     memtableFilterRatio = 0.02
     blockCacheBytes = 32 << 20
     maximumOpenFiles = 256
-    levelZeroMerge = 12
+    levelZeroCompactionTrigger = 12
     levelZeroSlowdown = 20
     levelZeroStop = 36
     backgroundJobs = 2

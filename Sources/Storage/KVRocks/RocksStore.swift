@@ -17,13 +17,13 @@ package final class RocksStore: StateStore, Sendable {
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
     database = Database(try DatabaseHandle.open(path, options))
     self.path = path
-    RocksLoader.removeLeftFiles(in: path)
+    RocksLoader.removeLeftoverFiles(in: path)
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
   }
 
   /// Disables RocksDB's performance counters on the calling thread. They cost a thread-local lookup
   /// for every key comparison.
-  package static func quietThread() { rocksdb_set_perf_level(1) }
+  package static func disablePerfCounters() { rocksdb_set_perf_level(1) }
 
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
     switch tier {
@@ -55,7 +55,7 @@ package final class RocksStore: StateStore, Sendable {
       try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
         unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)
         unsafe rocksdb_readoptions_set_iterate_upper_bound(raw, toStart, toCount)
-        return try unsafe database.hasFirst(raw)
+        return try unsafe database.mayHaveRows(raw)
       }
     }
   }
@@ -150,7 +150,7 @@ final class Database: @unchecked Sendable {
 
   /// Whether an iterator with these options finds any row. Also returns true if the answer would
   /// require a file read that the options forbid.
-  func hasFirst(_ options: OpaquePointer) throws(StorageError) -> Bool {
+  func mayHaveRows(_ options: OpaquePointer) throws(StorageError) -> Bool {
     guard let created = unsafe rocksdb_create_iterator(handle.raw, options) else {
       throw .io("RocksDB iterator: creation failed")
     }

@@ -65,9 +65,9 @@ package final class RocksView: StateView, @unchecked Sendable {
       var valueCount = 0
       let key = unsafe rocksdb_iter_key(iterator.raw, &keyCount)
       let value = unsafe rocksdb_iter_value(iterator.raw, &valueCount)
-      let goesOn = unsafe visit(
+      let shouldContinue = unsafe visit(
         Bytes(copying: key, count: keyCount), Bytes(copying: value, count: valueCount))
-      guard goesOn else { break }
+      guard shouldContinue else { break }
       if descending {
         unsafe rocksdb_iter_prev(iterator.raw)
       } else {

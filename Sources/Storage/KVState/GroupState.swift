@@ -53,7 +53,7 @@ struct GroupState {
   /// Marks a keyspace as dropped. Returns false if the set of dropped keyspaces is full.
   mutating func drop(_ keyspace: KeyspaceID) -> Bool {
     guard !isDropped(keyspace) else { return true }
-    guard dropped.rangeCount < Limits.droppedKeyspaceRanges || dropped.isBesideARange(keyspace)
+    guard dropped.rangeCount < Limits.droppedKeyspaceRanges || dropped.isAdjacentToRange(keyspace)
     else { return false }
     dropped.insert(keyspace)
     changed.insert(.dropped)

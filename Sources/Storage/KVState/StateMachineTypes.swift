@@ -34,7 +34,7 @@ package struct ApplyResult: Sendable {
   package var droppedKeyspaces: KeyspaceIDSet?
   /// False if some of the request's entries were not applied yet. Their results come in a later
   /// `ApplyResult`.
-  package var isWhole: Bool
+  package var isComplete: Bool
   /// The group's log time after these entries.
   package var logTimeMilliseconds: UInt64
   /// The saga changes that these entries caused, or `nil` if there are none.
@@ -43,9 +43,9 @@ package struct ApplyResult: Sendable {
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],
     digest: UInt64, meta: ClusterMap?, droppedKeyspaces: KeyspaceIDSet? = nil,
-    isWhole: Bool = true, logTimeMilliseconds: UInt64 = 0
+    isComplete: Bool = true, logTimeMilliseconds: UInt64 = 0
   ) {
-    self.isWhole = isWhole
+    self.isComplete = isComplete
     self.group = group
     self.generation = generation
     self.index = index

@@ -7,7 +7,7 @@ struct Installation<Loader: StateLoader> {
   let loader: Loader
   /// Total size of the accepted chunks.
   var bytes = 0
-  var head: SnapshotHead?
+  var header: SnapshotHeader?
   var index = LogIndex.zero
   var term = Term.zero
   var nextSequence: UInt32 = 0
@@ -16,7 +16,7 @@ struct Installation<Loader: StateLoader> {
   var sessionCount: UInt32 = 0
   var lastSuffix = Bytes()
   /// Whether the last chunk has been accepted.
-  var isWhole = false
+  var isComplete = false
 }
 
 /// The rows of an accepted chunk that still have to be passed to the installation's loader.
@@ -130,7 +130,7 @@ extension StateMachines {
     guard let install = installs[group], install.generation == generation else {
       throw .misuse("cannot finish snapshot: \(group) is not installing generation \(generation)")
     }
-    guard install.isWhole, let head = install.head else {
+    guard install.isComplete, let head = install.header else {
       throw .damaged("snapshot of \(group) is incomplete")
     }
     var state = GroupState(
@@ -213,14 +213,14 @@ extension Installation {
       }
       if chunk.sequence < nextSequence { return false }
     }
-    guard chunk.sequence == nextSequence, chunk.digestBefore == digest, !isWhole else {
+    guard chunk.sequence == nextSequence, chunk.digestBefore == digest, !isComplete else {
       throw .invalid("snapshot: the chunk does not follow the previous chunk")
     }
-    if let head = chunk.head {
+    if let head = chunk.header {
       guard chunk.sequence == 0, head.progress.index == chunk.index,
         head.progress.term == chunk.term
       else { throw .invalid("snapshot: the header does not match its chunk") }
-      self.head = head
+      self.header = head
       index = chunk.index
       term = chunk.term
     } else if chunk.sequence == 0 {
@@ -233,10 +233,10 @@ extension Installation {
     nextSequence += 1
     digest = chunk.digest
     if let total = chunk.total {
-      guard total == recordCount, sessionCount == head?.sessionCount else {
+      guard total == recordCount, sessionCount == header?.sessionCount else {
         throw .invalid("snapshot: records are missing")
       }
-      isWhole = true
+      isComplete = true
     }
     return true
   }

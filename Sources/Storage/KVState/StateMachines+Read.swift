@@ -14,7 +14,7 @@ package struct AppliedRead: Sendable {
 
 /// A read that is pinned to the group's state at the time the read started. Another thread may
 /// finish it while the state keeps changing.
-package struct BegunRead<View: StateView> {
+package struct PinnedRead<View: StateView> {
   private let view: View
   private let group: GroupID
   private let command: ReadCommand
@@ -158,7 +158,7 @@ extension StateMachines {
   /// entries ahead of it.
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
-  ) throws(StorageError) -> BegunRead<Store.View>? {
+  ) throws(StorageError) -> PinnedRead<Store.View>? {
     // A generation switch or keyspace drop is published before its rows are deleted. If one was
     // published while the view was being created, the view may lack rows, so retry.
     while let state = published.withLock({ $0[group] }) {
@@ -166,7 +166,7 @@ extension StateMachines {
       let after = published.withLock { $0[group] }
       guard after?.generation == state.generation, after?.dropped.count == state.dropped.count
       else { continue }
-      return BegunRead(view, group, command, state)
+      return PinnedRead(view, group, command, state)
     }
     return nil
   }

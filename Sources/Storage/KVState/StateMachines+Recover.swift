@@ -2,7 +2,7 @@ package import KVBase
 internal import KVCommand
 
 /// State that a crash left in the store for a replica that is no longer on this node.
-package struct LeftState: Hashable, Sendable {
+package struct OrphanedState: Hashable, Sendable {
   package var group: GroupID
   /// The highest generation found.
   package var generation: Generation
@@ -12,9 +12,10 @@ extension StateMachines {
   /// At startup, deletes the state of all groups that the log does not know. The deletion is not
   /// durable immediately, and another crash before then would restore the rows. A new replica must
   /// therefore not start with one of the deleted generations.
-  package func removeLeft(besides known: [GroupID]) throws(StorageError) -> [LeftState] {
+  package func removeOrphanedState(besides known: [GroupID]) throws(StorageError) -> [OrphanedState]
+  {
     let view = try store.makeView()
-    var left: [LeftState] = []
+    var left: [OrphanedState] = []
     var from = Bytes(StateKey(GroupID(0), Generation(0)).prefix)
     let end = Bytes(StateKey(GroupID(.max), Generation(.max)).prefix + [0xFF])
     while let first = try view.firstRow(from: from, to: end) {
@@ -23,7 +24,7 @@ extension StateMachines {
       if !known.contains(group),
         let last = try view.firstRow(from: all.from, to: all.to, descending: true)
       {
-        left.append(LeftState(group: group, generation: try Self.key(of: last).generation))
+        left.append(OrphanedState(group: group, generation: try Self.key(of: last).generation))
         try remove(group)
       }
       from = all.to
@@ -63,7 +64,7 @@ extension StateMachines {
       }
       return try create(
         group, generation: generation, configuration: configuration,
-        meta: group == .meta ? .unformed : nil)
+        meta: group == .meta ? .empty : nil)
     }
     guard status.appliedIndex >= log.base, status.appliedIndex <= log.last else {
       throw .damaged(

@@ -60,7 +60,7 @@ package final class StateMachines<Store: StateStore> {
   /// The groups that may have had rows at startup. `nil` means that any group may have.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
-  private var turn = ApplyTurn<Store>()
+  private var applier = BatchApplier<Store>()
 
   /// Simulations override `sessionLimit` so that sessions are evicted constantly.
   package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
@@ -86,13 +86,13 @@ package final class StateMachines<Store: StateStore> {
   ) throws(StorageError) -> ApplyOutcome {
     #if PlantedFaults
       if plantedFault == .lastUseForgotten { forgetLastUses() }
-      turn.plantedFault = plantedFault
-      turn.plantedEntry = plantedEntry
-      turn.replayedThrough = replayedThrough
+      applier.plantedFault = plantedFault
+      applier.plantedEntry = plantedEntry
+      applier.replayedThrough = replayedThrough
     #endif
-    let outcome = try turn.apply(requests, to: &groups, of: store, tier: tier)
-    guard !turn.touched.isEmpty else {
-      turn.end()
+    let outcome = try applier.apply(requests, to: &groups, of: store, tier: tier)
+    guard !applier.touched.isEmpty else {
+      applier.end()
       return outcome
     }
     // Publish keyspace drops before writing the batch, so that a reader never finds a dropped
@@ -104,14 +104,14 @@ package final class StateMachines<Store: StateStore> {
         published[slot: slot].dropped = dropped
       }
     }
-    try turn.write(to: store)
+    try applier.write(to: store)
     published.withLock { published in
-      for slot in turn.touched {
+      for slot in applier.touched {
         guard let position = published.slot(of: groups.groups[slot]) else { continue }
         published[slot: position].appliedIndex = groups[slot: slot].progress.index
       }
     }
-    turn.end()
+    applier.end()
     return outcome
   }
 

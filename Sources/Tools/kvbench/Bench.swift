@@ -78,7 +78,7 @@ enum Bench {
         return .ok
       }
       let parsed = try spec.parse(arguments.first == "help" ? ["--help"] : arguments)
-      if parsed.asksForHelp {
+      if parsed.helpRequested {
         Console.out(spec.help(environmentPrefix: environmentPrefix))
         return .ok
       }
@@ -90,13 +90,13 @@ enum Bench {
         read: Console.readText)
       return try run(try Plan(settings))
     } catch let error as UsageError {
-      Console.complain("kvbench", "\(error)")
+      Console.reportError("kvbench", "\(error)")
       return .usage
     } catch let error as KVError {
-      Console.complain("kvbench", error.message)
+      Console.reportError("kvbench", error.message)
       return ExitCode(error)
     } catch {
-      Console.complain("kvbench", "\(error)")
+      Console.reportError("kvbench", "\(error)")
       return .other
     }
   }
@@ -104,7 +104,7 @@ enum Bench {
   private static func run(_ plan: Plan) throws -> ExitCode {
     if plan.op.hasSteps {
       let result = try SagaLoad(plan).run()
-      if let problem = result.firstProblem { Console.say("first failure: \(problem)") }
+      if let problem = result.firstProblem { Console.err("first failure: \(problem)") }
       Console.out(result.line(plan) + "\n")
       return result.histogram.count > 0 ? .ok : .unavailable
     }
@@ -122,10 +122,10 @@ enum Bench {
       let failed = try phase(threads, .load).failed
       let seconds = Measure.decimal(clock.seconds)
       guard failed == 0 else {
-        Console.say("kvbench: \(failed) of \(plan.keys) keys could not be loaded")
+        Console.err("kvbench: \(failed) of \(plan.keys) keys could not be loaded")
         return .unavailable
       }
-      Console.say("loaded \(Measure.grouped(plan.keys)) keys in \(seconds) s")
+      Console.err("loaded \(Measure.grouped(plan.keys)) keys in \(seconds) s")
     }
     let result = try phase(threads, .measure)
     Console.out(result.line(plan) + "\n")
@@ -137,7 +137,7 @@ enum Bench {
     var total = LoadResult()
     for thread in threads { total.merge(thread.wait()) }
     if kind != .prepare, let problem = total.firstProblem {
-      Console.say("first failure: \(problem)")
+      Console.err("first failure: \(problem)")
     }
     return total
   }
@@ -167,8 +167,8 @@ struct LoadResult: Sendable {
     let level = plan.options.consistency?.name ?? "linearizable"
     return JSON.object([
       "system": .text("kvstore"), "op": .text(plan.op.name),
-      "mode": .text(plan.quorum == nil ? "cp" : "ap"), "level": .text(level),
-      "durability": .text(plan.quorum?.isPeriodic == true ? "periodic" : "synced"),
+      "mode": .text(plan.apSettings == nil ? "cp" : "ap"), "level": .text(level),
+      "durability": .text(plan.apSettings?.isPeriodic == true ? "periodic" : "synced"),
       "clients": .integer(Int64(plan.clients)), "conns": .integer(Int64(plan.conns)),
       "value_size": .integer(Int64(plan.valueSize)), "keys": .integer(Int64(plan.keys)),
       "ops": .unsigned(histogram.count), "failed": .integer(Int64(failed)),

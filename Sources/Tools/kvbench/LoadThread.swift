@@ -23,7 +23,7 @@ final class LoadThread: @unchecked Sendable {
   // The following properties are accessed only on the event loop's thread.
   private var drivers: [ClientDriver] = []
   /// The start time of each client's current call.
-  private var began: [Instant] = []
+  private var startTimes: [Instant] = []
   private var isPut: [Bool] = []
   private var random: SeededRandom
   private var phase = Phase.measure
@@ -98,7 +98,7 @@ final class LoadThread: @unchecked Sendable {
         paceTimer?.start(after: Pace.resolution, every: Pace.resolution)
       }
     }
-    began = Array(repeating: .zero, count: clients)
+    startTimes = Array(repeating: .zero, count: clients)
     isPut = Array(repeating: false, count: clients)
     running = clients
     for client in 0..<clients { next(client) }
@@ -130,12 +130,12 @@ final class LoadThread: @unchecked Sendable {
       // A call that was due before the end of the run is started even if it is late. Once a call
       // has failed, no call is started after the end.
       measureNext(client, at: result.failed == 0 ? since : now)
-      began[client] = since
+      startTimes[client] = since
     }
   }
 
   private func call(_ client: Int, _ operation: ClientOperation) {
-    began[client] = SystemClock.instant()
+    startTimes[client] = SystemClock.instant()
     let isWrite = if case .mutate = operation { true } else { false }
     drivers[client % drivers.count].call(
       CallID(UInt64(client)), operation, options: isWrite ? plan.writeOptions : plan.options)
@@ -145,7 +145,7 @@ final class LoadThread: @unchecked Sendable {
     guard nextToLoad == 0 else { return end() }
     nextToLoad = 1
     let operation =
-      plan.quorum.map {
+      plan.apSettings.map {
         ClientOperation.createKeyspace(name: plan.options.keyspace, mode: .ap, quorum: $0)
       } ?? .map
     drivers[0].call(CallID(0), operation, options: CallOptions(timeout: plan.options.timeout))
@@ -194,7 +194,7 @@ final class LoadThread: @unchecked Sendable {
         if result.firstProblem == nil { result.firstProblem = problem }
       }
     } else if isMeasured {
-      result.histogram.record((now - began[client]).nanoseconds)
+      result.histogram.record((now - startTimes[client]).nanoseconds)
     }
     next(client)
   }
@@ -209,8 +209,8 @@ final class LoadThread: @unchecked Sendable {
     case .map(let view): plan.problem(in: view.map)
     // Ignore a failure to fetch the cluster map for a cp workload. The workload's own calls will
     // report the problem.
-    case .rejected where phase == .prepare && plan.quorum == nil: nil
-    case .unknown where phase == .prepare && plan.quorum == nil: nil
+    case .rejected where phase == .prepare && plan.apSettings == nil: nil
+    case .unknown where phase == .prepare && plan.apSettings == nil: nil
     case .rejected(let failure): failure.message
     case .unknown(let failure): "outcome unknown: \(failure.message)"
     default: "the response does not match the request"

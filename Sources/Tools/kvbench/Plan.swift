@@ -32,7 +32,7 @@ struct Plan: Sendable {
   var loads: Bool
   /// The settings of the ap keyspace, which is created if it does not exist. `nil` in cp mode,
   /// which uses an existing keyspace.
-  var quorum: QuorumSettings?
+  var apSettings: APSettings?
   /// The number of counters that each saga, or each sequence of plain writes, increments.
   var steps: Int
   var locks: Bool
@@ -55,7 +55,7 @@ struct Plan: Sendable {
     keys = try settings.integer("keys", in: 1...1_000_000_000) ?? 100_000
     valueSize = try settings.bytes("value-size") ?? 256
     guard valueSize <= Limits.valueBytes else {
-      throw settings.wrong("value-size", "at most \(Limits.valueBytes)")
+      throw settings.invalidValue("value-size", "at most \(Limits.valueBytes)")
     }
     distribution =
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
@@ -65,19 +65,19 @@ struct Plan: Sendable {
     steps = try settings.integer("steps", in: 1...Limits.sagaSteps) ?? 2
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
-    let isQuorum = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isQuorum, op.hasSteps { throw UsageError("--op \(op.name) requires --mode cp") }
+    let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
+    if isAP, op.hasSteps { throw UsageError("--op \(op.name) requires --mode cp") }
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
-    quorum = isQuorum ? try QuorumFlags.settings(settings) : nil
-    if !isQuorum, let extra = ["level", "durability"].first(where: settings.has) {
+    apSettings = isAP ? try APFlags.settings(settings) : nil
+    if !isAP, let extra = ["level", "durability"].first(where: settings.has) {
       throw UsageError("--\(extra) requires --mode ap")
     }
     options = CallOptions(
-      keyspace: settings.text("keyspace") ?? (isQuorum ? "bench-ap" : "default"))
+      keyspace: settings.text("keyspace") ?? (isAP ? "bench-ap" : "default"))
     options.timeout = TimeAmount(try settings.duration("timeout") ?? .seconds(10))
     options.consistency = try settings.choice("consistency", Levels.reads)
     writeOptions = options
-    if !isQuorum, let level = options.consistency, level != .linearizable, level != .quorum {
+    if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {
       guard op != .put else {
         throw UsageError(
           level.refusal(in: .cp, isWrite: true)
@@ -85,11 +85,11 @@ struct Plan: Sendable {
       }
       writeOptions.consistency = nil
     }
-    if let quorum {
+    if let apSettings {
       guard options.consistency == nil else {
         throw UsageError("--consistency requires --mode cp; with --mode ap, use --level")
       }
-      options.consistency = Consistency(name: quorum.level.name)
+      options.consistency = Consistency(name: apSettings.level.name)
       writeOptions.consistency = options.consistency
     }
     core = try Client.settings(settings.texts("endpoints"))
@@ -98,12 +98,12 @@ struct Plan: Sendable {
 
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
   func problem(withExisting keyspace: KeyspaceDescriptor) -> String? {
-    guard keyspace.mode == .ap, keyspace.quorum.isPeriodic == quorum?.isPeriodic else {
+    guard keyspace.mode == .ap, keyspace.apSettings.isPeriodic == apSettings?.isPeriodic else {
       return "keyspace '\(keyspace.name)' exists with a different mode or durability; choose"
         + " another with -k"
     }
     // The workload's puts carry no context, so every key would soon reach the sibling limit.
-    guard keyspace.quorum.conflict == .lastWriteWins else {
+    guard keyspace.apSettings.conflict == .lastWriteWins else {
       return "keyspace '\(keyspace.name)' keeps siblings, so every put would add a sibling; choose"
         + " another with -k"
     }
@@ -114,7 +114,8 @@ struct Plan: Sendable {
   /// missing keyspace is reported later by the workload's own calls.
   func problem(in map: ClusterMap) -> String? {
     let name = options.keyspace
-    guard quorum == nil, map.keyspaces.contains(where: { $0.name == name && $0.mode == .ap }) else {
+    guard apSettings == nil, map.keyspaces.contains(where: { $0.name == name && $0.mode == .ap })
+    else {
       return nil
     }
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"

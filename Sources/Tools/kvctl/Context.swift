@@ -2,16 +2,16 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// The state that every `kvctl` command receives: its settings, a client and the output format.
 struct Context: Sendable {
-  enum Form: Sendable { case simple, json, table }
+  enum OutputFormat: Sendable { case simple, json, table }
 
   let settings: Settings
   let client: Client
-  let form: Form
+  let form: OutputFormat
   let timeout: Duration
 
   init(_ settings: Settings) throws {
@@ -84,7 +84,7 @@ struct Context: Sendable {
     try sessionFile?.update { $0.add(index: receipt.index, of: receipt.group) }
   }
 
-  func remember(_ receipt: QuorumReceipt, _ key: Bytes, _ options: CallOptions) throws {
+  func remember(_ receipt: APReceipt, _ key: Bytes, _ options: CallOptions) throws {
     try sessionFile?.update { $0.add(receipt, keyspace: options.keyspace, key: key) }
   }
 
@@ -148,32 +148,32 @@ struct Context: Sendable {
 
   /// Prints the receipt to standard error if `--meta` is set. JSON output includes the receipt
   /// instead.
-  func say(_ receipt: KVWire.Receipt, version: LogIndex?) {
+  func printReceipt(_ receipt: KVWire.Receipt, version: LogIndex?) {
     guard showsMeta, form != .json else { return }
     let version = version.map { "version \($0), " } ?? ""
     let place = receipt.group.partition.map { "partition \($0.rawValue)" } ?? "meta group"
-    Console.say(
+    Console.err(
       "\(version)node \(receipt.node.rawValue), \(place),"
         + " term \(receipt.term), index \(receipt.index), served \(receipt.served.name)")
   }
 
-  func members(_ receipt: QuorumReceipt) -> [JSON.Member] {
+  func members(_ receipt: APReceipt) -> [JSON.Member] {
     func nodes(_ nodes: [NodeID]) -> JSON { .array(nodes.map { .unsigned(UInt64($0.rawValue)) }) }
     return [
       .init("node", .unsigned(UInt64(receipt.node.rawValue))),
       .init("partition", .unsigned(UInt64(receipt.partition.rawValue))),
-      .init("served", .text(receipt.level.name)), .init("answered", nodes(receipt.answered)),
+      .init("served", .text(receipt.level.name)), .init("answered", nodes(receipt.responders)),
       .init("repaired", nodes(receipt.repaired)), .init("synced", .bool(receipt.isSynced)),
     ]
   }
 
-  func say(_ receipt: QuorumReceipt) {
+  func printReceipt(_ receipt: APReceipt) {
     guard showsMeta, form != .json else { return }
     func names(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
     let repaired = receipt.repaired.isEmpty ? "" : ", repaired \(names(receipt.repaired))"
-    Console.say(
+    Console.err(
       "version \(receipt.version), partition \(receipt.partition.rawValue), level"
-        + " \(receipt.level.name), answered by \(names(receipt.answered))\(repaired)"
+        + " \(receipt.level.name), answered by \(names(receipt.responders))\(repaired)"
         + (receipt.isSynced ? "" : ", not synced yet"))
   }
 }

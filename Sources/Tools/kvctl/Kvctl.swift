@@ -99,17 +99,17 @@ enum Kvctl {
     do {
       return try await dispatch(arguments)
     } catch let error as UsageError {
-      Console.complain("kvctl", "\(error)")
+      Console.reportError("kvctl", "\(error)")
       return .usage
     } catch let error as KVError {
       // A read has no effect, so its outcome is never reported as unknown. Only read commands have
       // an `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
-      Console.complain("kvctl", "\(prefix)\(error.message)")
+      Console.reportError("kvctl", "\(prefix)\(error.message)")
       return ExitCode(error)
     } catch {
-      Console.complain("kvctl", "\(error)")
+      Console.reportError("kvctl", "\(error)")
       return .other
     }
   }
@@ -125,7 +125,7 @@ enum Kvctl {
         Console.out("kvctl \(ToolVersion.current)\n")
         return .ok
       }
-      Console.say(overview)
+      Console.err(overview)
       return .usage
     }
     if first == "help" {
@@ -149,11 +149,11 @@ enum Kvctl {
         Console.out(overview)
         return .ok
       }
-      Console.say(overview)
+      Console.err(overview)
       return .usage
     }
     let parsed = try command.spec.parse(try Self.arguments(of: command, in: all))
-    if parsed.asksForHelp {
+    if parsed.helpRequested {
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok
     }

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommandLine
-import KVQuorum
+import KVLeaderless
 import KVServer
 
 /// `kvnode export`: prints the writes of an ap keyspace that may exist only in a fenced data
@@ -33,16 +33,16 @@ enum ExportCommand {
       var count = 0
       while let page = try records.next() {
         for (key, values) in page {
-          if values.isEmpty { Console.say("deleted: \(JSON.object(members("key", key)).line)") }
+          if values.isEmpty { Console.err("deleted: \(JSON.object(members("key", key)).line)") }
           for value in values { try output.write(line: Array(json(key, value).line.utf8)) }
           count += values.count
         }
       }
       try output.commit()
-      Console.say("\(Measure.records(count)) exported")
+      Console.err("\(Measure.records(count)) exported")
     } catch {
-      Console.complain("kvnode", "\(error)")
-      ExitCode.other.exitAtOnce()
+      Console.reportError("kvnode", "\(error)")
+      ExitCode.other.exitImmediately()
     }
   }
 

@@ -13,7 +13,7 @@ struct JoinCluster: Sendable {
   struct Problem: Error, CustomStringConvertible { let description: String }
 
   /// How long to wait for the cluster to assign the node a replica of the meta group.
-  private static let patience = Duration.seconds(30)
+  private static let joinTimeout = Duration.seconds(30)
 
   /// The `HOST:PORT` of any node of the cluster.
   let contact: String
@@ -80,7 +80,7 @@ struct JoinCluster: Sendable {
       break
     default: return .failure(Problem(description: KVError(outcome).message))
     }
-    let end = ContinuousClock.now + Self.patience
+    let end = ContinuousClock.now + Self.joinTimeout
     while ContinuousClock.now < end {
       if case .map(let view) = await client.perform(.map, options) {
         if view.map.member(member.node)?.isLeaving ?? false {

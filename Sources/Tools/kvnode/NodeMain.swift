@@ -22,7 +22,7 @@ enum NodeMain {
       }
       ExitCode.ok.exit()
     } catch {
-      Console.complain("kvnode", "\(error)")
+      Console.reportError("kvnode", "\(error)")
       ExitCode.usage.exit()
     }
   }
@@ -31,7 +31,7 @@ enum NodeMain {
     _ spec: CommandSpec, _ arguments: [String]
   ) throws(UsageError) -> Settings? {
     let parsed = try spec.parse(arguments)
-    if parsed.asksForHelp {
+    if parsed.helpRequested {
       Console.out(spec.help(environmentPrefix: NodeFlags.environmentPrefix))
       return nil
     }
@@ -68,7 +68,7 @@ enum NodeMain {
     // and only `sigwait` receives them.
     stopped.block()
     let log: @Sendable (String) -> Void = {
-      Console.say("\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(id): \($0)")
+      Console.err("\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(id): \($0)")
     }
     if let planted { log(planted) }
     if let join = try NodeSettings.join(settings, configuration) {
@@ -76,17 +76,17 @@ enum NodeMain {
         try Server.checkStart(configuration)
         try join.prepare(&configuration)
       } catch {
-        Console.say("kvnode \(id): can't join the cluster of \(join.contact): \(error)")
+        Console.err("kvnode \(id): can't join the cluster of \(join.contact): \(error)")
         ExitCode.other.exit()
       }
     }
     let server: Server
     do {
       server = try Server(configuration, log: log) { problem in
-        (problem == nil ? ExitCode.ok : .other).exitAtOnce()
+        (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }
     } catch {
-      Console.say("kvnode \(id): can't start: \(error)")
+      Console.err("kvnode \(id): can't start: \(error)")
       ExitCode.other.exit()
     }
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
@@ -96,6 +96,6 @@ enum NodeMain {
     server.beginShutdown()
     repeat { stopped.wait() } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")
-    ExitCode.ok.exitAtOnce()
+    ExitCode.ok.exitImmediately()
   }
 }

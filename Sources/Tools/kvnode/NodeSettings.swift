@@ -16,7 +16,7 @@ enum NodeSettings {
     }
     let listen = try listen(settings, id: id)
     let members = try members(settings, id: id, listen: listen)
-    var node = NodeConfiguration(node: NodeID(id), members: members, incarnation: 0)
+    var node = NodeConfiguration(node: NodeID(id), members: members, directoryID: 0)
     node.software = version
     node.peerAddresses = try peerAddresses(settings, id: id)
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
@@ -37,13 +37,13 @@ enum NodeSettings {
       listen: listen)
     configuration.eventsFile = settings.text("events")
     if let bytes = try settings.bytes("cache") {
-      guard bytes >= 1 << 20 else { throw settings.wrong("cache", "at least 1MiB") }
+      guard bytes >= 1 << 20 else { throw settings.invalidValue("cache", "at least 1MiB") }
       configuration.cacheBytes = bytes
     }
-    if settings.isGiven("partitions") { configuration.givenPartitions = node.partitions }
-    if settings.isGiven("replication") { configuration.givenReplication = node.replication }
-    if settings.isGiven("mode") { configuration.givenMode = node.defaultMode }
-    configuration.isJoinGiven = settings.isGiven("join")
+    if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
+    if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
+    if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
+    configuration.isJoinGiven = settings.isExplicit("join")
     return configuration
   }
 
@@ -73,7 +73,7 @@ enum NodeSettings {
     return JoinCluster(
       contact: contact,
       member: MemberRecord(
-        node: id, incarnation: 0, address: own?.address ?? configuration.listen,
+        node: id, directoryID: 0, address: own?.address ?? configuration.listen,
         zone: own?.zone ?? ""),
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
   }
@@ -119,7 +119,7 @@ enum NodeSettings {
   private static func partitions(_ settings: Settings) throws(UsageError) -> Int {
     let count = try settings.integer("partitions", in: 1...Limits.partitions) ?? 32
     guard count.nonzeroBitCount == 1 else {
-      throw settings.wrong("partitions", "a power of two")
+      throw settings.invalidValue("partitions", "a power of two")
     }
     return count
   }
@@ -190,7 +190,7 @@ enum NodeSettings {
     _ settings: Settings, nodes: Int
   ) throws(UsageError) -> Int {
     guard let asked = try settings.integer("replication", in: 1...7) else { return 3 }
-    guard asked <= nodes || !settings.has("peers") || !settings.isGiven("replication") else {
+    guard asked <= nodes || !settings.has("peers") || !settings.isExplicit("replication") else {
       throw UsageError(
         "--replication \(asked) needs at least \(asked) nodes, but --peers lists \(nodes)")
     }

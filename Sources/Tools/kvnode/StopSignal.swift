@@ -26,12 +26,12 @@ struct StopSignal {
 /// after that is ignored as a duplicate, because timeout(1) and terminals signal both the process
 /// and its process group. A later signal stops the node immediately.
 struct StopRequests {
-  enum Answer: Hashable { case shutDown, ignore, stopAtOnce }
+  enum Action: Hashable { case shutDown, ignore, stopAtOnce }
 
   private var first: ContinuousClock.Instant?
   private static let repetition = Duration.seconds(1)
 
-  mutating func add(at now: ContinuousClock.Instant) -> Answer {
+  mutating func add(at now: ContinuousClock.Instant) -> Action {
     guard let first else {
       first = now
       return .shutDown

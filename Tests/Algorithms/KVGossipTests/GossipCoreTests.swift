@@ -13,16 +13,16 @@ private struct Stage {
 
   init(members: Int = 3, reserved: UInt64 = 0, isAnnounced: Bool = true) throws {
     core = GossipCore(
-      node: NodeID(1), incarnation: 1, address: "n1:1", software: "s", announcement: reserved,
+      node: NodeID(1), directoryID: 1, address: "n1:1", software: "s", incarnation: reserved,
       random: SeededRandom(seed: 5))
     core.set(
       clusterID: 9,
       (2...members).map {
-        GossipMember(node: NodeID(UInt32($0)), incarnation: UInt64($0), address: "n\($0):1")
+        GossipMember(node: NodeID(UInt32($0)), directoryID: UInt64($0), address: "n\($0):1")
       }, now: now)
     guard isAnnounced else { return }
     try run(milliseconds: 10)
-    core.persisted(announcement: try #require(outputs.announcement))
+    core.persisted(incarnation: try #require(outputs.incarnation))
     try run(milliseconds: 10)
   }
 
@@ -49,11 +49,11 @@ private struct Stage {
 
   mutating func receive(
     from node: UInt32, _ body: GossipMessage.Body, _ updates: [MemberUpdate] = [],
-    cluster: UInt64 = 9, incarnation: UInt64? = nil,
+    cluster: UInt64 = 9, directoryID: UInt64? = nil,
     by transport: GossipOutputs.Transport = .datagram
   ) throws {
     let message = GossipMessage(
-      clusterID: cluster, from: NodeID(node), incarnation: incarnation ?? UInt64(node), body: body,
+      clusterID: cluster, from: NodeID(node), directoryID: directoryID ?? UInt64(node), body: body,
       updates: updates)
     try core.receive(
       message.encoded, by: transport, now: Now(instant: now, wallMilliseconds: 0), into: &outputs)
@@ -78,9 +78,9 @@ private struct Stage {
   }
 }
 
-private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) -> MemberUpdate {
+private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -> MemberUpdate {
   MemberUpdate(
-    node: NodeID(node), incarnation: UInt64(node), announcement: announcement,
+    node: NodeID(node), directoryID: UInt64(node), incarnation: incarnation,
     claim: .suspect(by: [NodeID(by)]))
 }
 
@@ -90,10 +90,10 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func aPingForAnotherNodeOrDiskIsNotAnswered() throws {
     var stage = try Stage()
     stage.sent = []
-    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(3), incarnation: 3))
-    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), incarnation: 8))
+    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(3), directoryID: 3))
+    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), directoryID: 8))
     #expect(stage.sent.isEmpty)
-    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), incarnation: 1))
+    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), directoryID: 1))
     #expect(stage.sent.count == 1)
   }
 
@@ -101,7 +101,7 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func anotherClusterIsNotHeard() throws {
     var stage = try Stage()
     stage.sent = []
-    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), incarnation: 1)
+    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
     try stage.receive(from: 2, ping, [accusation(3, 5)], cluster: 10)
     #expect(stage.sent.isEmpty)
     #expect(stage.liveness(2) == .unknown)
@@ -111,8 +111,8 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func anotherDataDirectoryOfAMemberIsNotHeard() throws {
     var stage = try Stage()
     stage.sent = []
-    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), incarnation: 1)
-    try stage.receive(from: 2, ping, [accusation(3, 5)], incarnation: 77)
+    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
+    try stage.receive(from: 2, ping, [accusation(3, 5)], directoryID: 77)
     #expect(stage.sent.isEmpty)
     #expect(stage.liveness(3) == .unknown)
   }
@@ -121,13 +121,13 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test(arguments: [MemberUpdate.Claim.suspect(by: [NodeID(3)]), .down(by: NodeID(3))])
   func aMemberThatSpeaksIsNotUpBeforeItSaysSo(claim: MemberUpdate.Claim) throws {
     var stage = try Stage()
-    let update = MemberUpdate(node: NodeID(2), incarnation: 2, announcement: 4, claim: claim)
+    let update = MemberUpdate(node: NodeID(2), directoryID: 2, incarnation: 4, claim: claim)
     try stage.receive(from: 3, .updates, [update])
     let before = stage.liveness(2)
-    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), incarnation: 1))
+    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), directoryID: 1))
     #expect(stage.liveness(2) == before)
     let up = MemberUpdate(
-      node: NodeID(2), incarnation: 2, announcement: 5, claim: .up(address: "n2:1", software: ""))
+      node: NodeID(2), directoryID: 2, incarnation: 5, claim: .up(address: "n2:1", software: ""))
     try stage.receive(from: 2, .updates, [up])
     #expect(stage.liveness(2) == .up)
   }
@@ -137,10 +137,10 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func aNumberIsAskedForOnce() throws {
     var stage = try Stage(isAnnounced: false)
     try stage.run(milliseconds: 10)
-    #expect(stage.outputs.announcement != nil)
-    stage.outputs.announcement = nil
+    #expect(stage.outputs.incarnation != nil)
+    stage.outputs.incarnation = nil
     try stage.run(milliseconds: 500)
-    #expect(stage.outputs.announcement == nil, "the disk has much to do")
+    #expect(stage.outputs.incarnation == nil, "the disk has much to do")
   }
 
   /// The disk has lost its number, and others remember an earlier life.
@@ -149,12 +149,12 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     stage.sent = []
     func up(_ number: UInt64, at address: String) -> MemberUpdate {
       MemberUpdate(
-        node: NodeID(1), incarnation: 1, announcement: number,
+        node: NodeID(1), directoryID: 1, incarnation: number,
         claim: .up(address: address, software: "s"))
     }
-    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), incarnation: 1)
+    let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
     try stage.receive(from: 2, ping, [up(1, at: "n1:1")])
-    #expect(stage.sent.allSatisfy { (Stage.own($0.message)?.announcement ?? 1) == 1 })
+    #expect(stage.sent.allSatisfy { (Stage.own($0.message)?.incarnation ?? 1) == 1 })
     try stage.receive(from: 2, ping, [up(50, at: "elsewhere:1")])
     #expect(stage.sent.compactMap { Stage.own($0.message) }.last == up(51, at: "n1:1"))
   }
@@ -162,12 +162,12 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   /// No honest member is so far ahead, and what it asks for would leave no next number.
   @Test func anAbsurdNumberIsNotOutdone() throws {
     var stage = try Stage()
-    stage.outputs.announcement = nil
+    stage.outputs.incarnation = nil
     try stage.receive(from: 2, .updates, [accusation(1, 1 << 61)])
     try stage.run(milliseconds: 100)
-    #expect(stage.outputs.announcement == nil)
+    #expect(stage.outputs.incarnation == nil)
     let up = MemberUpdate(
-      node: NodeID(3), incarnation: 3, announcement: 7, claim: .up(address: "n3:1", software: ""))
+      node: NodeID(3), directoryID: 3, incarnation: 7, claim: .up(address: "n3:1", software: ""))
     try stage.receive(from: 3, .updates, [up])
     try stage.receive(from: 2, .updates, [accusation(3, 1 << 61)])
     #expect(stage.liveness(3) == .up)
@@ -190,13 +190,13 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     var stage = try Stage(reserved: 40, isAnnounced: false)
     try stage.run(milliseconds: 1000)
     #expect(stage.sent.allSatisfy { Stage.own($0.message) == nil })
-    let number = try #require(stage.outputs.announcement)
-    stage.core.persisted(announcement: number)
+    let number = try #require(stage.outputs.incarnation)
+    stage.core.persisted(incarnation: number)
     stage.sent = []
     try stage.run(milliseconds: 300)
     let own = try #require(stage.sent.compactMap { Stage.own($0.message) }.first)
-    #expect(own.announcement == 41, "the disk had 40: the node may have used it")
-    #expect(number >= own.announcement)
+    #expect(own.incarnation == 41, "the disk had 40: the node may have used it")
+    #expect(number >= own.incarnation)
   }
 
   /// SWIM §4.2: only the member itself refutes what is said of it.
@@ -204,9 +204,9 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     var stage = try Stage()
     stage.sent = []
     try stage.receive(
-      from: 2, .ping(sequence: 1, target: NodeID(1), incarnation: 1), [accusation(1, 1)])
+      from: 2, .ping(sequence: 1, target: NodeID(1), directoryID: 1), [accusation(1, 1)])
     let own = try #require(stage.sent.compactMap { Stage.own($0.message) }.first)
-    #expect(own.announcement == 2)
+    #expect(own.incarnation == 2)
     #expect(own.claim == .up(address: "n1:1", software: "s"))
   }
 
@@ -216,23 +216,23 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     try stage.run(milliseconds: 2000)
     stage.sent = []
     try stage.receive(
-      from: 3, .ping(sequence: 1, target: NodeID(1), incarnation: 1), [accusation(1, 1)])
-    #expect(stage.sent.compactMap { Stage.own($0.message)?.announcement } == [2])
+      from: 3, .ping(sequence: 1, target: NodeID(1), directoryID: 1), [accusation(1, 1)])
+    #expect(stage.sent.compactMap { Stage.own($0.message)?.incarnation } == [2])
   }
 
   /// More is asked of the disk only when the numbers that it has are used up.
   @Test func aRefutationBeyondWhatIsDurableWaits() throws {
     var stage = try Stage()
-    stage.outputs.announcement = nil
+    stage.outputs.incarnation = nil
     stage.sent = []
     try stage.receive(from: 2, .updates, [accusation(1, 5000)])
-    let number = try #require(stage.outputs.announcement)
+    let number = try #require(stage.outputs.incarnation)
     #expect(number > 5000)
     try stage.run(milliseconds: 300)
-    #expect(stage.sent.allSatisfy { (Stage.own($0.message)?.announcement ?? 0) < 5000 })
-    stage.core.persisted(announcement: number)
+    #expect(stage.sent.allSatisfy { (Stage.own($0.message)?.incarnation ?? 0) < 5000 })
+    stage.core.persisted(incarnation: number)
     try stage.run(milliseconds: 300)
-    #expect(stage.sent.contains { Stage.own($0.message)?.announcement == 5001 })
+    #expect(stage.sent.contains { Stage.own($0.message)?.incarnation == 5001 })
   }
 
   // MARK: Probes
@@ -247,17 +247,17 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     #expect([2, 3, 4].allSatisfy { stage.liveness($0) == .up })
     var requests = 0
     var pingsByLink = 0
-    var order: [Liveness] = []
+    var action: [Liveness] = []
     for _ in 0..<100 {
       try stage.run(milliseconds: 50)
       for (to, transport, message) in stage.sent {
         if case .pingRequest(_, NodeID(4), _) = message.body { requests += 1 }
         if case .ping = message.body, to == NodeID(4), transport == .link { pingsByLink += 1 }
       }
-      if let now = stage.liveness(4), now != order.last { order.append(now) }
+      if let now = stage.liveness(4), now != action.last { action.append(now) }
       try stage.answerAll(but: 4)
     }
-    #expect(order == [.up, .suspect, .down])
+    #expect(action == [.up, .suspect, .down])
     #expect(requests > 0 && pingsByLink > 0)
     #expect(stage.liveness(2) == .up)
   }
@@ -279,7 +279,7 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func whoeverAskedIsToldOfAnAnswerAndOfSilence() throws {
     var stage = try Stage()
     stage.sent = []
-    try stage.receive(from: 2, .pingRequest(sequence: 70, target: NodeID(3), incarnation: 3))
+    try stage.receive(from: 2, .pingRequest(sequence: 70, target: NodeID(3), directoryID: 3))
     let ping = try #require(stage.sent.first)
     #expect(ping.to == NodeID(3))
     guard case .ping(let sequence, _, _) = ping.message.body else {
@@ -288,7 +288,7 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     }
     try stage.receive(from: 3, .ack(sequence: sequence, GossipMessage.Vitals(load: 4)))
     #expect(stage.sent.last?.message.body == .ack(sequence: 70, GossipMessage.Vitals(load: 4)))
-    try stage.receive(from: 2, .pingRequest(sequence: 71, target: NodeID(3), incarnation: 3))
+    try stage.receive(from: 2, .pingRequest(sequence: 71, target: NodeID(3), directoryID: 3))
     try stage.run(milliseconds: 200)
     #expect(stage.sent.contains { $0.to == NodeID(2) && $0.message.body == .nack(sequence: 71) })
   }
@@ -329,8 +329,8 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func aDownMemberOfAnExchangeIsSuspected() throws {
     var stage = try Stage()
     let down = MemberUpdate(
-      node: NodeID(3), incarnation: 3, announcement: 4, claim: .down(by: NodeID(2)))
-    try stage.receive(from: 2, .exchange(isAnswer: true), [down], by: .link)
+      node: NodeID(3), directoryID: 3, incarnation: 4, claim: .down(by: NodeID(2)))
+    try stage.receive(from: 2, .exchange(isFinal: true), [down], by: .link)
     #expect(stage.liveness(3) == .suspect)
     try stage.receive(from: 2, .updates, [down])
     #expect(stage.liveness(3) == .down)
@@ -343,13 +343,13 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     try stage.tick()
     let said = try #require(stage.sent.compactMap { Stage.own($0.message) }.first)
     #expect(said.claim == .down(by: NodeID(1)))
-    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), incarnation: 1), [said])
+    try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(1), directoryID: 1), [said])
     try stage.run(milliseconds: 300)
     #expect(stage.sent.compactMap { Stage.own($0.message) }.allSatisfy { $0 == said })
 
     var other = try Stage()
     let stopped = MemberUpdate(
-      node: NodeID(2), incarnation: 2, announcement: 1, claim: .down(by: NodeID(2)))
+      node: NodeID(2), directoryID: 2, incarnation: 1, claim: .down(by: NodeID(2)))
     try other.receive(from: 3, .updates, [stopped])
     #expect(other.liveness(2) == .stopped)
   }
@@ -357,13 +357,13 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test func aMemberThatIsElsewhereIsFoundByItsWordOrItsSeed() throws {
     var stage = try Stage()
     let moved = MemberUpdate(
-      node: NodeID(2), incarnation: 2, announcement: 9, claim: .up(address: "new:1", software: ""))
+      node: NodeID(2), directoryID: 2, incarnation: 9, claim: .up(address: "new:1", software: ""))
     try stage.receive(from: 3, .updates, [moved])
     #expect(stage.core.address(of: NodeID(2)) == "new:1")
     #expect(stage.outputs.moved == [NodeID(2)])
 
     // The map has followed it, or knows better.
-    let later = GossipMember(node: NodeID(2), incarnation: 2, address: "later:1")
+    let later = GossipMember(node: NodeID(2), directoryID: 2, address: "later:1")
     stage.core.set(clusterID: 9, [later], now: stage.now)
     #expect(stage.core.address(of: NodeID(2)) == "later:1")
   }
@@ -371,7 +371,7 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
   @Test(arguments: [false, true]) func aSeedIsTriedUnlessTheAddressIsGiven(isFixed: Bool) throws {
     var stage = try Stage()
     let member = GossipMember(
-      node: NodeID(9), incarnation: 9, address: "old:1", isAddressFixed: isFixed, seed: "seed:1")
+      node: NodeID(9), directoryID: 9, address: "old:1", isAddressFixed: isFixed, seed: "seed:1")
     stage.core.set(clusterID: 9, [member], now: stage.now)
     stage.addresses = []
     try stage.run(milliseconds: 500)
@@ -383,13 +383,13 @@ private func accusation(_ node: UInt32, _ announcement: UInt64, by: UInt32 = 2) 
     var stage = try Stage()
     try stage.receive(from: 2, .updates, [accusation(3, 4)])
     stage.sent = []
-    try stage.receive(from: 2, .exchange(isAnswer: false), by: .link)
-    let answer = try #require(stage.sent.first { $0.message.body == .exchange(isAnswer: true) })
+    try stage.receive(from: 2, .exchange(isFinal: false), by: .link)
+    let answer = try #require(stage.sent.first { $0.message.body == .exchange(isFinal: true) })
     #expect(answer.to == NodeID(2) && answer.transport == .link)
     #expect(Set(answer.message.updates.map(\.node)) == [NodeID(1), NodeID(3)])
     stage.sent = []
-    try stage.receive(from: 2, .exchange(isAnswer: true), by: .link)
-    try stage.receive(from: 2, .exchange(isAnswer: false))
+    try stage.receive(from: 2, .exchange(isFinal: true), by: .link)
+    try stage.receive(from: 2, .exchange(isFinal: false))
     #expect(stage.sent.isEmpty, "an answer is not answered, and a datagram is no exchange")
   }
 }

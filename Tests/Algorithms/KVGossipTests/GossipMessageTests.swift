@@ -8,22 +8,22 @@ import Testing
   private static let messages: [GossipMessage] = {
     let updates = [
       MemberUpdate(
-        node: NodeID(4), incarnation: 9, announcement: 3,
+        node: NodeID(4), directoryID: 9, incarnation: 3,
         claim: .up(address: "127.0.0.1:7404", software: "0.1")),
       MemberUpdate(
-        node: NodeID(5), incarnation: 1, announcement: 8,
+        node: NodeID(5), directoryID: 1, incarnation: 8,
         claim: .suspect(by: [NodeID(1), NodeID(2)])
       ),
-      MemberUpdate(node: NodeID(6), incarnation: 2, announcement: 1, claim: .down(by: NodeID(6))),
+      MemberUpdate(node: NodeID(6), directoryID: 2, incarnation: 1, claim: .down(by: NodeID(6))),
     ]
     let bodies: [GossipMessage.Body] = [
-      .ping(sequence: 1, target: NodeID(2), incarnation: 3),
-      .pingRequest(sequence: 4, target: NodeID(5), incarnation: 6),
+      .ping(sequence: 1, target: NodeID(2), directoryID: 3),
+      .pingRequest(sequence: 4, target: NodeID(5), directoryID: 6),
       .ack(sequence: 7, GossipMessage.Vitals(wallMilliseconds: 8, load: 9)), .nack(sequence: 10),
-      .updates, .exchange(isAnswer: false), .exchange(isAnswer: true),
+      .updates, .exchange(isFinal: false), .exchange(isFinal: true),
     ]
     return bodies.map {
-      GossipMessage(clusterID: 77, from: NodeID(1), incarnation: 5, body: $0, updates: updates)
+      GossipMessage(clusterID: 77, from: NodeID(1), directoryID: 5, body: $0, updates: updates)
     }
   }()
 
@@ -54,19 +54,19 @@ import Testing
   @Test(arguments: [[], [1, 2, 3, 4, 5], [2, 1], [1, 1]] as [[UInt32]])
   func aSuspicionNamesOneToFourNodes(sources: [UInt32]) {
     let update = MemberUpdate(
-      node: NodeID(1), incarnation: 1, announcement: 1,
+      node: NodeID(1), directoryID: 1, incarnation: 1,
       claim: .suspect(by: sources.map { NodeID($0) }))
     let message = GossipMessage(
-      clusterID: 1, from: NodeID(2), incarnation: 1, body: .updates, updates: [update])
+      clusterID: 1, from: NodeID(2), directoryID: 1, body: .updates, updates: [update])
     #expect(throws: WireError.self) { try GossipMessage(decoding: message.encoded) }
   }
 
   /// With a right checksum, too.
   @Test func anAnnouncementWithoutANextOneIsRefused() {
     let update = MemberUpdate(
-      node: NodeID(1), incarnation: 1, announcement: .max, claim: .down(by: NodeID(2)))
+      node: NodeID(1), directoryID: 1, incarnation: .max, claim: .down(by: NodeID(2)))
     let message = GossipMessage(
-      clusterID: 1, from: NodeID(2), incarnation: 1, body: .updates, updates: [update])
+      clusterID: 1, from: NodeID(2), directoryID: 1, body: .updates, updates: [update])
     #expect(throws: WireError.self) { try GossipMessage(decoding: message.encoded) }
   }
 }

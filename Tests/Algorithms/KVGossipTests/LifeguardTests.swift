@@ -20,16 +20,16 @@ private struct Probes {
   /// Probes a silent member, with three helpers of which so many say `nack`. The milliseconds until
   /// the helpers are asked, and until the member is suspected.
   @discardableResult mutating func silent(nacks: Int = 3) -> [Int] {
-    var orders: [Prober.Order] = []
+    var orders: [Prober.Action] = []
     var times: [Int] = []
     prober.detect(NodeID(2), now: now, into: &orders)
     for elapsed in stride(from: 50, through: 5_000, by: 50) {
       now = now + .milliseconds(50)
       orders = []
       prober.tick(table, now: now, &random, into: &orders)
-      for case .askOthers(_, let sequence) in orders {
+      for case .probeIndirectly(_, let sequence) in orders {
         times.append(elapsed)
-        prober.asked(3, about: sequence)
+        prober.expectResponses(3, about: sequence)
         for _ in 0..<nacks { prober.nack(sequence) }
       }
       for case .suspect in orders { times.append(elapsed) }
@@ -38,18 +38,18 @@ private struct Probes {
   }
 
   mutating func answered(isForAnother: Bool = false) {
-    var orders: [Prober.Order] = []
+    var orders: [Prober.Action] = []
     if isForAnother {
       prober.probe(NodeID(2), for: NodeID(3), sequence: 1, by: .datagram, now: now, into: &orders)
     } else {
       prober.detect(NodeID(2), now: now, into: &orders)
     }
-    for case .ping(_, let sequence, _) in orders { _ = prober.answered(sequence) }
+    for case .ping(_, let sequence, _) in orders { _ = prober.acknowledged(sequence) }
   }
 
   /// Milliseconds from the first round of probes to the next.
   mutating func interval() -> UInt64 {
-    var orders: [Prober.Order] = []
+    var orders: [Prober.Action] = []
     prober.tick(table, now: now, &random, into: &orders)
     return (prober.nextDeadline - now).milliseconds
   }
@@ -103,13 +103,14 @@ private struct Probes {
   /// max − (max − min) · log(C + 1) / log(K + 1), with K = 3. Only the first K are passed on.
   @Test func independentConfirmationsShortenASuspicion() {
     var suspicion = suspicion(members: 100)
-    let steps: [(source: UInt32, isNews: Bool, timeout: UInt64)] = [
+    let steps: [(source: UInt32, needsPublishing: Bool, timeout: UInt64)] = [
       (1, false, 5040), (2, true, 2940), (2, false, 2940), (3, true, 1713), (4, true, 840),
       (5, false, 840),
     ]
     for step in steps {
-      let isNews = suspicion.confirm(by: [NodeID(step.source)])
-      #expect(isNews == step.isNews && timeout(suspicion) == step.timeout, "\(step)")
+      let needsPublishing = suspicion.confirm(by: [NodeID(step.source)])
+      #expect(
+        needsPublishing == step.needsPublishing && timeout(suspicion) == step.timeout, "\(step)")
     }
   }
 

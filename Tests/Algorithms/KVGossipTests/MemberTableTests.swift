@@ -6,7 +6,7 @@ import Testing
 /// SWIM §4.2: which of two claims holds.
 @Suite struct MemberTableTests {
   private static let given = (1...3).map {
-    GossipMember(node: NodeID($0), incarnation: UInt64($0), address: "n\($0):1")
+    GossipMember(node: NodeID($0), directoryID: UInt64($0), address: "n\($0):1")
   }
 
   private static func randomUpdate(_ random: inout SeededRandom) -> MemberUpdate {
@@ -17,7 +17,7 @@ import Testing
       .up(address: "at \(number)", software: ""), .suspect(by: [by]), .down(by: NodeID(7)),
     ]
     return MemberUpdate(
-      node: NodeID(node), incarnation: UInt64(node), announcement: number,
+      node: NodeID(node), directoryID: UInt64(node), incarnation: number,
       claim: claims[Int(random.below(3))])
   }
 
@@ -29,13 +29,13 @@ import Testing
       var table = MemberTable(GossipSettings())
       table.set(Self.given, now: .zero)
       for update in updates { _ = table.apply(update, now: .zero) }
-      return table.members.map { "\($0.announcement) \($0.liveness)" }
+      return table.members.map { "\($0.incarnation) \($0.liveness)" }
     }
     let expected = (1...3).map { node -> String in
       let best = updates.filter { $0.node == NodeID(UInt32(node)) }
-        .max { ($0.announcement, $0.claim.rank) < ($1.announcement, $1.claim.rank) }
+        .max { ($0.incarnation, $0.claim.rank) < ($1.incarnation, $1.claim.rank) }
       guard let best else { return "0 unknown" }
-      return "\(best.announcement) \(["up", "suspect", "down"][Int(best.claim.rank) - 1])"
+      return "\(best.incarnation) \(["up", "suspect", "down"][Int(best.claim.rank) - 1])"
     }
     #expect(view(updates) == expected)
     #expect(view(updates.shuffled(using: &random)) == expected)
@@ -45,7 +45,7 @@ import Testing
     var table = MemberTable(GossipSettings())
     table.set(Self.given, now: .zero)
     let other = MemberUpdate(
-      node: NodeID(1), incarnation: 99, announcement: 5, claim: .down(by: NodeID(2)))
+      node: NodeID(1), directoryID: 99, incarnation: 5, claim: .down(by: NodeID(2)))
     #expect(table.apply(other, now: .zero) == .known)
     #expect(table.members[0].liveness == .unknown)
   }
@@ -55,14 +55,14 @@ import Testing
     var suspicion = Suspicion(by: [NodeID(1)], members: 100, GossipSettings(), now: .zero)
     var deadlines = [suspicion.deadline]
     for source in 2...4 {
-      let isNews = suspicion.confirm(by: [NodeID(UInt32(source))])
-      #expect(isNews)
+      let needsPublishing = suspicion.confirm(by: [NodeID(UInt32(source))])
+      #expect(needsPublishing)
       deadlines.append(suspicion.deadline)
     }
     #expect(deadlines == deadlines.sorted(by: >))
     #expect(Set(deadlines).count == 4)
     // A fifth one changes nothing.
-    let isNews = suspicion.confirm(by: [NodeID(2), NodeID(9)])
-    #expect(!isNews)
+    let needsPublishing = suspicion.confirm(by: [NodeID(2), NodeID(9)])
+    #expect(!needsPublishing)
   }
 }

@@ -5,9 +5,9 @@ import Testing
 
 /// SWIM §4.1: what is new rides along with everything that is sent, a number of times.
 @Suite struct UpdateQueueTests {
-  private static func up(_ node: UInt32, _ announcement: UInt64 = 1) -> MemberUpdate {
+  private static func up(_ node: UInt32, _ incarnation: UInt64 = 1) -> MemberUpdate {
     MemberUpdate(
-      node: NodeID(node), incarnation: 7, announcement: announcement,
+      node: NodeID(node), directoryID: 7, incarnation: incarnation,
       claim: .up(address: "n\(node):1", software: "s"))
   }
 
@@ -52,7 +52,7 @@ import Testing
       .suspect(by: [NodeID(1)]), .suspect(by: [NodeID(1), NodeID(2), NodeID(9)]),
     ]
     for claim in claims {
-      let update = MemberUpdate(node: NodeID(1), incarnation: 2, announcement: 3, claim: claim)
+      let update = MemberUpdate(node: NodeID(1), directoryID: 2, incarnation: 3, claim: claim)
       var writer = ByteWriter()
       update.encode(into: &writer)
       #expect(writer.count == update.encodedBytes)

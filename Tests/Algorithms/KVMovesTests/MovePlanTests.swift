@@ -8,7 +8,7 @@ import Testing
 @Suite struct MovePlanTests {
   private static func member(_ id: UInt32, zones: UInt32) -> MemberRecord {
     MemberRecord(
-      node: NodeID(id), incarnation: UInt64(id), address: "n\(id):1", zone: "z\(id % zones)")
+      node: NodeID(id), directoryID: UInt64(id), address: "n\(id):1", zone: "z\(id % zones)")
   }
 
   private static func formed(
@@ -59,7 +59,7 @@ import Testing
       else { return most }
       let group = GroupID(UInt32(at))
       _ = map.apply(.advanceMove(group, number: move.number, to: .ready))
-      _ = map.apply(.concludeMove(group, number: move.number))
+      _ = map.apply(.completeMove(group, number: move.number))
     }
     Issue.record("replicas move for ever")
     return most
@@ -117,9 +117,9 @@ import Testing
     begin(&map)
     let waiting = map.replicaSets.dropFirst().count { $0.move != nil }
     #expect(waiting == 12)
-    _ = map.apply(.replaceMember(NodeID(2), incarnation: 2))
+    _ = map.apply(.replaceMember(NodeID(2), directoryID: 2))
     var disk = Self.member(2, zones: 1)
-    disk.incarnation = 20
+    disk.directoryID = 20
     _ = map.apply(.registerMember(disk))
     begin(&map)
     let lost = map.replicaSets.dropFirst().filter { set in
@@ -133,10 +133,10 @@ import Testing
   func aRepairMakesNoReplicaOnANodeThatWasRemovedAsLost(_ obstacle: MetaCommand) {
     var map = Self.formed(5, zones: 1, .cp, replication: 5)
     var disk = Self.member(4, zones: 1)
-    disk.incarnation = 40
+    disk.directoryID = 40
     for command in [
-      obstacle, .replaceMember(NodeID(5), incarnation: 5), .removeMember(NodeID(5)),
-      .replaceMember(NodeID(4), incarnation: 4), .registerMember(disk),
+      obstacle, .replaceMember(NodeID(5), directoryID: 5), .removeMember(NodeID(5)),
+      .replaceMember(NodeID(4), directoryID: 4), .registerMember(disk),
     ] { _ = map.apply(command) }
     let targets = begin(&map).map { $0.nextVoters.map(\.node.rawValue).sorted() }
     #expect(targets.count == 64 && Set(targets) == [[1, 2, 3, 4]])
@@ -146,10 +146,10 @@ import Testing
   func aLeaverWithANewDiskKeepsItsReplicasWhileMovesArePaused(replication: Int) {
     var map = Self.formed(3, zones: 1, .cp, replication: replication)
     var disk = Self.member(3, zones: 1)
-    disk.incarnation = 30
+    disk.directoryID = 30
     for command in [
       MetaCommand.pauseMoves(true), .removeMember(NodeID(3)),
-      .replaceMember(NodeID(3), incarnation: 3), .registerMember(disk),
+      .replaceMember(NodeID(3), directoryID: 3), .registerMember(disk),
     ] { _ = map.apply(command) }
     #expect(Set(begin(&map).map(\.nextVoters.count)) == [replication])
   }
@@ -226,7 +226,7 @@ import Testing
     for (at, set) in map.replicaSets.enumerated() {
       _ = map.apply(.advanceMove(GroupID(UInt32(at)), number: set.move?.number ?? 0, to: .copying))
     }
-    _ = map.apply(.replaceMember(NodeID(4), incarnation: 4))
+    _ = map.apply(.replaceMember(NodeID(4), directoryID: 4))
     _ = map.apply(.removeMember(NodeID(4)))
     #expect(begin(&map).count { $0.isMovingBack } == 12)
     _ = settle(&map)

@@ -21,8 +21,8 @@ import Testing
     let log = solo.core.persistent.log
     #expect(log.tailCount >= 400)
     #expect(
-      log.heldBytes <= log.tailBytes,
-      "entries of \(log.tailBytes) bytes hold \(log.heldBytes)")
+      log.retainedBytes <= log.tailBytes,
+      "entries of \(log.tailBytes) bytes hold \(log.retainedBytes)")
   }
 
   @Test func aFollowerHoldsNoMoreThanItsEntries() throws {
@@ -45,8 +45,8 @@ import Testing
     let log = solo.core.persistent.log
     #expect(log.tailCount == 800)
     #expect(
-      log.heldBytes <= log.tailBytes,
-      "entries of \(log.tailBytes) bytes hold \(log.heldBytes)")
+      log.retainedBytes <= log.tailBytes,
+      "entries of \(log.tailBytes) bytes hold \(log.retainedBytes)")
   }
 
   @Test func aLargeEntryIsNotCopied() throws {
@@ -65,7 +65,7 @@ import Testing
       let shared = settings.shared(by: groups)
       let tails = shared.tailBytes * groups
       #expect(
-        tails <= Limits.nodeTailBytes || shared.tailBytes == Limits.leastTailBytes, "\(groups)")
+        tails <= Limits.nodeTailBytes || shared.tailBytes == Limits.minimumTailBytes, "\(groups)")
       #expect(shared.tailBytes <= settings.tailBytes)
     }
     #expect(settings.shared(by: 33).tailBytes == Limits.logTailBytes)

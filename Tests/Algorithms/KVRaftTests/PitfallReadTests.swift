@@ -107,12 +107,12 @@ import Testing
     #expect(solo.core.configuration == GroupConfiguration(1...4))
     #expect(solo.core.role == .follower)
     // An older one, offered late, is of no use and can't be installed.
-    let isUseful = solo.core.offeredSnapshot(
+    let isNeeded = solo.core.offeredSnapshot(
       from: r(2), term: Term(3), index: LogIndex(5), snapshotTerm: Term(2), now: solo.now,
       into: &solo.out)
     let isRight = solo.core.beginInstall(
       index: LogIndex(5), term: Term(2), now: solo.now, into: &solo.out)
-    #expect(!isUseful && !isRight)
+    #expect(!isNeeded && !isRight)
     #expect(solo.core.configuration == GroupConfiguration(1...4))
   }
 
@@ -121,10 +121,10 @@ import Testing
   @Test func twoSnapshotsInQuickSuccession() {
     var solo = Solo(log: [1])
     for index: UInt64 in [10, 20] {
-      let isUseful = solo.core.offeredSnapshot(
+      let isNeeded = solo.core.offeredSnapshot(
         from: r(2), term: Term(2), index: LogIndex(index), snapshotTerm: Term(2), now: solo.now,
         into: &solo.out)
-      #expect(isUseful)
+      #expect(isNeeded)
     }
     let later = solo.core.beginInstall(
       index: LogIndex(20), term: Term(2), now: solo.now, into: &solo.out)

@@ -40,7 +40,7 @@ import Testing
 
   @Test func section3_10_oneThatNeedsASnapshotIsNotAskedToCampaign() throws {
     var solo = try whereFollower2NeedsASnapshot()
-    says(.unfitToLead, 3, &solo)
+    says(.unhealthy, 3, &solo)
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
     // Nor where nobody else is there.
     solo = try whereFollower2NeedsASnapshot()
@@ -61,14 +61,14 @@ import Testing
     solo.sync()
     solo.acknowledge(index, from: 3)
     #expect(solo.core.commitIndex == index)
-    says(.unfitToLead, 3, &solo)
+    says(.unhealthy, 3, &solo)
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
   }
 
   @Test func aFitOneIsAskedBeforeOneThatIsNot() throws {
     var solo = Solo()
     solo.leadAndCommit()
-    says(.unfitToLead, 2, &solo)
+    says(.unhealthy, 2, &solo)
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
   }
 

@@ -47,9 +47,9 @@ import Testing
 
   @Test func aSnapshotOfATermFarBeyondItsOwnIsNotTaken() {
     var solo = Solo(log: [1])
-    let isUseful = solo.core.offeredSnapshot(
+    let isNeeded = solo.core.offeredSnapshot(
       from: r(2), term: Term(.max), index: LogIndex(9), snapshotTerm: Term(3), now: solo.now,
       into: &solo.out)
-    #expect(!isUseful && solo.core.term == Term(1))
+    #expect(!isNeeded && solo.core.term == Term(1))
   }
 }

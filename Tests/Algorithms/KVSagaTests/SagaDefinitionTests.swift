@@ -69,10 +69,10 @@ import Testing
     #expect(plan.steps[2].mutation == .put(value: "yes", condition: .ifValue("no")))
     #expect(try SagaRequest(decoding: SagaRequest.start(plan).encoded) == .start(plan))
     // What an earlier step has answered is filled in when the step is sent.
-    let run = SagaRun(home: GroupID(1), index: LogIndex(1))
+    let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
-    record.answered(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
+    record.handleStepResponse(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
     #expect(record.messages.map(\.operation.mutation) == [.put(value: "17 left")])
   }
 
@@ -81,24 +81,24 @@ import Testing
       "\"append\": {\"keyspace\": \"orders\", \"key\": \"${id}\", \"value\": \", sent\"}",
       with: "\"delete\": {\"keyspace\": \"carts\", \"key\": \"${id}\"}")
     let plan = try plan(["id": "o1", "count": "3"], text)
-    #expect(plan.steps.map(\.isQuorum) == [false, false, false, true])
+    #expect(plan.steps.map(\.isAP) == [false, false, false, true])
     #expect(plan.problem == nil)
     #expect(try SagaRequest(decoding: SagaRequest.start(plan).encoded) == .start(plan))
     // It is written with one version, however often it is sent.
-    let run = SagaRun(home: GroupID(1), index: LogIndex(1))
+    let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
     for step in 0..<3 {
-      record.answered(step, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
+      record.handleStepResponse(step, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
     }
     #expect(record.messages.map(\.body) == [.version(attempt: 0)])
     let first = Version(time: HybridTime(7), replica: ReplicaID(node: NodeID(1)))
-    record.versioned(3, first)
-    record.versioned(3, Version(time: HybridTime(8), replica: ReplicaID(node: NodeID(1))))
+    record.handleVersion(3, first)
+    record.handleVersion(3, Version(time: HybridTime(8), replica: ReplicaID(node: NodeID(1))))
     #expect(record.messages.map(\.body) == [.write(first, attempt: 0)])
-    record.outdated(3, first)
+    record.handleOutdatedVersion(3, first)
     #expect(record.messages.map(\.body) == [.version(attempt: 0)])
-    record.answered(3, attempt: 0, .applied(.written(version: LogIndex(8))))
+    record.handleStepResponse(3, attempt: 0, .applied(.written(version: LogIndex(8))))
     // Its replicas know of no saga.
     guard case .ending(let ending) = record.state else {
       Issue.record("\(record.state)")
@@ -112,15 +112,17 @@ import Testing
       "\"timeout_ms\": 500", with: "\"retry\": {\"times\": 2, \"pause_ms\": 50}")
     let plan = try plan(["id": "o1", "count": "3"], text)
     #expect(plan.steps[0].retries == 2 && plan.steps[0].retryMilliseconds == 50)
-    let run = SagaRun(home: GroupID(1), index: LogIndex(1))
+    let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
     for attempt in 0..<2 as Range<UInt32> {
       // An answer that comes twice counts once.
-      for _ in 0..<2 { record.answered(0, attempt: attempt, .refused(.outOfBounds(current: 1))) }
+      for _ in 0..<2 {
+        record.handleStepResponse(0, attempt: attempt, .refused(.outOfBounds(current: 1)))
+      }
       #expect(record.state == .running(SagaRecord.Running(step: 0, attempt: attempt + 1)))
     }
-    record.answered(0, attempt: 2, .refused(.outOfBounds(current: 1)))
+    record.handleStepResponse(0, attempt: 2, .refused(.outOfBounds(current: 1)))
     #expect(record.cause == .refused(step: 0, .outOfBounds(current: 1)))
     #expect(record.events.map(\.kind) == [.retried, .retried, .refused])
   }
@@ -128,21 +130,21 @@ import Testing
   /// A step whose value needs an answer that there is not does not write something else.
   @Test func aMissingAnswerMakesNoValue() throws {
     let plan = try plan(["id": "o1", "count": "3"])
-    let run = SagaRun(home: GroupID(1), index: LogIndex(1))
+    let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
-    record.answered(0, attempt: 0, .applied(.written(version: LogIndex(9))))
+    record.handleStepResponse(0, attempt: 0, .applied(.written(version: LogIndex(9))))
     #expect(record.cause == .refused(step: 1, .notAnInteger))
   }
 
   @Test func aSagaIsGivenUpUntilItIsDecided() throws {
     let plan = try plan(["id": "o1", "count": "3"])
-    let run = SagaRun(home: GroupID(1), index: LogIndex(1))
+    let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
-    record.answered(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
+    record.handleStepResponse(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
     var atPivot = record
-    record.order(.abort)
+    record.execute(.abort)
     // Also the step that is on its way.
     guard case .compensating(let undoing) = record.state else {
       Issue.record("\(record.state)")
@@ -151,14 +153,14 @@ import Testing
     #expect(undoing.steps == [.waiting, .waiting, .unnecessary, .unnecessary])
     #expect(record.refusal(of: .abort) == .decided)
     // The pivot may have been done: its group says whether it was.
-    atPivot.answered(1, attempt: 0, .applied(.written(version: LogIndex(10))))
-    atPivot.order(.abort)
+    atPivot.handleStepResponse(1, attempt: 0, .applied(.written(version: LogIndex(10))))
+    atPivot.execute(.abort)
     #expect(atPivot.messages.map(\.body) == [.fence])
     var late = atPivot
-    late.fenced(2, .applied(.written(version: LogIndex(11))))
+    late.handleCancelResponse(2, .applied(.written(version: LogIndex(11))))
     #expect(late.refusal(of: .abort) == .decided)
     #expect(late.messages.map(\.number) == [3])
-    atPivot.fenced(2, .never)
+    atPivot.handleCancelResponse(2, .never)
     #expect(atPivot.cause == .aborted(step: 2))
   }
 

@@ -57,13 +57,13 @@ import Testing
 
   @Test func theUnformedMapHasItsGoldenBytes() throws {
     let policyAndLeaders = String(repeating: "00", count: 19)
-    let encoded = bytes { ClusterMap.unformed.encode(into: &$0) }
+    let encoded = bytes { ClusterMap.empty.encode(into: &$0) }
     #expect(
       encoded.hexadecimal == "05" + "0000000000000000" + "0000000000000000" + "00000000"
         + "00000000" + "03" + "00000000" + "00" + "00000001" + "00000000" + "00000000"
         + policyAndLeaders)
     var reader = ByteReader(encoded)
-    #expect(try ClusterMap(from: &reader) == .unformed)
+    #expect(try ClusterMap(from: &reader) == .empty)
   }
 
   /// A formed map has the meta group and a power of two of partitions, each with a voter.

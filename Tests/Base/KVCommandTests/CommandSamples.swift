@@ -58,12 +58,12 @@ enum Samples {
     (
       .meta(
         .registerMember(
-          MemberRecord(node: NodeID(3), incarnation: 0xBEEF, address: "h:1", zone: "z"))),
+          MemberRecord(node: NodeID(3), directoryID: 0xBEEF, address: "h:1", zone: "z"))),
       head("22") + "00000003" + "000000000000beef" + "0003" + "683a31" + "0001" + "7a"
         + "00000000" + "00" + "00"
     ),
     (
-      .meta(.replaceMember(NodeID(3), incarnation: 0xBEEF)),
+      .meta(.replaceMember(NodeID(3), directoryID: 0xBEEF)),
       head("27") + "00000003" + "000000000000beef"
     ),
     (
@@ -80,7 +80,7 @@ enum Samples {
     (.meta(.limitMoves(atOnce: 2, bytesPerSecond: 258)), head("30") + "0002" + "0000000000000102"),
     (.meta(.abortMoves), head("31")),
     (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
-    (.meta(.form(map.state)), head("24") + map.bytes),
+    (.meta(.bootstrap(map.state)), head("24") + map.bytes),
   ]
 
   static let descriptor = KeyspaceDescriptor(id: KeyspaceID(6), name: "ks", mode: .cp)
@@ -102,7 +102,7 @@ enum Samples {
     (.noSuchKeyspace, "0e"),
     (.tooManyKeyspaces, "0f"),
     (.invalidName, "10"),
-    (.incarnationConflict(recorded: 1), "110000000000000001"),
+    (.directoryIDConflict(recorded: 1), "110000000000000001"),
     (.appended(length: 258, version: LogIndex(9)), "12000001020000000000000009"),
     (.valueTooLong(current: 258), "1300000102"),
     (.createdAhead(renewAt: 258), "140000000000000102"),
@@ -120,14 +120,14 @@ enum Samples {
     move.stage = .joint
     move.epoch = Epoch(5)
     partition.move = move
-    var lost = MemberRecord(node: NodeID(1), incarnation: 7, address: "a")
-    lost.giveDiskUp(firstMove: 8)
-    lost.incarnation = 2
+    var lost = MemberRecord(node: NodeID(1), directoryID: 7, address: "a")
+    lost.declareDiskLost(firstMove: 8)
+    lost.directoryID = 2
     var state = ClusterMap(
       forming: 0xC1,
       members: [
         lost,
-        MemberRecord(node: NodeID(2), incarnation: 0, address: "b", zone: "z"),
+        MemberRecord(node: NodeID(2), directoryID: 0, address: "b", zone: "z"),
       ], replicaSets: [meta, partition], defaultMode: .cp)
     _ = state.apply(.pauseMoves(true))
     _ = state.apply(.limitMoves(atOnce: 2, bytesPerSecond: 258))

@@ -9,12 +9,12 @@ import Testing
     return ClusterMap(
       forming: 1,
       members: (1...nodes).map {
-        MemberRecord(node: NodeID($0), incarnation: UInt64($0), address: "n\($0):1")
+        MemberRecord(node: NodeID($0), directoryID: UInt64($0), address: "n\($0):1")
       }, replicaSets: [0, 1].map { _ in ReplicaSet(epoch: Epoch(1), voters: ids) }, defaultMode: .cp
     )
   }
 
-  private static let fourth = MemberRecord(node: NodeID(4), incarnation: 0, address: "n4:1")
+  private static let fourth = MemberRecord(node: NodeID(4), directoryID: 0, address: "n4:1")
 
   @Test func aMoveGivesNewReplicasNewIdsAndIsDoneOnce() {
     var map = Self.map()
@@ -24,12 +24,12 @@ import Testing
     let old = map.replicaSets[1].voters
     let new = ReplicaID(node: NodeID(4), ordinal: 1)
     #expect(map.replicaSets[1].move?.voters == [old[0], old[1], new])
-    #expect(map.replicaSets[1].names(old[2]), "it votes until the move is done")
-    #expect(map.apply(.concludeMove(GroupID(1), number: 7)) == .done)
+    #expect(map.replicaSets[1].includes(old[2]), "it votes until the move is done")
+    #expect(map.apply(.completeMove(GroupID(1), number: 7)) == .done)
     #expect(map.replicaSets[1].move != nil, "another move's end is not this one's")
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.replicaSets[1].voters == [old[0], old[1], new])
-    #expect(!map.replicaSets[1].names(old[2]))
+    #expect(!map.replicaSets[1].includes(old[2]))
   }
 
   /// What an earlier move has added may vote already.
@@ -38,9 +38,9 @@ import Testing
     _ = map.apply(.addMember(Self.fourth))
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 3].map { NodeID($0) }, learners: []))
-    #expect(map.replicaSets[1].names(ReplicaID(node: NodeID(4), ordinal: 1)))
-    _ = map.apply(.concludeMove(GroupID(1), number: 2))
-    #expect(!map.replicaSets[1].names(ReplicaID(node: NodeID(4), ordinal: 1)))
+    #expect(map.replicaSets[1].includes(ReplicaID(node: NodeID(4), ordinal: 1)))
+    _ = map.apply(.completeMove(GroupID(1), number: 2))
+    #expect(!map.replicaSets[1].includes(ReplicaID(node: NodeID(4), ordinal: 1)))
     #expect(map.replicaSets[1].voters == Self.map().replicaSets[1].voters)
   }
 
@@ -77,21 +77,21 @@ import Testing
     _ = other.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
     #expect(other.replicaSets[1].move?.stage == .announced, "replicas keep what they promised")
     #expect((map.replicaSets[1].move?.epoch ?? Epoch(0)) > (announced ?? Epoch(0)))
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.replicaSets[1].move != nil, "records are not on all yet")
     _ = map.apply(.advanceMove(GroupID(1), number: 1, to: .ready))
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.replicaSets[1].move == nil)
   }
 
   @Test func aLostDiskIsNotLetInAgainAndItsReplicasAreOthers() {
     var map = Self.map()
-    let replace = MetaCommand.replaceMember(NodeID(3), incarnation: 3)
+    let replace = MetaCommand.replaceMember(NodeID(3), directoryID: 3)
     #expect(map.apply(replace) == .done)
-    let old = MemberRecord(node: NodeID(3), incarnation: 3, address: "n3:1")
-    #expect(map.apply(.registerMember(old)) == .incarnationConflict(recorded: 0))
+    let old = MemberRecord(node: NodeID(3), directoryID: 3, address: "n3:1")
+    #expect(map.apply(.registerMember(old)) == .directoryIDConflict(recorded: 0))
     var new = old
-    new.incarnation = 30
+    new.directoryID = 30
     #expect(map.apply(.registerMember(new)) == .done)
     let before = map
     #expect(map.apply(replace) == .done)
@@ -103,9 +103,9 @@ import Testing
   @Test func whatCannotBeIsRefused() {
     var map = Self.map()
     #expect(map.apply(.removeMember(NodeID(9))) == .memberRefused(.unknown))
-    #expect(map.apply(.replaceMember(NodeID(9), incarnation: 9)) == .memberRefused(.unknown))
+    #expect(map.apply(.replaceMember(NodeID(9), directoryID: 9)) == .memberRefused(.unknown))
     #expect(
-      map.apply(.addMember(MemberRecord(node: NodeID(1), incarnation: 0, address: "x:1")))
+      map.apply(.addMember(MemberRecord(node: NodeID(1), directoryID: 0, address: "x:1")))
         == .memberRefused(.exists))
     var alone = Self.map(1)
     #expect(alone.apply(.removeMember(NodeID(1))) == .memberRefused(.last))
@@ -124,12 +124,12 @@ import Testing
     #expect(!map.replicaSets[1].isMovingBack, "that was meant for another move")
     _ = map.apply(.abortMoves)
     #expect(map.movePolicy.isPaused && map.replicaSets[1].isMovingBack)
-    #expect(map.replicaSets[1].names(ReplicaID(node: NodeID(4), ordinal: 1)), "it may vote yet")
+    #expect(map.replicaSets[1].includes(ReplicaID(node: NodeID(4), ordinal: 1)), "it may vote yet")
     let aborted = map
     _ = map.apply(.abortMoves)
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map == aborted)
-    _ = map.apply(.concludeMove(GroupID(1), number: 2))
+    _ = map.apply(.completeMove(GroupID(1), number: 2))
     #expect(map.replicaSets[1].move == nil)
     #expect(map.replicaSets[1].voters == Self.map().replicaSets[1].voters)
   }
@@ -138,7 +138,7 @@ import Testing
   @Test func aMoveThatReplacesALostReplicaIsNotAborted() {
     var map = Self.map()
     _ = map.apply(.createKeyspace(name: "ap", mode: .ap))
-    _ = map.apply(.replaceMember(NodeID(3), incarnation: 3))
+    _ = map.apply(.replaceMember(NodeID(3), directoryID: 3))
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 3].map { NodeID($0) }, learners: []))
     let repairing = map.replicaSets
     _ = map.apply(.abortMoves)
@@ -155,7 +155,7 @@ import Testing
     #expect(map.preferredLeader(of: GroupID(1)) == NodeID(3))
     #expect(map.replicaSets == Self.map().replicaSets, "the same replica drives ap rounds")
     _ = map.apply(.move(GroupID(1), voters: [2, 1, 4].map { NodeID($0) }, learners: []))
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.preferredLeader(of: GroupID(1)) == NodeID(2))
   }
 
@@ -169,15 +169,15 @@ import Testing
   @Test func aNodeIsForgottenWhenItHoldsNothing() {
     var map = Self.map()
     #expect(map.apply(.removeMember(NodeID(3))) == .done)
-    _ = map.apply(.forgetMember(NodeID(3)))
+    _ = map.apply(.deleteMember(NodeID(3)))
     #expect(map.member(NodeID(3)) != nil)
     _ = map.apply(.move(GroupID(1), voters: [1, 2].map { NodeID($0) }, learners: []))
-    _ = map.apply(.concludeMove(GroupID(1), number: 1))
-    _ = map.apply(.forgetMember(NodeID(3)))
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
+    _ = map.apply(.deleteMember(NodeID(3)))
     #expect(map.member(NodeID(3)) != nil, "it votes in the meta group")
     _ = map.apply(.move(.meta, voters: [1, 2].map { NodeID($0) }, learners: [NodeID(3)]))
-    _ = map.apply(.concludeMove(.meta, number: 2))
-    _ = map.apply(.forgetMember(NodeID(3)))
+    _ = map.apply(.completeMove(.meta, number: 2))
+    _ = map.apply(.deleteMember(NodeID(3)))
     #expect(map.member(NodeID(3)) == nil)
   }
 
@@ -187,11 +187,11 @@ import Testing
     let node = NodeID(4)
     for command in [
       .addMember(Self.fourth), .move(GroupID(1), voters: [node], learners: []), .abortMoves,
-      .removeMember(node), .forgetMember(node),
+      .removeMember(node), .deleteMember(node),
     ] as [MetaCommand] { _ = map.apply(command) }
     #expect(map.member(node) != nil)
-    _ = map.apply(.concludeMove(GroupID(1), number: 2))
-    _ = map.apply(.forgetMember(node))
+    _ = map.apply(.completeMove(GroupID(1), number: 2))
+    _ = map.apply(.deleteMember(node))
     #expect(map.member(node) == nil)
   }
 }

@@ -33,7 +33,7 @@ extension FakeCluster {
     case .status:
       return .status(
         NodeReport(
-          node: node, incarnation: 5, clusterID: 77, epoch: view.map.epoch, version: "1",
+          node: node, directoryID: 5, clusterID: 77, epoch: view.map.epoch, version: "1",
           uptimeMilliseconds: 5, logBytes: 1, stateBytes: 2, clientConnections: 1, groups: [],
           peers: []))
     case .health:
@@ -98,7 +98,7 @@ extension FakeCluster {
       result = .added(value: old + add.delta, version: LogIndex(index))
     case .meta(.createKeyspace(let name, let mode, let quorum)):
       let descriptor = KeyspaceDescriptor(
-        id: view.map.nextKeyspace, name: name, mode: mode, quorum: quorum)
+        id: view.map.nextKeyspace, name: name, mode: mode, apSettings: quorum)
       view.map.keyspaces.append(descriptor)
       view.map.nextKeyspace = KeyspaceID(descriptor.id.rawValue + 1)
       view.map.epoch = Epoch(view.map.epoch.rawValue + 1)

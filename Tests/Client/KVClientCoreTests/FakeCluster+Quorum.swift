@@ -1,7 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 
 /// The records of all ap keyspaces of the cluster: one copy, whichever replica answers.
@@ -15,10 +15,10 @@ struct FakeQuorum {
 
 extension FakeCluster {
   /// Puts an ap keyspace into the map.
-  func addQuorumKeyspace(_ name: String, _ settings: QuorumSettings = QuorumSettings()) {
+  func addQuorumKeyspace(_ name: String, _ settings: APSettings = APSettings()) {
     let id = view.map.nextKeyspace
     view.map.keyspaces.append(
-      KeyspaceDescriptor(id: id, name: name, mode: .ap, quorum: settings))
+      KeyspaceDescriptor(id: id, name: name, mode: .ap, apSettings: settings))
     view.map.nextKeyspace = KeyspaceID(id.rawValue + 1)
   }
 
@@ -32,11 +32,11 @@ extension FakeCluster {
     }
     guard let id, let keyspace = view.map.keyspace(id), keyspace.mode == .ap else { return nil }
     if let refusal = quorum.refusals[node] { return .failed(refusal) }
-    let told = request.quorum?.clock ?? .zero
+    let told = request.apOptions?.clock ?? .zero
     quorum.clock = max(quorum.clock, told).next
     switch request.body {
     case .mutate(let command, _):
-      return write(node, command, request.quorum ?? .none, keyspace.quorum)
+      return write(node, command, request.apOptions ?? .none, keyspace.apSettings)
     case .read(.get(_, let key)):
       let found = found(key)
       return .values(
@@ -67,7 +67,7 @@ extension FakeCluster {
   }
 
   private func write(
-    _ node: NodeID, _ command: Command, _ terms: QuorumTerms, _ settings: QuorumSettings
+    _ node: NodeID, _ command: Command, _ terms: APRequestOptions, _ settings: APSettings
   ) -> Reply {
     guard case .mutate(_, let key, let mutation) = command.body else {
       preconditionFailure("\(command) in an ap keyspace")
@@ -85,17 +85,17 @@ extension FakeCluster {
     }
     quorum.values[key] = values
     return .stored(
-      QuorumReceipt(
+      APReceipt(
         level: .quorum, node: node, partition: group(of: key).partition ?? PartitionID(0),
-        version: version, clock: quorum.clock, answered: [node]))
+        version: version, clock: quorum.clock, responders: [node]))
   }
 
   private func quorumReceipt(
     _ node: NodeID, _ key: Bytes, _ request: Request, _ version: Version
-  ) -> QuorumReceipt {
-    QuorumReceipt(
+  ) -> APReceipt {
+    APReceipt(
       level: request.consistency ?? .quorum, node: node,
       partition: (request.group ?? group(of: key)).partition ?? PartitionID(0), version: version,
-      clock: quorum.clock, answered: [node])
+      clock: quorum.clock, responders: [node])
   }
 }

@@ -88,7 +88,7 @@ final class FakeCluster {
     view = ClusterView(
       map: ClusterMap(
         forming: 77,
-        members: ids.map { MemberRecord(node: $0, incarnation: 5, address: "h\($0.rawValue):1") },
+        members: ids.map { MemberRecord(node: $0, directoryID: 5, address: "h\($0.rawValue):1") },
         replicaSets: ([ids] + placement).map { nodes in
           ReplicaSet(epoch: Epoch(1), voters: nodes.map { ReplicaID(node: $0) })
         }, defaultMode: .cp),
@@ -216,8 +216,8 @@ final class FakeCluster {
 
   func hello(of node: NodeID) -> Hello {
     var hello = Hello(
-      role: .node, clusterID: view.map.clusterID, creationDigest: 1, node: node, incarnation: 5,
-      isBlank: false, software: "test")
+      role: .node, clusterID: view.map.clusterID, creationDigest: 1, node: node, directoryID: 5,
+      isEmptyNode: false, software: "test")
     hello.lowestVersion = versions.lowerBound
     hello.highestVersion = versions.upperBound
     return hello

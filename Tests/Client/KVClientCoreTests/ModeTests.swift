@@ -112,7 +112,7 @@ import Testing
 
   @Test func aKeyspaceIsCreatedWithItsSettings() {
     let cluster = FakeCluster()
-    let settings = QuorumSettings(conflict: .lastWriteWins, level: .one, isPeriodic: true)
+    let settings = APSettings(conflict: .lastWriteWins, level: .one, isPeriodic: true)
     guard
       case .applied(.keyspace(let made), _) = cluster.run(
         .createKeyspace(name: "hits", mode: .ap, quorum: settings)),
@@ -121,8 +121,8 @@ import Testing
       Issue.record("\(cluster.completions)")
       return
     }
-    #expect(made.quorum == settings)
-    let impossible = QuorumSettings(conflict: .siblings, isPeriodic: true)
+    #expect(made.apSettings == settings)
+    let impossible = APSettings(conflict: .siblings, isPeriodic: true)
     guard
       case .rejected(let failure) = cluster.run(
         .createKeyspace(name: "more", mode: .ap, quorum: impossible))

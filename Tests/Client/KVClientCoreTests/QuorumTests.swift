@@ -1,7 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -9,7 +9,7 @@ import Testing
 @Suite struct QuorumTests {
   private static func cluster(_ conflict: ConflictPolicy = .siblings) -> FakeCluster {
     let cluster = FakeCluster()
-    cluster.addQuorumKeyspace("carts", QuorumSettings(conflict: conflict))
+    cluster.addQuorumKeyspace("carts", APSettings(conflict: conflict))
     return cluster
   }
 
@@ -194,7 +194,7 @@ import Testing
   @Test func requestsCarryTheLatestClockThatAnswersTold() throws {
     let cluster = Self.cluster()
     _ = cluster.run(put("a"), carts)
-    #expect(cluster.received.last?.request.quorum?.clock == nil)
+    #expect(cluster.received.last?.request.apOptions?.clock == nil)
     cluster.quorum.clock = cluster.quorum.clock.adding(milliseconds: 900)
     _ = cluster.run(.get(key: "b"), carts)
     let told = cluster.quorum.clock
@@ -203,11 +203,11 @@ import Testing
       Issue.record("\(cluster.completions)")
       return
     }
-    #expect(cluster.received.last?.request.quorum?.clock == told)
+    #expect(cluster.received.last?.request.apOptions?.clock == told)
     #expect(receipt.version.time > told)
     // Groups of cp keyspaces have no use for it.
     _ = cluster.run(put("a"))
-    #expect(cluster.received.last?.request.quorum == nil)
+    #expect(cluster.received.last?.request.apOptions == nil)
   }
 
   @Test func aPutWithTheContextOfAReadSupersedesWhatThatSaw() {

@@ -1,7 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -13,7 +13,7 @@ import Testing
     return options
   }
 
-  private static func write(_ key: Bytes, _ cluster: FakeCluster) throws -> QuorumReceipt {
+  private static func write(_ key: Bytes, _ cluster: FakeCluster) throws -> APReceipt {
     let outcome = cluster.run(
       .mutate(key: key, .put(value: "v")), CallOptions(keyspace: "carts"))
     guard case .stored(let receipt) = outcome else {
@@ -32,7 +32,7 @@ import Testing
     memory.add(a, keyspace: "carts", key: "a")
     func seen(_ key: Bytes) -> Version? {
       _ = cluster.run(.get(key: key), Self.session(memory, "carts"))
-      return cluster.received.last?.request.quorum?.seen
+      return cluster.received.last?.request.apOptions?.seen
     }
     #expect(seen("a") == a.version && seen("b") == b.version && seen("c") == nil)
     cluster.received = []
@@ -42,7 +42,7 @@ import Testing
       return
     }
     #expect(found.map { $0.values.first?.version } == [nil, b.version, a.version])
-    let asked = cluster.received.compactMap { $0.request.quorum?.seen }.sorted()
+    let asked = cluster.received.compactMap { $0.request.apOptions?.seen }.sorted()
     #expect(asked == [a.version, b.version])
   }
 
@@ -92,7 +92,7 @@ import Testing
     #expect(try SessionMemory(decoding: bytes) == memory)
     for key in ["0", "1", "2"] as [Bytes] {
       _ = cluster.run(.get(key: key), Self.session(memory, "carts"))
-      let seen = cluster.received.last?.request.quorum?.seen
+      let seen = cluster.received.last?.request.apOptions?.seen
       #expect((seen == nil) == (key == "1"), "\(key)")
     }
     for length in 0..<bytes.count {

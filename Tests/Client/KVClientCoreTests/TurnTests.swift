@@ -62,7 +62,7 @@ import Testing
     let (cluster, group, _) = connected()
     let new = NodeID(9)
     cluster.view.map.members.append(
-      MemberRecord(node: new, incarnation: 1, address: "h9:1"))
+      MemberRecord(node: new, directoryID: 1, address: "h9:1"))
     move(cluster, group, to: new)
     withholdMap(cluster)
     guard case .applied(_, let receipt) = cluster.run(put("a")) else {

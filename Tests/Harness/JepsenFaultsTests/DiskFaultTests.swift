@@ -187,8 +187,8 @@ import Testing
 
   @Test func aProgramThatLoadsNothingIsSaid() throws {
     let (rig, _) = try rigWithFile()
-    #expect(FaultLibrary.trouble(with: "/bin/sh") == nil)
-    #expect(FaultLibrary.trouble(with: rig.path("a")) != nil)
-    #expect(FaultLibrary.trouble(with: rig.path("none")) != nil)
+    #expect(FaultLibrary.incompatibility(with: "/bin/sh") == nil)
+    #expect(FaultLibrary.incompatibility(with: rig.path("a")) != nil)
+    #expect(FaultLibrary.incompatibility(with: rig.path("none")) != nil)
   }
 }

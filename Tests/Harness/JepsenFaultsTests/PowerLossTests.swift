@@ -18,7 +18,7 @@ import Testing
     #expect(report.namesDropped == 0)
     #expect(report.files == ["a"])
     #expect(report.caveats.isEmpty)
-    #expect(report.didBite)
+    #expect(report.tookEffect)
   }
 
   @Test func whatWasOverwrittenComesBack() throws {
@@ -75,7 +75,7 @@ import Testing
       "open 1 \(rig.path("a")) cd", "sync-directory \(rig.root)", "write 1 x 6")
     let report = try rig.powerLoss()
     #expect(rig.text("a") == "xxxxxx")
-    #expect(!report.didBite)
+    #expect(!report.tookEffect)
   }
 
   // Names.
@@ -157,15 +157,15 @@ import Testing
     first.kill()
     let second = try rig.start()
     try second.does("open 1 \(rig.path("a")) r", "sync 1")
-    #expect(try rig.powerLoss().didBite == false)
+    #expect(try rig.powerLoss().tookEffect == false)
     #expect(rig.text("a") == "yyyy")
   }
 
   @Test func aPowerLossIsAppliedOnce() throws {
     let rig = try Rig()
     try rig.start().does("open 1 \(rig.path("a")) c", "sync-directory \(rig.root)", "write 1 y 4")
-    #expect(try rig.powerLoss().didBite)
-    #expect(try rig.powerLoss().didBite == false)
+    #expect(try rig.powerLoss().tookEffect)
+    #expect(try rig.powerLoss().tookEffect == false)
     try rig.start().does("open 1 \(rig.path("a")) c", "write 1 z 4", "sync 1", "write 1 u 4")
     #expect(try rig.powerLoss().bytesDropped == 4)
     #expect(rig.text("a") == "zzzz")
@@ -189,7 +189,7 @@ import Testing
       "open 1 \(rig.path("a")) c", "sync-directory \(rig.root)", "write 1 x 4096", "sync 1",
       "child 1 y 3", "map 1")
     let report = try rig.powerLoss()
-    #expect(!report.didBite)
+    #expect(!report.tookEffect)
     #expect(report.caveats == ["1 writable shared mappings"])
   }
 

@@ -14,7 +14,7 @@ struct DumbOwnTime {
     var items: [WitnessSearch.Item] = []
     for (position, step) in steps.enumerated() {
       if isKept.contains(position) {
-        items.append(.init(step: step, end: step.end, mayBeLeftOut: step.end == nil))
+        items.append(.init(step: step, end: step.end, isOptional: step.end == nil))
         continue
       }
       if isFromAnyState && step.end ?? .max < from || step.start > last { continue }
@@ -22,9 +22,9 @@ struct DumbOwnTime {
       switch step.action {
       case .read, .differs: continue
       case .write(let value), .compareAndSet(_, let value): optional.action = .write(value)
-      case .add(let delta), .addGiving(let delta, _): optional.action = .add(delta)
+      case .add(let delta), .addReturning(let delta, _): optional.action = .add(delta)
       }
-      items.append(.init(step: optional, end: step.end, mayBeLeftOut: true))
+      items.append(.init(step: optional, end: step.end, isOptional: true))
     }
     for start in isFromAnyState ? starts : [0] {
       switch WitnessSearch.isLinearizable(items, initial: start, maximumConfigurations: 200_000) {

@@ -51,7 +51,7 @@ import Testing
         return operation(
           .cas, .integer(1_000), step.start, step.end, expected: value(expected),
           outcome: .mismatch)
-      case .add(let delta), .addGiving(let delta, _):
+      case .add(let delta), .addReturning(let delta, _):
         return operation(.add, .integer(delta), step.start, step.end, outcome: outcome)
       }
     }

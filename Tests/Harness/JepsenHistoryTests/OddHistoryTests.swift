@@ -38,7 +38,7 @@ import Testing
     let history = [
       operation(.write, 1, 0, 1, key: composed), operation(.write, 2, 2, 3, key: decomposed),
     ]
-    #expect(Promises(history).keys.count == 2)
+    #expect(Guarantees(history).keys.count == 2)
     let found = operation(.scan, .list([.text(decomposed), .text(composed)]), 4, 5, key: "")
     #expect(verdict(history + [found], .scan).status == .passed)
     let one = operation(.scan, .list([.text(composed)]), 4, 5, key: "")

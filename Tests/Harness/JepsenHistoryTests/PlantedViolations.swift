@@ -26,9 +26,10 @@ enum PlantedViolation: String, CaseIterable, Sendable {
     in operations: [HistoryOperation], random: inout SeededRandom
   ) -> [HistoryOperation] {
     var history = operations
-    func pick(_ isFit: (HistoryOperation) -> Bool) -> Int {
+    func pick(_ isHealthy: (HistoryOperation) -> Bool) -> Int {
       let from = history.count / 4 + Int(random.below(UInt64(history.count / 2)))
-      return history[from...].firstIndex(where: isFit) ?? history.firstIndex(where: isFit) ?? 0
+      return history[from...].firstIndex(where: isHealthy) ?? history.firstIndex(where: isHealthy)
+        ?? 0
     }
     func add(
       _ kind: HistoryOperation.Kind, _ value: HistoryValue?, expected: HistoryValue? = nil,

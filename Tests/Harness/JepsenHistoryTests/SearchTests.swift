@@ -23,7 +23,7 @@ struct RepeatedHistories {
       var action: LinearizabilityStep.Action
       switch random.below(isCounter ? 6 : 10) {
       case 0..<3: action = .read(random.chance(1, in: 9) ? value : state)
-      case 3 where isCounter: action = .addGiving(value, sum: state + value)
+      case 3 where isCounter: action = .addReturning(value, sum: state + value)
       case _ where isCounter: action = .add(value)
       case 3..<8: action = .write(value)
       case 8: action = .compareAndSet(expected: random.chance(1, in: 9) ? value : state, new: value)

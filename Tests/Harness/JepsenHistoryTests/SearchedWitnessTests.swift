@@ -7,10 +7,10 @@ import Testing
 @Suite struct SearchedWitnessTests {
   private static let isTimed = ProcessInfo.processInfo.environment["KV_WITNESS_TIMES"] != nil
 
-  private func parts(_ steps: [LinearizabilityStep], isCounter: Bool) throws -> StepParts {
+  private func parts(_ steps: [LinearizabilityStep], isCounter: Bool) throws -> StepWitnessBuilder {
     var key = try PreparedKey([], [], isCounter: isCounter, initial: nil, failedCas: .observed)
     key.steps = steps
-    return StepParts(key, LinearizabilityChecker().bounds)
+    return StepWitnessBuilder(key, LinearizabilityChecker().bounds)
   }
 
   /// Any part of any small history.
@@ -57,7 +57,7 @@ import Testing
       else { continue }
       violated += 1
       let found = try #require(
-        StepParts(key, checker.bounds).witness.reduce(stuckAt: stuckAt), "seed \(seed)")
+        StepWitnessBuilder(key, checker.bounds).witness.reduce(stuckAt: stuckAt), "seed \(seed)")
       most = max(most, found.positions.count)
       if !found.isIrreducible { flagged += 1 }
       let values = key.steps.count + 2
@@ -137,7 +137,7 @@ import Testing
     }
     #expect(!witness.operations.isEmpty && witness.operations.count <= 20, "\(what)")
     #expect(
-      witness.explanation.last == SearchedWords.necessity(witness.operations.count, true),
+      witness.explanation.last == SearchExplanation.necessity(witness.operations.count, true),
       "\(what): \(witness.explanation.suffix(2))")
     checker.bounds.seconds = nil
     #expect(checker.check(witness.operations, model: model).status == .violated, "\(what)")

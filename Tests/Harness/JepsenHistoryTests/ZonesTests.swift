@@ -46,7 +46,7 @@ import Testing
       case .differs(let value): steps[position].action = .differs(from: spread(value))
       case .compareAndSet(let expected, let new):
         steps[position].action = .compareAndSet(expected: spread(expected), new: spread(new))
-      case .add, .addGiving: break
+      case .add, .addReturning: break
       }
     }
   }

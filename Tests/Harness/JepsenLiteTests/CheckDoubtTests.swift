@@ -11,7 +11,7 @@ import Testing
       .appending(path: "doubt-\(UUID().uuidString).jsonl")
     try Data(lines.joined(separator: "\n").utf8).write(to: file)
     defer { try? FileManager.default.removeItem(at: file) }
-    return try CheckCommand.judge(try CheckArguments([file.path] + flags))
+    return try CheckCommand.makeReport(try CheckArguments([file.path] + flags))
   }
 
   private func line(_ fields: String, _ start: Int) -> String {

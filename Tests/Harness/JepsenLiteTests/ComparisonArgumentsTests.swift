@@ -16,7 +16,8 @@ import Testing
     #expect(parsed.load.faults.map(\.description) == ["at 10 s: cut n1,n2/n3 for 60 s"])
     #expect(parsed.load.seconds == 80 && parsed.load.out == "comparison-now")
     #expect(try parse("").load.faults == parsed.load.faults)
-    #expect(try parse("--partition n1/n2 --nodes 5").load.faults[0].action.order == "cut n1/n2")
+    #expect(
+      try parse("--partition n1/n2 --nodes 5").load.faults[0].action.scheduleText == "cut n1/n2")
   }
 
   @Test func othersChooseMore() throws {

@@ -153,9 +153,9 @@ import Testing
   }
 
   @Test func aSpreadIsOfRanksNearest() {
-    let spread = Spread((1...10).map { UInt64($0) * 1_000_000 })
+    let spread = DurationSummary((1...10).map { UInt64($0) * 1_000_000 })
     #expect(spread.description == "min 1.0  median 5.0  p90 9.0  max 10.0 ms")
-    #expect(Spread([7]) == Spread([7, 7, 7]))
+    #expect(DurationSummary([7]) == DurationSummary([7, 7, 7]))
   }
 
   @Test func probeKeysLieInTheirPartitions() {
@@ -200,7 +200,7 @@ import Testing
   @Test func textKeepsWithinEightyColumns() {
     var report = CrashReport(.term)
     for length in [5, 40, 200] {
-      report.say((0..<length).map { "word\($0)" }.joined(separator: " "))
+      report.addLine((0..<length).map { "word\($0)" }.joined(separator: " "))
     }
     for line in report.text.split(separator: "\n") { #expect(line.count <= 80) }
   }

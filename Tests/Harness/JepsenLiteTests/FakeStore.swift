@@ -59,12 +59,12 @@ final class FakeStore: Sendable {
     self.unknownPerThousand = unknownPerThousand
   }
 
-  func perform(_ call: Call) async -> Answer {
+  func perform(_ call: Call) async -> CallResult {
     await pause()
     let answer = state.withLock { state in
       if unknownPerThousand > 0, state.random.chance(unknownPerThousand, in: 1000) {
         if state.random.chance(1, in: 2) { _ = carryOut(call, &state) }
-        return Answer(.unknown("planned"))
+        return CallResult(.unknown("planned"))
       }
       return carryOut(call, &state)
     }
@@ -82,26 +82,28 @@ final class FakeStore: Sendable {
     self.fault == fault && state.random.chance(1, in: 20)
   }
 
-  private func carryOut(_ call: Call, _ state: inout State) -> Answer {
+  private func carryOut(_ call: Call, _ state: inout State) -> CallResult {
     switch call {
     case .read(let key, _):
       var found = state.records[key]
       if strikes(.staleRead, &state), let old = state.before[key] { found = old }
-      var answer = Answer(.done)
+      var answer = CallResult(.done)
       answer.value = found?.value
       answer.version = found?.value == nil ? 0 : found?.version ?? 0
       return answer
     case .write(let key, let value):
-      if strikes(.lostWrite, &state) { return Answer(.done) }
+      if strikes(.lostWrite, &state) { return CallResult(.done) }
       return set(key, value, &state)
     case .compareAndSet(let key, let expected, let new):
-      guard state.records[key]?.value == expected else { return Answer(.mismatch) }
+      guard state.records[key]?.value == expected else { return CallResult(.mismatch) }
       return set(key, new, &state)
     case .replace(let key, let seen, let new):
       let present = state.records[key].flatMap { $0.value == nil ? nil : $0.version } ?? 0
-      guard present == seen.version || fault == .replaceAnyVersion else { return Answer(.mismatch) }
+      guard present == seen.version || fault == .replaceAnyVersion else {
+        return CallResult(.mismatch)
+      }
       if strikes(.lostReplace, &state) {
-        var answer = Answer(.done)
+        var answer = CallResult(.done)
         answer.version = state.version + 1
         return answer
       }
@@ -109,7 +111,7 @@ final class FakeStore: Sendable {
     case .delete(let key): return set(key, nil, &state)
     case .deleteVersion(let key, let version):
       guard state.records[key]?.version == version || fault == .deleteAnyVersion else {
-        return Answer(.mismatch)
+        return CallResult(.mismatch)
       }
       return set(key, nil, &state)
     case .add(let key, let delta): return add(key, delta, &state)
@@ -118,7 +120,7 @@ final class FakeStore: Sendable {
     }
   }
 
-  private func set(_ key: String, _ value: String?, _ state: inout State) -> Answer {
+  private func set(_ key: String, _ value: String?, _ state: inout State) -> CallResult {
     if fault == .resurrection, let back = state.deleted.first(where: { $0.key != key }) {
       state.records[back.key] = back.value
       state.deleted[back.key] = nil
@@ -127,14 +129,14 @@ final class FakeStore: Sendable {
     if value == nil { state.deleted[key] = state.records[key] }
     state.before[key] = state.records[key] ?? Record(value: nil, version: 0)
     state.records[key] = Record(value: value, version: state.version)
-    var answer = Answer(.done)
+    var answer = CallResult(.done)
     answer.version = state.version
     return answer
   }
 
-  private func add(_ key: String, _ delta: Int64, _ state: inout State) -> Answer {
+  private func add(_ key: String, _ delta: Int64, _ state: inout State) -> CallResult {
     let sum = state.records[key]?.value.flatMap { Int64($0) } ?? 0
-    var answer = Answer(.done)
+    var answer = CallResult(.done)
     if strikes(.repeatedSum, &state), sum > 0 {
       answer.sum = sum
       return answer
@@ -145,8 +147,8 @@ final class FakeStore: Sendable {
     return answer
   }
 
-  private func run(_ workflow: Workflow, _ state: inout State) -> Answer {
-    var answer = Answer(.done)
+  private func run(_ workflow: Workflow, _ state: inout State) -> CallResult {
+    var answer = CallResult(.done)
     if let end = state.workflows[workflow.id], fault != .repeatedWorkflow {
       answer.value = end.rawValue
       return answer
@@ -173,11 +175,11 @@ final class FakeStore: Sendable {
     return answer
   }
 
-  private func scan(_ prefix: String, _ state: inout State) -> Answer {
-    var answer = Answer(.done)
+  private func scan(_ prefix: String, _ state: inout State) -> CallResult {
+    var answer = CallResult(.done)
     for key in state.records.keys.sorted() where key.hasPrefix(prefix) {
       guard let value = state.records[key]?.value else { continue }
-      answer.entries.append(Answer.Entry(key: key, value: value))
+      answer.entries.append(CallResult.Entry(key: key, value: value))
     }
     if strikes(.shortScan, &state), !answer.entries.isEmpty { answer.entries.removeFirst() }
     return answer
@@ -187,6 +189,6 @@ final class FakeStore: Sendable {
 struct FakeClient: SystemClient {
   let store: FakeStore
 
-  func perform(_ call: Call, timeout: Duration) async -> Answer { await store.perform(call) }
+  func perform(_ call: Call, timeout: Duration) async -> CallResult { await store.perform(call) }
   func close() async {}
 }

@@ -17,7 +17,7 @@ import Testing
         var lengths: [Int: UInt64] = [:]
         for one in faults.kept { lengths[one.number] = one.milliseconds ?? 1000 }
         return variants.first { fails(lengths, $0) }
-      }, mayGoOn: { $0 < limit })
+      }, hasBudget: { $0 < limit })
     await shrinker.shrink { _ in 1000 }
     return shrinker
   }

@@ -9,11 +9,12 @@ import Testing
     MemberChanges(try RunArguments(words + ["--out", "x"]) { _ in schedule })
   }
 
-  private func record(_ name: String, _ seconds: Range<UInt64>, didBite: Bool = true) -> FaultRecord
+  private func record(_ name: String, _ seconds: Range<UInt64>, tookEffect: Bool = true)
+    -> FaultRecord
   {
     var record = FaultRecord(
-      nemesis: name, what: name, nodes: [], startNanoseconds: seconds.lowerBound * 1_000_000_000,
-      endNanoseconds: seconds.upperBound * 1_000_000_000, proof: "", didBite: didBite)
+      nemesis: name, summary: name, nodes: [], startNanoseconds: seconds.lowerBound * 1_000_000_000,
+      endNanoseconds: seconds.upperBound * 1_000_000_000, proof: "", tookEffect: tookEffect)
     record.changesMembers = MemberChange.Kind(rawValue: name) != nil
     return record
   }
@@ -52,8 +53,8 @@ import Testing
     }
     #expect(status(record("join", 2..<4), record("kill", 3..<6)) == .passed)
     #expect(status(record("join", 2..<4), record("kill", 5..<6)) == .invalid)
-    #expect(status(record("join", 2..<4), record("kill", 3..<6, didBite: false)) == .invalid)
-    #expect(status(record("join", 2..<4, didBite: false)) == .invalid)
+    #expect(status(record("join", 2..<4), record("kill", 3..<6, tookEffect: false)) == .invalid)
+    #expect(status(record("join", 2..<4, tookEffect: false)) == .invalid)
     #expect(status() == .invalid)
   }
 
@@ -68,8 +69,8 @@ import Testing
         outcome: milliseconds == nil ? .unknown : .ok)
     }
     let before = [read(at: 0, milliseconds: 500), read(at: 1, milliseconds: 2)]
-    #expect(verdicts.service(before + [read(at: 3, milliseconds: 6)])?.word == "passed")
-    #expect(verdicts.service(before + [read(at: 3, milliseconds: 7)])?.word == "allowed")
-    #expect(verdicts.service(before + [read(at: 3, milliseconds: nil)])?.word == "violated")
+    #expect(verdicts.service(before + [read(at: 3, milliseconds: 6)])?.statusLabel == "passed")
+    #expect(verdicts.service(before + [read(at: 3, milliseconds: 7)])?.statusLabel == "allowed")
+    #expect(verdicts.service(before + [read(at: 3, milliseconds: nil)])?.statusLabel == "violated")
   }
 }

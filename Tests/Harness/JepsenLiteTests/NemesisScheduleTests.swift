@@ -3,7 +3,7 @@ import Testing
 @testable import JepsenLite
 
 @Suite struct NemesisScheduleTests {
-  private static let five = StageAbilities(
+  private static let five = ClusterCapabilities(
     nodes: 5, hasFramedLinks: true, usesFaultLibrary: true)
   private static let names = (NemesisCatalog.nemeses + [NemesisCatalog.mix]).map(\.name)
 
@@ -64,7 +64,7 @@ import Testing
   }
 
   @Test func aLongMixtureHasEveryKind() {
-    let three = StageAbilities(nodes: 3, hasFramedLinks: true, usesFaultLibrary: true)
+    let three = ClusterCapabilities(nodes: 3, hasFramedLinks: true, usesFaultLibrary: true)
     for seed in 1...20 as ClosedRange<UInt64> {
       let rounds = FaultSchedule.make(["mix"], milliseconds: 600_000, seed: seed, three)
       let kinds = rounds.flatMap { $0.plans.map(\.nemesis) }
@@ -89,7 +89,7 @@ import Testing
   }
 
   @Test func whatCannotBeDoneIsRefusedInASentence() throws {
-    let three = StageAbilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
+    let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
     #expect(NemesisCatalog.problem(["isolate-leader", "kill-all"], three) == nil)
     #expect(NemesisCatalog.problem(["ring"], three)?.contains("needs 5 nodes") == true)
     #expect(NemesisCatalog.problem(["duplicate"], three)?.contains("frames") == true)

@@ -21,13 +21,13 @@ private struct Sleepers: SystemUnderTest {
     Launch(command: ["/bin/sh", "-c", script], environment: ["NODE": "\(node)"])
   }
   func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
-    throw StageFailure("nobody listens")
+    throw ClusterFailure("nobody listens")
   }
   var leading: Int? = 2
   var hasLeaders = true
   var memberControl: (any MemberControl)?
   func leader(of key: String) async -> Int? { leading }
-  func trouble() async -> String? { nil }
+  func healthProblem() async -> String? { nil }
   func inspect(_ layout: Layout) async -> [Inspection] { [] }
   func close() async {}
 }
@@ -37,53 +37,54 @@ private struct IdleControl: MemberControl {
   func admit(_ node: Int) {}
   func dismiss(_ node: Int) {}
   func remove(_ node: Int) {}
-  func giveUp(incarnation: UInt64, of node: Int) {}
+  func declareLost(directoryID: UInt64, of node: Int) {}
   func view() -> MemberView? {
     MemberView(
-      epoch: 1, members: [1: .init(incarnation: 7, replicas: 4)], moves: 0, isSettled: true)
+      epoch: 1, members: [1: .init(directoryID: 7, replicas: 4)], moves: 0, isStable: true)
   }
   func replicas(on node: Int) -> Int? { 4 }
   func holders(of key: String) -> [Int]? { nil }
-  var endsAfterRemoval: [ExpectedEnd] { [] }
-  var endsOfFailedJoin: [ExpectedEnd] { [] }
+  var exitsAfterRemoval: [ExpectedExit] { [] }
+  var exitsAfterFailedJoin: [ExpectedExit] { [] }
 }
 
 @Suite(.serialized) struct NemesisStageTests {
   private func withStage(
-    _ system: Sleepers, _ body: (Stage) async throws -> Void
+    _ system: Sleepers, _ body: (LocalCluster) async throws -> Void
   ) async throws {
     let folder = FileManager.default.temporaryDirectory.path + "/stage-\(UUID().uuidString)"
     defer { Scratch.remove(folder) }
-    let stage = try Stage.prepare(
+    let stage = try LocalCluster.prepare(
       folder: folder, system: system.nodes, hasDirectedPorts: true, hasFramedLinks: false,
       hasSeparatePeerPorts: false, usesFaultLibrary: false)
     try await stage.start(system)
-    stage.beginWatch(clock: RunClock(), hotKey: "k")
+    stage.startMonitor(clock: RunClock(), hotKey: "k")
     do {
       try await body(stage)
     } catch {
-      await stage.end()
+      await stage.shutDown()
       throw error
     }
-    await stage.end()
+    await stage.shutDown()
     for node in stage.nodes { #expect(!node.isRunning) }
   }
 
-  private func inject(_ stage: Stage, _ action: FaultAction, milliseconds: Int) async -> FaultRecord
+  private func inject(_ stage: LocalCluster, _ action: FaultAction, milliseconds: Int) async
+    -> FaultRecord
   {
     let plan = FaultPlan(
       nemesis: "test", startMilliseconds: 0, lengthMilliseconds: milliseconds, action: action,
       seed: 1)
-    var injection = FaultInjection(stage: stage, plan: plan, clock: RunClock())
-    return await injection.carryOut()
+    var injection = FaultInjection(cluster: stage, plan: plan, clock: RunClock())
+    return await injection.execute()
   }
 
   @Test func aChangeOfMembersThatTheMapDoesNotShowDidNotBite() async throws {
     try await withStage(Sleepers(nodes: 2, memberControl: IdleControl())) { stage in
       for (kind, node) in [(MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1)] {
         let change = MemberChange(kind: kind, node: node)
-        let effect = await MemberOperation(change, on: stage, within: .zero).carryOut()
-        #expect(!effect.didBite && effect.proof.hasPrefix("not complete"), "\(effect)")
+        let effect = await MemberOperation(change, on: stage, within: .zero).execute()
+        #expect(!effect.tookEffect && effect.proof.hasPrefix("not complete"), "\(effect)")
       }
     }
   }
@@ -91,8 +92,9 @@ private struct IdleControl: MemberControl {
   @Test func anAbsentNodeIsNeitherHitNorStarted() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       stage.node(1).isPresent = false
-      _ = await stage.node(1).end(by: SIGKILL)
-      #expect(await inject(stage, .kill(.these([1])), milliseconds: 1).reason == "n1 was no member")
+      _ = await stage.node(1).terminate(by: SIGKILL)
+      #expect(
+        await inject(stage, .kill(.explicit([1])), milliseconds: 1).reason == "n1 was no member")
       #expect(await inject(stage, .kill(.follower(0)), milliseconds: 1).nodes == [3])
       #expect(await stage.heal().status == .passed)
       #expect(!stage.node(1).isRunning)
@@ -102,8 +104,8 @@ private struct IdleControl: MemberControl {
   @Test func withoutLeadersAVictimIsDrawn() async throws {
     try await withStage(Sleepers(nodes: 3, leading: nil, hasLeaders: false)) { stage in
       let record = await inject(stage, .kill(.leader), milliseconds: 100)
-      #expect(record.didBite && record.nodes.count == 1, "\(record)")
-      #expect(record.reason.contains("was drawn") && record.order.contains("kill n"))
+      #expect(record.tookEffect && record.nodes.count == 1, "\(record)")
+      #expect(record.reason.contains("was drawn") && record.scheduleLine.contains("kill n"))
     }
   }
 
@@ -111,10 +113,10 @@ private struct IdleControl: MemberControl {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let before = stage.node(2).pid
       let record = await inject(stage, .kill(.leader), milliseconds: 200)
-      #expect(record.didBite && record.nodes == [2], "\(record)")
+      #expect(record.tookEffect && record.nodes == [2], "\(record)")
       #expect(record.proof.contains("ended by signal 9, started again"))
       #expect(stage.node(2).pid != nil && stage.node(2).pid != before)
-      #expect(stage.unexpectedEnds().isEmpty)
+      #expect(stage.unexpectedExits().isEmpty)
       let conditions = stage.nodeStates.filter { $0.node == 2 }.map(\.condition)
       #expect(conditions.contains(.down), "\(conditions)")
     }
@@ -122,8 +124,8 @@ private struct IdleControl: MemberControl {
 
   @Test func aPausedNodeIsProvedStoppedAndGoesOn() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
-      let record = await inject(stage, .pause(.these([1])), milliseconds: 300)
-      #expect(record.didBite, "\(record)")
+      let record = await inject(stage, .pause(.explicit([1])), milliseconds: 300)
+      #expect(record.tookEffect, "\(record)")
       // It sleeps, or is just about to.
       let state = try #require(stage.node(1).processState)
       #expect("SR".contains(state))
@@ -133,31 +135,31 @@ private struct IdleControl: MemberControl {
   @Test func aPauseThatDidNotLastDidNotBite() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
       let pid = try #require(stage.node(1).pid)
-      async let record = inject(stage, .pause(.these([1])), milliseconds: 2_000)
+      async let record = inject(stage, .pause(.explicit([1])), milliseconds: 2_000)
       while stage.node(1).processState != "T" { try await Task.sleep(for: .milliseconds(5)) }
       kill(pid, SIGCONT)
-      #expect(await !record.didBite)
+      #expect(await !record.tookEffect)
     }
   }
 
   @Test func healingStartsAndContinuesAll() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       stage.node(1).pause()
-      _ = await stage.node(3).end(by: SIGKILL)
-      _ = stage.board.lay([Link(NodeLink(from: 1, to: 2)): .cut])
-      #expect(await stage.trouble() != nil)
+      _ = await stage.node(3).terminate(by: SIGKILL)
+      _ = stage.linkRules.addLayer([Link(NodeLink(from: 1, to: 2)): .cut])
+      #expect(await stage.healthProblem() != nil)
       let verdict = await stage.heal()
       #expect(verdict.status == .passed && verdict.name == "heals", "\(verdict)")
       #expect(stage.node(1).processState != "T" && stage.node(3).isRunning)
-      #expect(!stage.board.rule(Link(NodeLink(from: 1, to: 2))).isCut)
-      #expect(stage.unexpectedEnds().isEmpty)
+      #expect(!stage.linkRules.rule(Link(NodeLink(from: 1, to: 2))).isCut)
+      #expect(stage.unexpectedExits().isEmpty)
     }
   }
 
   @Test func aCutWithoutTrafficDidNotBite() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
-      let record = await inject(stage, .partition(.isolate(.these([1]))), milliseconds: 200)
-      #expect(!record.didBite)
+      let record = await inject(stage, .partition(.isolate(.explicit([1]))), milliseconds: 200)
+      #expect(!record.tookEffect)
     }
   }
 
@@ -165,7 +167,7 @@ private struct IdleControl: MemberControl {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && echo said last && exit 7; exec sleep 3600"
     try await withStage(Sleepers(nodes: 3, script: ends)) { stage in
       try await Task.sleep(for: .milliseconds(800))
-      let found = stage.unexpectedEnds()
+      let found = stage.unexpectedExits()
       #expect(
         found.count == 1 && found.first?.text.contains("n2 ended by itself (exit code 7)") == true)
       #expect(found.first?.text.contains("said last") == true)
@@ -177,19 +179,19 @@ private struct IdleControl: MemberControl {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && kill -ABRT $$; exec sleep 3600"
     try await withStage(Sleepers(nodes: 2, script: ends)) { stage in
       try await Task.sleep(for: .milliseconds(800))
-      #expect(stage.unexpectedEnds().map(\.isViolation) == [true])
+      #expect(stage.unexpectedExits().map(\.isViolation) == [true])
     }
   }
 
   @Test func anExcusedEndIsNoFinding() async throws {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && exit 7; exec sleep 3600"
     try await withStage(Sleepers(nodes: 3, script: ends)) { stage in
-      stage.node(2).excuse(
-        "it may", expecting: [ExpectedEnd(code: 7, message: "")])
+      stage.node(2).allowExits(
+        "it may", expecting: [ExpectedExit(code: 7, message: "")])
       try await Task.sleep(for: .milliseconds(800))
-      stage.node(2).endExcuse()
-      #expect(stage.unexpectedEnds().isEmpty)
-      #expect(stage.node(2).excusedEnd == .code(7))
+      stage.node(2).disallowExits()
+      #expect(stage.unexpectedExits().isEmpty)
+      #expect(stage.node(2).allowedExitStatus == .code(7))
     }
   }
 
@@ -200,11 +202,13 @@ private struct IdleControl: MemberControl {
   func anotherEndThanTheFaultsOwnIsAViolation(_ script: String, _ message: String) async throws {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && \(script); exec sleep 3600"
     try await withStage(Sleepers(nodes: 2, script: ends)) { stage in
-      stage.node(2).excuse("its disk was full", expecting: [ExpectedEnd(code: 7, message: message)])
+      stage.node(2).allowExits(
+        "its disk was full", expecting: [ExpectedExit(code: 7, message: message)])
       try await Task.sleep(for: .milliseconds(800))
-      stage.node(2).endExcuse()
-      let found = stage.unexpectedEnds()
-      #expect(found.map(\.isViolation) == [true] && stage.node(2).excusedEnd == nil, "\(found)")
+      stage.node(2).disallowExits()
+      let found = stage.unexpectedExits()
+      #expect(
+        found.map(\.isViolation) == [true] && stage.node(2).allowedExitStatus == nil, "\(found)")
       #expect(found.first?.text.contains("not as it may where its disk was full") == true)
     }
   }
@@ -215,7 +219,7 @@ private struct IdleControl: MemberControl {
     try await withStage(system) { stage in
       let before = (1...3).map { stage.node($0).pid }
       let record = await inject(stage, .kill(.leader), milliseconds: 100)
-      #expect(!record.didBite && record.nodes == [] && record.what.hasPrefix("not done"))
+      #expect(!record.tookEffect && record.nodes == [] && record.summary.hasPrefix("not done"))
       #expect((1...3).map { stage.node($0).pid } == before)
     }
   }
@@ -226,7 +230,7 @@ private struct IdleControl: MemberControl {
       #expect(
         killed.nodes == [2] && killed.reason.hasPrefix("n2 led the group of k, as the system"))
       #expect(killed.jsonLine.contains("\"reason\":\"n2 led"))
-      let paused = await inject(stage, .pause(.these([1])), milliseconds: 100)
+      let paused = await inject(stage, .pause(.explicit([1])), milliseconds: 100)
       #expect(paused.reason == "drawn from the seed")
     }
   }
@@ -235,7 +239,7 @@ private struct IdleControl: MemberControl {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let records = await stage.runNemeses(
         ["kill-all"], seconds: 4, seed: 5, clock: RunClock(), hotKey: "k")
-      #expect(records.count == 1 && records.allSatisfy { $0.didBite })
+      #expect(records.count == 1 && records.allSatisfy { $0.tookEffect })
       let log = Scratch.read(stage.layout.folder + "/faults.jsonl").split(separator: "\n")
       #expect(log.map(String.init) == records.map(\.jsonLine))
       #expect(log.first?.contains("\"nodes\":[1,2,3]") == true)
@@ -246,22 +250,22 @@ private struct IdleControl: MemberControl {
 @Suite struct NemesisBoardTests {
   @Test func layersAddUpAndComeOffByThemselves() {
     let rules = Locked<[Link: LinkRule]>([:])
-    let board = LinkBoard(
+    let board = LinkRuleStack(
       apply: { rule, link in rules.withLock { $0[link] = rule } }, count: { _ in LinkCounters() })
     let (one, other) = (Link(NodeLink(from: 1, to: 2)), Link(NodeLink(from: 2, to: 1)))
     var slow = LinkRule()
     slow.delayNanoseconds = 5
-    let cut = board.lay([one: .cut, other: .cut])
-    let late = board.lay([one: slow])
+    let cut = board.addLayer([one: .cut, other: .cut])
+    let late = board.addLayer([one: slow])
     #expect(rules.withLock { $0[one]?.isCut == true && $0[one]?.delayNanoseconds == 5 })
-    board.lift(cut)
+    board.removeLayer(cut)
     #expect(rules.withLock { $0[one]?.isCut == false && $0[one]?.delayNanoseconds == 5 })
     #expect(rules.withLock { $0[other] == .open })
     board.replace(late, with: [other: slow])
     #expect(rules.withLock { $0[one] == .open && $0[other]?.delayNanoseconds == 5 })
-    board.liftAll()
+    board.removeAllLayers()
     #expect(rules.withLock { $0[other] == .open })
-    board.lift(late)
+    board.removeLayer(late)
   }
 
   @Test func aReservedPortCanBeListenedOnAgainAndAgain() throws {

@@ -4,8 +4,8 @@ import Testing
 @testable import JepsenLite
 
 @Suite struct ReplicaReadsTests {
-  private func answer(_ value: String?) -> Answer? {
-    var answer = Answer(.done)
+  private func answer(_ value: String?) -> CallResult? {
+    var answer = CallResult(.done)
     answer.value = value
     return answer
   }
@@ -19,7 +19,7 @@ import Testing
       }
       found.append((node, records))
     }
-    return ReplicaReads.judge(found, keys: values.keys.sorted(), leftOut: 0)
+    return ReplicaReads.check(found, keys: values.keys.sorted(), suppressed: 0)
   }
 
   @Test func equalCopiesPass() {
@@ -39,9 +39,9 @@ import Testing
     let found: [(node: Int, records: ReplicaReads.Found)] = [
       (1, ["a": answer("1")]), (4, ["b": answer("2")]), (5, ["a": answer("1"), "b": answer("3")]),
     ]
-    #expect(ReplicaReads.judge(found, keys: ["a"], leftOut: 0).status == .passed)
-    #expect(ReplicaReads.judge(found, keys: ["a", "b"], leftOut: 0).status == .violated)
-    #expect(ReplicaReads.judge(found, keys: ["a", "c"], leftOut: 0).status == .unknown)
+    #expect(ReplicaReads.check(found, keys: ["a"], suppressed: 0).status == .passed)
+    #expect(ReplicaReads.check(found, keys: ["a", "b"], suppressed: 0).status == .violated)
+    #expect(ReplicaReads.check(found, keys: ["a", "c"], suppressed: 0).status == .unknown)
   }
 
   @Test func whatWasNotReadProvesNothing() {

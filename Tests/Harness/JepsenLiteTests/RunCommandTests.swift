@@ -27,7 +27,7 @@ import Testing
     #expect(parsed.workload == "list" && parsed.nemeses == ["isolate-leader", "kill-one"])
     #expect(parsed.seconds == 2.5 && parsed.rate == 0 && parsed.clients == 4 && parsed.nodes == 5)
     #expect(parsed.seed == 9 && parsed.out == "here" && parsed.reads == "lease" && parsed.keys == 7)
-    #expect(parsed.timeoutMilliseconds == 500 && parsed.leastRate == 3 && parsed.keepsData)
+    #expect(parsed.timeoutMilliseconds == 500 && parsed.requiredRate == 3 && parsed.keepsData)
     #expect(parsed.logKeep == "1MiB" && parsed.plant == "x" && parsed.bin == "b")
     // The command of a run does the same again.
     let again = parsed.command.split(separator: " ").dropFirst(2).joined(separator: " ")
@@ -40,7 +40,7 @@ import Testing
     #expect(try parse("--out x --mode ap").get().level == .quorum)
     let again = parsed.command.split(separator: " ").dropFirst(2).joined(separator: " ")
     #expect(try parse(again).get() == parsed)
-    for entry in WorkloadCatalog.all where entry.quorum != nil {
+    for entry in WorkloadCatalog.all where entry.makeForAP != nil {
       #expect(try parse("--out x --mode ap --workload \(entry.name)").get().mode == .ap)
     }
     let siblings = try parse("--out x --mode ap --workload set --conflict siblings").get()
@@ -49,7 +49,7 @@ import Testing
       Issue.record("registers with siblings were taken")
       return
     }
-    for entry in WorkloadCatalog.all where entry.quorum == nil {
+    for entry in WorkloadCatalog.all where entry.makeForAP == nil {
       guard case .failure(let problem) = parse("--out x --mode ap --workload \(entry.name)") else {
         Issue.record("\(entry.name) was taken")
         continue
@@ -59,8 +59,8 @@ import Testing
   }
 
   @Test func leastRateFollowsFromTheRate() throws {
-    #expect(try parse("--out x --rate 500").get().leastRate == 100)
-    #expect(try parse("--out x --rate 0").get().leastRate == 10)
+    #expect(try parse("--out x --rate 500").get().requiredRate == 100)
+    #expect(try parse("--out x --rate 0").get().requiredRate == 10)
   }
 
   @Test(arguments: [
@@ -123,7 +123,7 @@ import Testing
     var good = long
     good.status = .passed
     #expect(RunCommand.line(good).split(separator: "\n").count == 4)
-    let whole = RunCommand.line(good, isForPerson: false)
+    let whole = RunCommand.line(good, isTerminal: false)
     #expect(whole.split(separator: " ").count { $0 == "words" } == 40 && !whole.contains("\n"))
   }
 
@@ -150,15 +150,15 @@ import Testing
 
 @Suite struct RunValidityTests {
   private let bitten = FaultRecord(
-    nemesis: "kill-one", what: "n1 killed", nodes: [1], startNanoseconds: 0, endNanoseconds: 1,
-    proof: "it is gone", didBite: true)
+    nemesis: "kill-one", summary: "n1 killed", nodes: [1], startNanoseconds: 0, endNanoseconds: 1,
+    proof: "it is gone", tookEffect: true)
 
   private func validity(_ change: (inout RunValidity) -> Void) -> Verdict {
     var counts = RecordedCounts()
     counts.ok = 900
     counts.unknown = 100
     var validity = RunValidity(
-      counts: counts, seconds: 10, leastRate: 40, nemeses: ["kill-one"], faults: [bitten],
+      counts: counts, seconds: 10, requiredRate: 40, nemeses: ["kill-one"], faults: [bitten],
       finalReadsFailed: 0, wasInterrupted: false, wasFull: false, otherProblems: [])
     change(&validity)
     return validity.verdict
@@ -172,10 +172,10 @@ import Testing
   }
 
   @Test func runsThatProveNothingAreInvalid() {
-    #expect(validity { $0.leastRate = 91 }.text.contains("90.0 operations"))
+    #expect(validity { $0.requiredRate = 91 }.text.contains("90.0 operations"))
     #expect(validity { $0.counts.unknown = 901 }.text.contains("ended unknown"))
     #expect(validity { $0.faults = [] }.text.contains("never injected"))
-    #expect(validity { $0.faults[0].didBite = false }.text.contains("none of the 1 faults"))
+    #expect(validity { $0.faults[0].tookEffect = false }.text.contains("none of the 1 faults"))
     #expect(validity { $0.nemeses.append("halves") }.text.contains("halves"))
     #expect(validity { $0.finalReadsFailed = 1 }.status == .invalid)
     #expect(validity { $0.wasInterrupted = true }.text.contains("told to"))
@@ -185,7 +185,7 @@ import Testing
 
   @Test func fewerThanHalfOfTheFaultsAreTooFew() {
     var missed = bitten
-    missed.didBite = false
+    missed.tookEffect = false
     for nemesis in ["kill-one", "mix"] {
       let half = validity {
         $0.nemeses = [nemesis]
@@ -203,10 +203,10 @@ import Testing
 
   /// A kind of a mixture is judged by itself: that the others bit says nothing of it.
   @Test func aMixtureIsJudgedKindByKind() {
-    func fault(_ nemesis: String, _ didBite: Bool) -> FaultRecord {
+    func fault(_ nemesis: String, _ tookEffect: Bool) -> FaultRecord {
       var fault = bitten
       fault.nemesis = nemesis
-      fault.didBite = didBite
+      fault.tookEffect = tookEffect
       return fault
     }
     let others = (0..<20).map { _ in fault("halves", true) }
@@ -229,7 +229,7 @@ import Testing
 
   @Test func aQuarterOfAKindMayMiss() {
     var missed = bitten
-    missed.didBite = false
+    missed.tookEffect = false
     for (misses, status) in [(2, Verdict.Status.passed), (3, .invalid), (4, .invalid)] {
       let verdict = validity {
         $0.faults =

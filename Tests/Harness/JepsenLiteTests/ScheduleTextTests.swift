@@ -4,7 +4,7 @@ import Testing
 @testable import JepsenLite
 
 @Suite struct ScheduleTextTests {
-  private static let five = StageAbilities(
+  private static let five = ClusterCapabilities(
     nodes: 5, hasFramedLinks: true, usesFaultLibrary: true)
   private static let names = NemesisCatalog.nemeses.map(\.name).filter { $0 != "none" }
 
@@ -16,7 +16,7 @@ import Testing
         ScheduledFault(
           startMilliseconds: plan.startMilliseconds, lengthMilliseconds: plan.lengthMilliseconds,
           action: plan.action.resolved(of: 5, leader: 2),
-          seed: plan.action.hasDice ? plan.seed : 1)
+          seed: plan.action.isRandomized ? plan.seed : 1)
       }
       let text = faults.map { "\($0)\n" }.joined()
       #expect(try FaultSchedule.parse(text) == faults, "\(text)")
@@ -56,7 +56,7 @@ import Testing
       """)
     #expect(faults.map(\.startMilliseconds) == [10_000, 1_250, 12_000, 13_000])
     #expect(faults.map(\.lengthMilliseconds) == [60_000, 250, 3_000, 3_000])
-    #expect(faults[0].action == .partition(.isolate(.these([3]))))
+    #expect(faults[0].action == .partition(.isolate(.explicit([3]))))
     #expect(faults[1].action == .partition(.links([NodeLink(from: 1, to: 2)])))
     #expect(faults[2].action == .kill(.leader) && faults[2].plan.nemesis == "kill")
     #expect(faults[3].action == .partition(.groups([[1, 2], [3]])))
@@ -78,17 +78,19 @@ import Testing
   }
 
   @Test func everyOrderHasAnExample() throws {
-    for (order, _) in FaultAction.examples {
-      let faults = try FaultSchedule.parse("at 10 s: \(order) for 5 s")
+    for (scheduleText, _) in FaultAction.examples {
+      let faults = try FaultSchedule.parse("at 10 s: \(scheduleText) for 5 s")
       #expect(faults.count == 1)
-      #expect(order.contains("leader") || faults[0].action.order.hasPrefix(order), "\(order)")
+      #expect(
+        scheduleText.contains("leader") || faults[0].action.scheduleText.hasPrefix(scheduleText),
+        "\(scheduleText)")
     }
     // What a run can write can be looked up.
     for name in Self.names {
       let plans = FaultSchedule.make([name], milliseconds: 60_000, seed: 1, Self.five)
         .flatMap(\.plans)
       for plan in plans {
-        let verb = plan.action.resolved(of: 5, leader: 1).order.prefix { $0 != " " }
+        let verb = plan.action.resolved(of: 5, leader: 1).scheduleText.prefix { $0 != " " }
         #expect(FaultAction.example(of: verb) != nil, "\(name): \(verb)")
       }
     }
@@ -104,7 +106,7 @@ import Testing
     ).path
 
   @Test func faultsThatCanNotBeAreRefused() throws {
-    let three = StageAbilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
+    let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
     for (text, what) in [
       ("kill n4", "no n4"), ("cut n1->n5", "no n5"), ("power-loss n1", "fault library"),
       ("duplicate 10", "frames"), ("cut n1,n2,n3", "nothing would be cut"), ("cut n9", "no n9"),
@@ -119,18 +121,18 @@ import Testing
   private func faults(_ count: Int) -> [ScheduledFault] {
     (1...count).map {
       ScheduledFault(
-        startMilliseconds: 1000 * $0, lengthMilliseconds: 1000, action: .kill(.these([$0])))
+        startMilliseconds: 1000 * $0, lengthMilliseconds: 1000, action: .kill(.explicit([$0])))
     }
   }
 
   /// The second and the fifth together do it, and only every third time.
   @Test func onlyFaultsThatMatterAreLeft() {
-    var shrinker = RealShrinker(faults: faults(6))
+    var shrinker = ScheduleShrinker(faults: faults(6))
     var runs = 0
     while let candidate = shrinker.next() {
       runs += 1
       let starts = candidate.map(\.startMilliseconds)
-      shrinker.tried(
+      shrinker.recordResult(
         isViolated: starts.contains(2000) && starts.contains(5000) && runs.isMultiple(of: 3))
     }
     #expect(shrinker.faults.map(\.startMilliseconds) == [2000, 5000])
@@ -140,16 +142,18 @@ import Testing
     var done = faults(3)
     done[1].startMilliseconds += 40
     #expect(ReplayCommand.difference(faults(3), done).contains("within 40 ms"))
-    done[2].action = .kill(.these([1]))
+    done[2].action = .kill(.explicit([1]))
     #expect(ReplayCommand.difference(faults(3), done).contains("other faults"))
   }
 }
 
 @Suite struct StageOrderTests {
-  private func order(_ line: String) throws -> StageOrder? { try StageOrder(line, nodes: 3) }
+  private func order(_ line: String) throws -> ConsoleCommand? {
+    try ConsoleCommand(line, nodes: 3)
+  }
 
   @Test func ordersAreUnderstood() throws {
-    #expect(try order("cut n3") == .cut(.isolate(.these([3]))))
+    #expect(try order("cut n3") == .cut(.isolate(.explicit([3]))))
     #expect(try order("cut n1 n2") == .cut(.groups([[1], [2]])))
     #expect(try order("cut n1->n2") == .cut(.links([NodeLink(from: 1, to: 2)])))
     #expect(try order("slow 100 ms") == .slow(node: nil, milliseconds: 100))
@@ -169,6 +173,8 @@ import Testing
   }
 
   @Test func helpFitsTheScreen() {
-    for line in StageOrder.overview.split(separator: "\n") { #expect(line.count <= 78, "\(line)") }
+    for line in ConsoleCommand.overview.split(separator: "\n") {
+      #expect(line.count <= 78, "\(line)")
+    }
   }
 }

@@ -71,7 +71,7 @@ import Testing
     report.counts.unknown = unknown
     report.counts.refusals = 0
     report.faults[FaultKind.crash.index].injected = injected
-    report.faults[FaultKind.crash.index].bit = bit
+    report.faults[FaultKind.crash.index].effective = bit
     return report
   }
 
@@ -105,7 +105,7 @@ import Testing
       var compacted = try report(definite: 10_000, unknown: 20)
       compacted.faults = FaultKind.allCases.map { _ in FaultCount() }
       compacted.faults[FaultKind.crash.index].injected = injected
-      compacted.faults[FaultKind.crash.index].bit = injected
+      compacted.faults[FaultKind.crash.index].effective = injected
       compacted.counts.compactions = 100
       compacted.counts.snapshotsInstalled = 0
       var upToDate = SimulationSummary()

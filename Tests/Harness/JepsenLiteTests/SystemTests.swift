@@ -99,22 +99,22 @@ import Testing
       role(2, "follower", term: 2) + commit(2, 5) + role(2, "follower", term: 2) + commit(2, 3)
       + role(2, "leader", term: 3)
     let found = try inspect([first, second])
-    #expect(found.count == 2 && found.allSatisfy { $0.isGood && $0.couldCheck })
+    #expect(found.count == 2 && found.allSatisfy { $0.isPassed && $0.couldCheck })
   }
 
   @Test func twoLeadersOfATermAreFound() throws {
     let found = try inspect([role(1, "leader", term: 2), role(2, "leader", term: 2)])
-    #expect(!found[0].isGood && found[0].couldCheck && found[0].text.contains("term 2"))
+    #expect(!found[0].isPassed && found[0].couldCheck && found[0].text.contains("term 2"))
   }
 
   @Test func commitsThatAreTakenBackAreFound() throws {
     let found = try inspect([role(1, "leader", term: 2) + commit(1, 4) + commit(1, 3)])
-    #expect(!found[1].isGood && found[1].couldCheck)
+    #expect(!found[1].isPassed && found[1].couldCheck)
   }
 
   @Test func silentNodesProveNothing() throws {
     let found = try inspect([role(1, "leader", term: 2), ""])
-    #expect(found.allSatisfy { !$0.couldCheck && !$0.isGood })
+    #expect(found.allSatisfy { !$0.couldCheck && !$0.isPassed })
   }
 
   private func report(
@@ -125,7 +125,7 @@ import Testing
       commit: LogIndex(applied), applied: LogIndex(applied), last: LogIndex(applied),
       base: LogIndex(0), digest: digest)
     return NodeReport(
-      node: NodeID(node), incarnation: 1, clusterID: 1, epoch: Epoch(1), version: "1",
+      node: NodeID(node), directoryID: 1, clusterID: 1, epoch: Epoch(1), version: "1",
       uptimeMilliseconds: 1, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: [group],
       peers: [])
   }
@@ -134,19 +134,19 @@ import Testing
     let reports = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 5),
     ])
-    #expect(reports.hasConverged && reports.convergence.isGood && reports.agreement.isGood)
-    #expect(reports.leaderTrouble == nil && reports.committed[GroupID(4)] == LogIndex(9))
+    #expect(reports.hasConverged && reports.convergence.isPassed && reports.agreement.isPassed)
+    #expect(reports.leaderProblem == nil && reports.committed[GroupID(4)] == LogIndex(9))
   }
 
   @Test func unequalCopiesHaveNot() {
     let digests = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 6),
     ])
-    #expect(digests.hasUnequalDigests && !digests.convergence.isGood)
+    #expect(digests.hasUnequalDigests && !digests.convergence.isPassed)
     let behind = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 8, digest: 5),
     ])
-    #expect(!behind.hasUnequalDigests && !behind.hasConverged && !behind.convergence.isGood)
+    #expect(!behind.hasUnequalDigests && !behind.hasConverged && !behind.convergence.isPassed)
   }
 
   @Test func aMissingCopyIsFound() {
@@ -154,26 +154,26 @@ import Testing
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 5),
     ]
     let short = KVReports(two, copies: 3)
-    #expect(!short.hasConverged && !short.convergence.isGood)
+    #expect(!short.hasConverged && !short.convergence.isPassed)
     #expect(short.convergence.text.contains("2 of 3 copies: on n1, n2"))
     #expect(KVReports(two, copies: 2).hasConverged)
     // By the map: as it says, one missing, one left behind.
     let before = [[NodeID]](repeating: [], count: Int(two[0].groups[0].group.rawValue))
     let nodes = two.map(\.node)
-    #expect(KVReports(two).placement(before + [nodes]).isGood)
-    #expect(!KVReports(two).placement(before + [nodes + [NodeID(9)]]).isGood)
-    #expect(!KVReports(two).placement(before + [[nodes[0]]]).isGood)
-    #expect(!KVReports([], copies: 3).hasConverged && !KVReports([]).convergence.isGood)
+    #expect(KVReports(two).placement(before + [nodes]).isPassed)
+    #expect(!KVReports(two).placement(before + [nodes + [NodeID(9)]]).isPassed)
+    #expect(!KVReports(two).placement(before + [[nodes[0]]]).isPassed)
+    #expect(!KVReports([], copies: 3).hasConverged && !KVReports([]).convergence.isPassed)
   }
 
   @Test func leadersAreAgreedOn() {
     let none = KVReports([report(1, leads: false, applied: 9, digest: 5, leader: 0)])
-    #expect(none.leaderTrouble?.contains("0 leaders") == true)
+    #expect(none.leaderProblem?.contains("0 leaders") == true)
     let other = KVReports([
       report(1, leads: true, applied: 9, digest: 5),
       report(2, leads: false, applied: 9, digest: 5, leader: 3),
     ])
-    #expect(other.leaderTrouble?.contains("does not know") == true && !other.agreement.isGood)
-    #expect(KVReports([]).leaderTrouble != nil)
+    #expect(other.leaderProblem?.contains("does not know") == true && !other.agreement.isPassed)
+    #expect(KVReports([]).leaderProblem != nil)
   }
 }

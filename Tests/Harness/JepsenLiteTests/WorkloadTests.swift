@@ -40,7 +40,7 @@ import Testing
     let history = recorder.history()
     #expect(recorder.unsupported == nil && history.count >= operations)
     return Result(
-      verdicts: Judge(history, finalFrom: finalFrom).verdicts(of: workload.checks),
+      verdicts: RunChecker(history, finalFrom: finalFrom).verdicts(of: workload.checks),
       history: history)
   }
 
@@ -147,13 +147,13 @@ import Testing
     guard level == .one else { return try expectViolation(faulty) }
     // Not promised there: it is counted.
     #expect(Verdict.Status(of: faulty.verdicts) == .passed, "\(faulty.verdicts)")
-    #expect(faulty.verdicts.contains { $0.word == "allowed" && $0.witness != nil })
+    #expect(faulty.verdicts.contains { $0.statusLabel == "allowed" && $0.witness != nil })
     #expect(
       faulty.verdicts.contains { $0.text.contains("final reads lack an acknowledged write") })
   }
 
   @Test func wheelGivesEveryKeyItsShare() {
-    let wheel = KeyWheel("k", keys: 2, usesPerKey: 10)
+    let wheel = RotatingKeys("k", keys: 2, usesPerKey: 10)
     var random = SeededRandom(seed: 4)
     for _ in 0..<100 { _ = wheel.use(&random) }
     #expect((9...12).contains(wheel.all.count) && wheel.all.first == "k-0")

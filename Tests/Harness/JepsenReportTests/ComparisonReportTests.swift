@@ -22,18 +22,19 @@ import Testing
       }
       history.append(operation)
     }
-    var additions = Promises.AdditionCounts()
+    var additions = Guarantees.AdditionCounts()
     additions.acknowledged = 1400
     additions.lost = (0..<lost).map {
       .init(write: history[2 * $0 + 1], survivor: history[2 * $0 + 3])
     }
-    let staleness = Promises.Staleness(
+    let staleness = Guarantees.Staleness(
       versions: [0, 0, 3], times: [0, 0, 5_000_000], unwritten: 0)
     let kept = Verdict("kept", .passed, method: "counting", text: "all is well")
     return ComparedKeyspace(
       name: name, about: "a keyspace <\(name)>", lastWriteWins: lost > 0, history: history,
       verdicts: [kept],
-      additions: additions, staleness: staleness, marks: 100, convergenceNanoseconds: 400_000_000)
+      additions: additions, staleness: staleness, probeRecords: 100,
+      convergenceNanoseconds: 400_000_000)
   }
 
   private static var record: ComparisonRecord {
@@ -44,8 +45,9 @@ import Testing
     run.loadEndNanoseconds = 30 * second
     run.faults = [
       FaultRecord(
-        nemesis: "cut", what: "n1, n2 cut off from n3", nodes: [3], startNanoseconds: 10 * second,
-        endNanoseconds: 20 * second, proof: "bytes blocked", didBite: true)
+        nemesis: "cut", summary: "n1, n2 cut off from n3", nodes: [3],
+        startNanoseconds: 10 * second,
+        endNanoseconds: 20 * second, proof: "bytes blocked", tookEffect: true)
     ]
     run.verdicts = [Verdict("heals", .passed, method: "asking", text: "it does")]
     return ComparisonRecord(
@@ -60,11 +62,13 @@ import Testing
     #expect(analysis.sides.map(\.nodes) == [[1, 2], [3]])
     #expect(analysis.phases.map(\.name) == ["before", "during", "after"])
     let during = analysis.cells.map { $0[1] }
-    #expect(during[0].map(\.writes.part) == [1, 0] && during[0].map(\.reads.part) == [1, 0])
-    #expect(during[1].map(\.writes.part) == [1, 1])
+    #expect(
+      during[0].map(\.writes.fraction) == [1, 0] && during[0].map(\.reads.fraction) == [1, 0])
+    #expect(during[1].map(\.writes.fraction) == [1, 1])
     #expect(during[0][0].writes.tried + during[0][1].writes.tried == 500)
     #expect(during[0][1].writes.answered == 0)
-    #expect(analysis.cells[0][0][1].reads.part == 1 && analysis.cells[0][2][1].reads.part == 1)
+    #expect(
+      analysis.cells[0][0][1].reads.fraction == 1 && analysis.cells[0][2][1].reads.fraction == 1)
   }
 
   /// A client that waits in vain tries few operations, and is out for as long as another one.
@@ -82,7 +86,7 @@ import Testing
       record.keyspaces[0].history[at].outcome = .unknown
     }
     let analysis = ComparisonAnalysis(record)
-    let part = try #require(analysis.cells[0][1][0].reads.part)
+    let part = try #require(analysis.cells[0][1][0].reads.fraction)
     #expect(analysis.sides.count == 1 && (0.6...0.72).contains(part), "\(part)")
   }
 
@@ -93,7 +97,7 @@ import Testing
       record.keyspaces[1].history[at].endNanoseconds! += 30_000_000
     }
     for phase in ComparisonAnalysis(record).cells[1] {
-      #expect(phase.allSatisfy { $0.reads.part == 1 && $0.writes.part == 1 })
+      #expect(phase.allSatisfy { $0.reads.fraction == 1 && $0.writes.fraction == 1 })
     }
   }
 
@@ -105,13 +109,13 @@ import Testing
       guard (19 * Self.second..<20 * Self.second).contains(start) else { continue }
       record.keyspaces[1].history[at].endNanoseconds = 21 * Self.second
     }
-    let parts = ComparisonAnalysis(record).cells[1][1].compactMap(\.reads.part)
+    let parts = ComparisonAnalysis(record).cells[1][1].compactMap(\.reads.fraction)
     #expect(parts.count == 2 && parts.allSatisfy { (0.89...0.91).contains($0) }, "\(parts)")
   }
 
   @Test func theSentencesSayWhatEachGaveAndTook() {
     let record = Self.record
-    let words = ComparisonWords(record: record, analysis: ComparisonAnalysis(record))
+    let words = ComparisonNarrative(record: record, analysis: ComparisonAnalysis(record))
     let (cp, one) = (
       words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
     )

@@ -16,16 +16,16 @@ enum SampleRun {
     run.loadEndNanoseconds = 60 * second
     run.faults = [
       FaultRecord(
-        nemesis: "isolate-leader", what: "n1 cut off from n2 & n3", nodes: [1],
+        nemesis: "isolate-leader", summary: "n1 cut off from n2 & n3", nodes: [1],
         startNanoseconds: 10 * second, endNanoseconds: 18 * second,
-        proof: "12,345 bytes blocked on n1→n2, 11,002 on n1→n3", didBite: true),
+        proof: "12,345 bytes blocked on n1→n2, 11,002 on n1→n3", tookEffect: true),
       FaultRecord(
-        nemesis: "kill-one", what: "n3 killed", nodes: [3], startNanoseconds: 30 * second,
-        endNanoseconds: 37 * second, proof: "process 4711 ended by signal 9", didBite: true),
+        nemesis: "kill-one", summary: "n3 killed", nodes: [3], startNanoseconds: 30 * second,
+        endNanoseconds: 37 * second, proof: "process 4711 ended by signal 9", tookEffect: true),
       FaultRecord(
-        nemesis: "kill-one", what: "n2 killed <at once>", nodes: [2],
+        nemesis: "kill-one", summary: "n2 killed <at once>", nodes: [2],
         startNanoseconds: 45 * second, endNanoseconds: 50 * second, proof: "none",
-        didBite: false),
+        tookEffect: false),
     ]
     run.nodeStates = [
       NodeState(node: 1, condition: .leader, startNanoseconds: 0, endNanoseconds: 11 * second),

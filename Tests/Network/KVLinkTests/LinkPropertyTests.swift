@@ -47,7 +47,7 @@ import Testing
       case .none, .deliver, .sendPong: break
       case .open: open()
       case .sendHello: if transport != .open { problems.append("HELLO on \(transport)") }
-      case .judge: give(isHealthy || random.chance(3, in: 4) ? .accept : .refuse)
+      case .validate: give(isHealthy || random.chance(3, in: 4) ? .accept : .refuse)
       case .sendPing: if isHealthy { hear(.pong) }
       case .sendGoaway, .drain: if isHealthy || random.chance(1, in: 2) { give(.drained) }
       case .end(let end):
@@ -84,7 +84,7 @@ import Testing
     }
 
     private mutating func checkSilence() {
-      guard case .ready(let ready) = link.state, ready.isWatched else { return }
+      guard case .ready(let ready) = link.state, ready.isMonitored else { return }
       if now > silentSince + link.settings.silenceLimit {
         problems.append("ready at \(now), and silent since \(silentSince)")
       }

@@ -20,7 +20,7 @@ enum LinkEvent: String, CaseIterable {
     case .opened: return link.opened(now: now)
     case .refused: return link.closed(isRefused: true, now: now)
     case .lost: return link.closed(isRefused: false, now: now)
-    case .accept: return link.accept(isWatched: true, now: now)
+    case .accept: return link.accept(isMonitored: true, now: now)
     case .refuse: return link.refuse(Goaway(.wrongCluster, "another cluster"), now: now)
     case .hello: return frame(.hello, Samples.hello())
     case .otherVersion: return frame(.hello, Samples.hello { $0.lowestVersion = 97 })
@@ -38,10 +38,10 @@ enum LinkEvent: String, CaseIterable {
     case .leave: return link.leave(Goaway(.shuttingDown, "bye"), now: now)
     case .hangUp: return link.hangUp(now: now)
     case .watch:
-      link.watch(now: now)
+      link.startMonitoring(now: now)
       return .none
     case .unwatch:
-      link.unwatch()
+      link.stopMonitoring()
       return .none
     case .tick: return link.tick(now: now)
     }
@@ -53,7 +53,8 @@ enum Samples {
     role: Hello.Role = .node, _ change: (inout Hello) -> Void = { _ in }
   ) -> Bytes {
     var hello = Hello(
-      role: role, clusterID: 1, creationDigest: 2, node: NodeID(3), incarnation: 4, isBlank: false,
+      role: role, clusterID: 1, creationDigest: 2, node: NodeID(3), directoryID: 4,
+      isEmptyNode: false,
       software: "test")
     hello.highestVersion = 99
     change(&hello)
@@ -219,7 +220,7 @@ enum Samples {
     switch state {
     case .idle: "idle"
     case .connecting: "conn"
-    case .greeting(let greeting): greeting.judged == nil ? "greet" : "judge"
+    case .greeting(let greeting): greeting.peerRole == nil ? "greet" : "judge"
     case .ready: "ready"
     case .draining: "drain"
     case .backingOff: "back"
@@ -231,7 +232,7 @@ enum Samples {
     case .none: return "-"
     case .open: return "open"
     case .sendHello: return "hello"
-    case .judge: return "judge"
+    case .validate: return "judge"
     case .deliver: return "deliv"
     case .sendPing: return "ping"
     case .sendPong: return "pong"

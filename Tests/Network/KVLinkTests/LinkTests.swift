@@ -17,7 +17,7 @@ import Testing
     _ = link.dial(now: now)
     _ = link.opened(now: now)
     _ = link.receive(.hello, Samples.hello(), now: now)
-    _ = link.accept(isWatched: settings.staysConnected, now: now)
+    _ = link.accept(isMonitored: settings.staysConnected, now: now)
     return link
   }
 
@@ -31,7 +31,7 @@ import Testing
     #expect(client.receive(.window, "x", now: now) == .none)
     var server = Link(acceptedAt: now)
     _ = server.receive(.hello, Samples.hello(role: .client), now: now)
-    #expect(server.accept(isWatched: false, now: now) == .sendHello)
+    #expect(server.accept(isMonitored: false, now: now) == .sendHello)
     #expect(server.receive(.request, "x", now: now) == .deliver)
     #expect(server.receive(.cancel, "x", now: now) == .deliver)
     #expect(end(server.receive(.peer, "x", now: now))?.cause == .unexpected(.peer))
@@ -55,9 +55,9 @@ import Testing
     #expect(link.opened(now: now) == .sendHello)
     let payload = Samples.hello { $0.node = NodeID(42) }
     let hello = try Hello(decoding: payload)
-    #expect(link.receive(.hello, payload, now: now) == .judge(hello))
+    #expect(link.receive(.hello, payload, now: now) == .validate(hello))
     #expect(!link.isReady)
-    #expect(link.accept(isWatched: true, now: now) == .none)
+    #expect(link.accept(isMonitored: true, now: now) == .none)
     #expect(link.isReady)
   }
 
@@ -119,7 +119,7 @@ import Testing
   @Test mutating func aPeerThatSendsIsNotAsked() {
     var link = Link(acceptedAt: now)
     _ = link.receive(.hello, Samples.hello(), now: now)
-    _ = link.accept(isWatched: true, now: now)
+    _ = link.accept(isMonitored: true, now: now)
     for _ in 0..<50 {
       now = now + .milliseconds(100)
       #expect(link.receive(.peer, "x", now: now) == .deliver)
@@ -132,14 +132,14 @@ import Testing
     #expect(link.nextDeadline == nil)
     now = now + .seconds(100)
     #expect(link.tick(now: now) == .none)
-    link.watch(now: now)
+    link.startMonitoring(now: now)
     #expect(link.nextDeadline == now + .milliseconds(500))
     now = now + .milliseconds(1_900)
     #expect(link.tick(now: now) == .sendPing)
-    link.unwatch()
+    link.stopMonitoring()
     now = now + .seconds(100)
     #expect(link.tick(now: now) == .none)
-    link.watch(now: now)
+    link.startMonitoring(now: now)
     now = now + .seconds(2)
     #expect(end(link.tick(now: now))?.cause == .silence)
     // It is dialed when it is needed, and at once.
@@ -179,7 +179,7 @@ import Testing
         opens += 1
         _ = link.opened(now: now)
         _ = link.receive(.hello, Samples.hello(), now: now)
-        _ = link.accept(isWatched: true, now: now)
+        _ = link.accept(isMonitored: true, now: now)
         action = link.closed(isRefused: false, now: now)
       } else {
         now = link.nextDeadline ?? finish
@@ -222,7 +222,7 @@ import Testing
   @Test mutating func drainingHasAnEnd() {
     var link = Link(acceptedAt: now)
     _ = link.receive(.hello, Samples.hello(role: .client), now: now)
-    _ = link.accept(isWatched: false, now: now)
+    _ = link.accept(isMonitored: false, now: now)
     let goaway = Goaway(.shuttingDown, "bye")
     #expect(link.leave(goaway, now: now) == .sendGoaway(goaway))
     #expect(link.receive(.request, "x", now: now) == .deliver)

@@ -80,7 +80,7 @@ actor EchoWorker: ListenerHandler, ConnectionHandler {
     assumeIsolated { $0.accepted(connection) }
   }
 
-  nonisolated func listenerMadeRoom(_ listener: Listener) -> Bool {
+  nonisolated func listenerMakeRoom(_ listener: Listener) -> Bool {
     assumeIsolated {
       guard $0.makesRoom, let oldest = $0.connections.first else { return false }
       $0.connections.removeFirst()

@@ -1,7 +1,7 @@
 import GoldenBytes
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -39,11 +39,11 @@ import Testing
   }
 
   @Test func everyStandingIsReadBack() throws {
-    for standing in [Hello.Standing.begun, .blank, .unbegun] {
+    for standing in [Hello.BootstrapState.active, .empty, .initialized] {
       var hello = Hello(
-        role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), incarnation: 10,
-        isBlank: false, software: "kvnode 1")
-      hello.standing = standing
+        role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), directoryID: 10,
+        isEmptyNode: false, software: "kvnode 1")
+      hello.bootstrapState = standing
       let bytes = Self.bytes { hello.encode(into: &$0) }
       #expect(try Hello(decoding: bytes) == hello)
       var unknown = bytes.array
@@ -55,14 +55,14 @@ import Testing
 
   @Test func helloAndGoawayHaveTheirGoldenBytes() throws {
     let client = Hello(
-      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), incarnation: 0,
-      isBlank: false, software: "kvctl 1")
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "kvctl 1")
     let node = Hello(
       role: .node, clusterID: 0x0102_0304_0506_0708, creationDigest: 9, node: NodeID(3),
-      incarnation: 10, isBlank: true, software: "kvnode 1")
+      directoryID: 10, isEmptyNode: true, software: "kvnode 1")
     let blank = Hello(
-      role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), incarnation: 10,
-      isBlank: true, software: "kvnode 1", address: "127.0.0.1:7403")
+      role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), directoryID: 10,
+      isEmptyNode: true, software: "kvnode 1", address: "127.0.0.1:7403")
     let goaway = Goaway(.failedPrecondition, "this node belongs to another cluster")
     let samples = [
       ("hello-of-a-client", Self.bytes { client.encode(into: &$0) }),
@@ -119,7 +119,7 @@ import Testing
       "put-with-quorum-terms",
       Request(
         .mutate(put, encoded: bytes { put.encode(into: &$0) }), consistency: .one,
-        quorum: QuorumTerms(
+        apOptions: APRequestOptions(
           context: "context", timeToLive: .seconds(60), clock: version.time, seen: version))
     ),
     (
@@ -134,7 +134,7 @@ import Testing
     session: put.session,
     body: .meta(
       .createKeyspace(
-        name: "carts", mode: .ap, quorum: QuorumSettings(conflict: .siblings, level: .one))))
+        name: "carts", mode: .ap, quorum: APSettings(conflict: .siblings, level: .one))))
 
   private static let put = Command(
     session: SessionStamp(
@@ -169,9 +169,9 @@ import Testing
     replicas: 2)
   private static let record = Record(version: LogIndex(31), value: "value")
 
-  private static let quorumReceipt = QuorumReceipt(
+  private static let quorumReceipt = APReceipt(
     level: .quorum, node: NodeID(2), partition: PartitionID(4), version: version,
-    clock: version.time.next, answered: [NodeID(2), NodeID(3)], repaired: [NodeID(3)],
+    clock: version.time.next, responders: [NodeID(2), NodeID(3)], repaired: [NodeID(3)],
     isSynced: false)
   private static let found = FoundValues(
     values: [
@@ -203,7 +203,7 @@ import Testing
         .keyspace(
           KeyspaceDescriptor(
             id: KeyspaceID(2), name: "hits", mode: .ap,
-            quorum: QuorumSettings(level: .all, isPeriodic: true))), receipt)
+            apSettings: APSettings(level: .all, isPeriodic: true))), receipt)
     ),
     (
       "applied",
@@ -260,7 +260,7 @@ import Testing
   private static var view: ClusterView {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
     let member = MemberRecord(
-      node: NodeID(1), incarnation: 10, address: "127.0.0.1:7401", zone: "a")
+      node: NodeID(1), directoryID: 10, address: "127.0.0.1:7401", zone: "a")
     return ClusterView(
       map: ClusterMap(
         forming: 9, members: [member], replicaSets: [set, set, set], defaultMode: .cp),
@@ -269,7 +269,7 @@ import Testing
 
   private static func report(_ link: NodeReport.Peer.Link) -> NodeReport {
     NodeReport(
-      node: NodeID(1), incarnation: 10, clusterID: 9, epoch: Epoch(4), version: "1.0",
+      node: NodeID(1), directoryID: 10, clusterID: 9, epoch: Epoch(4), version: "1.0",
       uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8,
       groups: [
         NodeReport.Group(

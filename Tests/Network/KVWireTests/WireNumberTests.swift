@@ -8,13 +8,21 @@ import Testing
 /// GOAWAY one reason: two others that changed places would be seen by no test, and by every client
 /// of another version.
 @Suite struct WireNumberGoldenBytesTests {
+  /// Cases whose label in the golden file differs from their Swift name.
+  private static let recordedLabels = [
+    "goaway.cannotValidateYet": "goaway.cannotJudgeYet", "goaway.rolledBack": "goaway.wentBack",
+    "standing.active": "standing.begun", "standing.empty": "standing.blank",
+    "standing.initialized": "standing.unbegun",
+  ]
+
   private static func samples<Number>(
     _ name: String, _ cases: [Number]
   ) -> [(name: String, bytes: String)]
   where Number: RawRepresentable, Number.RawValue: FixedWidthInteger {
     cases.map { number in
       let digits = String(number.rawValue, radix: 16)
-      return ("\(name).\(number)", digits.count % 2 == 0 ? digits : "0" + digits)
+      let label = "\(name).\(number)"
+      return (recordedLabels[label] ?? label, digits.count % 2 == 0 ? digits : "0" + digits)
     }
   }
 
@@ -28,7 +36,7 @@ import Testing
       + Self.samples("frame", FrameType.allCases)
       + Self.samples("goaway", Goaway.Reason.allCases)
       + Self.samples("role", [Hello.Role.client, .node])
-      + Self.samples("standing", [Hello.Standing.begun, .blank, .unbegun])
+      + Self.samples("standing", [Hello.BootstrapState.active, .empty, .initialized])
       + Self.samples("mode", KeyspaceMode.allCases)
       + Self.samples("conflict", ConflictPolicy.allCases)
       + Self.samples("quorum-level", QuorumLevel.allCases)

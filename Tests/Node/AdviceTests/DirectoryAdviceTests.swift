@@ -20,7 +20,7 @@ import Testing
     case .lostDisk: try lostDisk()
     case .joins: try joins()
     case .replaced: try replaced()
-    case .wentBack: try DirectoryCopies().wentBack()
+    case .rolledBack: try DirectoryCopies().rolledBack()
     case .setAside: try DirectoryCopies().setAside()
     case .notAMember: try notAMember()
     case .otherCluster: try otherCluster()

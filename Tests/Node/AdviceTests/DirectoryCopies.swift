@@ -39,8 +39,8 @@ struct DirectoryCopies {
     }
   }
 
-  func wentBack() throws {
-    let advice = "\(DirectoryAdvice.wentBack)"
+  func rolledBack() throws {
+    let advice = "\(DirectoryAdvice.rolledBack)"
     try nodes.stop(3)
     let before = try nodes.copyDirectory(of: 3, as: "before")
     try nodes.start(3)

@@ -61,7 +61,7 @@ enum DirectoryDamage {
   static func makeVoter(_ id: UInt32, of nodes: UInt32, in directory: String) throws {
     var node = NodeConfiguration(
       node: NodeID(id), members: (1...nodes).map { .init(node: NodeID($0), address: "") },
-      incarnation: 0)
+      directoryID: 0)
     node.partitions = 4
     var configuration = ServerConfiguration(
       node: node, dataDirectory: directory, listen: "127.0.0.1:0")

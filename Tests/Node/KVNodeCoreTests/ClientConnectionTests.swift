@@ -17,8 +17,8 @@ import Testing
   ) throws -> Goaway? {
     try accept(cluster, connection)
     let hello = Hello(
-      role: .client, clusterID: clusterID, creationDigest: 0, node: NodeID(0), incarnation: 0,
-      isBlank: false, software: "test")
+      role: .client, clusterID: clusterID, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "test")
     var writer = ByteWriter()
     hello.encode(into: &writer)
     let node = cluster.nodes[0]

@@ -14,8 +14,8 @@ import Testing
       for _ in 0..<count {
         milliseconds += 10
         var outputs = NodeOutputs()
-        log.coverIfDue(now: Instant(nanoseconds: milliseconds * 1_000_000), &outputs)
-        if outputs.coversLog { covers += 1 }
+        log.sealIfDue(now: Instant(nanoseconds: milliseconds * 1_000_000), &outputs)
+        if outputs.sealsLog { covers += 1 }
       }
       return covers
     }

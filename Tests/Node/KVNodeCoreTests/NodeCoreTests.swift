@@ -121,9 +121,9 @@ import Testing
   @Test func aWipedDiskUnderAnOldIdIsRefusedWithAdvice() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
-    #expect(cluster.nodes[0].core.clusterView.map.members.filter { $0.incarnation != 0 }.count == 3)
+    #expect(cluster.nodes[0].core.clusterView.map.members.filter { $0.directoryID != 0 }.count == 3)
     let wiped = try TestNode(
-      TestCluster.configuration(3, of: 3, partitions: 4, incarnation: 99),
+      TestCluster.configuration(3, of: 3, partitions: 4, directoryID: 99),
       log: try TestCluster.makeLog(node: 3), state: MemoryState(), now: cluster.now)
     try cluster.setDown(2)
     try cluster.setUp(2, wiped)

@@ -47,7 +47,9 @@ import Testing
     ("heartbeat-response-without-stamp", .raft(.heartbeatResponse(.init(round: 10)))),
     ("timeout-now", .raft(.timeoutNow)),
     ("snapshot-offer", .snapshot(.offer(transfer: 8, index: LogIndex(100), term: Term(2)))),
-    ("snapshot-request", .snapshot(.request(transfer: 8, SnapshotPlace(sequence: 1, digest: 5)))),
+    (
+      "snapshot-request", .snapshot(.request(transfer: 8, SnapshotPosition(sequence: 1, digest: 5)))
+    ),
     (
       "snapshot-chunk", .snapshot(.chunk(transfer: 8, sequence: 1, isLast: false, bytes: "chunk"))
     ),

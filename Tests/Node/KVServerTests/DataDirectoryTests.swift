@@ -41,7 +41,7 @@ final class TemporaryDirectory {
       node: NodeID(node),
       members: (1...max(node, nodes)).map {
         .init(node: NodeID($0), address: "127.0.0.1:\(7400 + $0)")
-      }, incarnation: 0)
+      }, directoryID: 0)
     node.partitions = partitions
     var configuration = ServerConfiguration(node: node, dataDirectory: path, listen: "127.0.0.1:0")
     configuration.segmentBytes = 4 << 20
@@ -71,7 +71,7 @@ final class TemporaryDirectory {
     var again = Self.configuration(path)
     let stores = try OpenedStores(&again, log: { _ in })
     #expect(!stores.directory.isNew)
-    #expect(again.node.incarnation != 0)
+    #expect(again.node.directoryID != 0)
     let group = stores.recovery.groups.first { $0.group == GroupID(1) }
     #expect(group?.log.hardState.term == Term(20))
     stores.directory.release()
@@ -163,7 +163,7 @@ final class TemporaryDirectory {
       #expect(other.node.creationDigest != made)
       let stores = try OpenedStores(&other, log: { _ in })
       #expect(other.node.clusterID == 77)
-      #expect(other.node.incarnation == first.node.incarnation)
+      #expect(other.node.directoryID == first.node.directoryID)
       #expect(other.node.creationDigest == made)
       #expect(stores.directory.identity.creationDigest == made)
       stores.directory.release()
@@ -204,7 +204,7 @@ final class TemporaryDirectory {
     #expect(stores.recovery.groups.map(\.group) == [GroupID(0), GroupID(3)])
     for group in stores.recovery.groups {
       #expect(group.status.configuration.voters.map(\.node.rawValue) == [1, 2, 3])
-      #expect(group.status.meta == (group.group == .meta ? .unformed : nil))
+      #expect(group.status.meta == (group.group == .meta ? .empty : nil))
     }
     stores.directory.release()
   }
@@ -265,7 +265,7 @@ final class TemporaryDirectory {
 
   @Test func aNewerFormatIsRefused() throws {
     var bytes = IdentityFormat.encode(
-      Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, incarnation: 4))
+      Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, directoryID: 4))
     bytes[11] = 9
     #expect {
       try IdentityFormat.decode(bytes, file: "identity")
@@ -276,7 +276,7 @@ final class TemporaryDirectory {
 
   @Test func goldenBytesOfAnIdentity() {
     let bytes = IdentityFormat.encode(
-      Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, incarnation: 4))
+      Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, directoryID: 4))
     let expected = [
       "4b564e4f44454944", "00000001", "00000001", "0000000000000002", "0000000000000003",
       "0000000000000004",

@@ -37,7 +37,7 @@ import Testing
     defer { stores.directory.release() }
     let meta = try #require(stores.recovery.groups.first { $0.group == .meta })
     let map = try #require(meta.status.meta)
-    #expect(map.isFormed && map.clusterID == clusterID)
+    #expect(map.isBootstrapped && map.clusterID == clusterID)
     #expect(map.members.map(\.node) == [NodeID(1)] && map.partitions == 4)
   }
 

@@ -1,7 +1,7 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVPlacement
-import KVQuorum
 import KVState
 import Testing
 
@@ -15,8 +15,8 @@ struct LiveKeyspace {
 
 extension LiveNode {
   /// Returns when the node knows it.
-  func makeKeyspace(_ name: String, _ settings: QuorumSettings) throws -> LiveKeyspace {
-    var map = ClusterMap.unformed
+  func makeKeyspace(_ name: String, _ settings: APSettings) throws -> LiveKeyspace {
+    var map = ClusterMap.empty
     let isMade = try Self.wait {
       // Before the meta group has a leader it refuses; a second one of the name is refused, too.
       send(.meta(.createKeyspace(name: name, mode: .ap, quorum: settings)))
@@ -35,16 +35,16 @@ extension LiveNode {
 
   private func read(
     _ key: Bytes, in keyspace: LiveKeyspace, tier: ReadTier
-  ) throws -> StateAnswer? {
-    let query = QuorumQuery.record(
-      KeyName(keyspace.descriptor.id, key), keyspace.descriptor.quorum.conflict)
+  ) throws -> APQueryResponse? {
+    let query = APQuery.record(
+      KeyName(keyspace.descriptor.id, key), keyspace.descriptor.apSettings.conflict)
     let partition = Ring.partition(of: key, partitions: keyspace.partitions)
-    return try stores.quorums.value.read(partition, query, tier: tier)
+    return try stores.apStates.value.read(partition, query, tier: tier)
   }
 
   /// The last value that the replica holds.
   func value(of key: Bytes, in keyspace: LiveKeyspace) throws -> Bytes? {
-    guard case .record(let record)? = try read(key, in: keyspace, tier: .all)?.answer else {
+    guard case .record(let record)? = try read(key, in: keyspace, tier: .all)?.result else {
       return nil
     }
     return record.live.last?.value

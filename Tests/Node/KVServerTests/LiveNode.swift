@@ -37,8 +37,8 @@ final class LiveNode: Sendable {
       }
     }
     let hello = Hello(
-      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), incarnation: 0,
-      isBlank: false, software: "test")
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "test")
     var writer = ByteWriter()
     hello.encode(into: &writer)
     give(.accepted(ConnectionID(1), from: "a client"))
@@ -53,7 +53,7 @@ final class LiveNode: Sendable {
 
   private func give(_ input: NodeInput) {
     let worker = worker
-    _ = loop.post { worker.assumeIsolated { $0.give(input) } }
+    _ = loop.post { worker.assumeIsolated { $0.step(input) } }
   }
 
   func put(_ key: Bytes, _ value: Bytes, condition: Condition = .always) {

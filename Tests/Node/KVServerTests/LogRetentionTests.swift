@@ -1,8 +1,8 @@
 import Foundation
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVNodeCore
-import KVQuorum
 import Testing
 
 @testable import KVServer
@@ -96,7 +96,7 @@ import Testing
     _ configuration: ServerConfiguration, _ mode: KeyspaceMode
   ) throws -> Target {
     var target = Target(node: try LiveNode(configuration))
-    if mode == .ap { target.keyspace = try target.node.makeKeyspace("carts", QuorumSettings()) }
+    if mode == .ap { target.keyspace = try target.node.makeKeyspace("carts", APSettings()) }
     let serves = try LiveNode.wait {
       target.put(0)
       usleep(9_000)

@@ -16,8 +16,8 @@ import Testing
       .init(number: number, records: [record], bytes: LogRecordCodec.encodedSize(record)))
   }
 
-  private func makeLog(in directory: borrowing TemporaryDirectory) throws -> SegmentedLog {
-    let log = try SegmentedLog.create(
+  private func makeLog(in directory: borrowing TemporaryDirectory) throws -> FileLog {
+    let log = try FileLog.create(
       directory: directory.path + "/log", nodeID: NodeID(1), creationDigest: 1)
     let configuration = GroupConfiguration(voters: [ReplicaID(node: NodeID(1))])
     try log.append([
@@ -33,11 +33,11 @@ import Testing
   @Test func aRewriteIsOneBatch() throws {
     let directory = try TemporaryDirectory()
     let log = try makeLog(in: directory)
-    try LogThread.carryOut((1...6).map { persist($0, kibibytes: 1000) }, log) { _ in }
+    try LogThread.execute((1...6).map { persist($0, kibibytes: 1000) }, log) { _ in }
     let data = Bytes([UInt8](repeating: 1, count: Limits.logDataBytes))
     for _ in 0..<3 { try log.append([.data(.ap, PartitionID(0), data)]) }
     let (end, batches) = (log.end, log.statistics.batches)
-    try LogThread.carryOut([.rewrite(GroupID(1))], log) { _ in }
+    try LogThread.execute([.rewrite(GroupID(1))], log) { _ in }
     #expect(log.statistics.batches == batches + 1)
     #expect(try #require(log.retention(of: .cp(GroupID(1)))?.neededFrom) > end)
     #expect(
@@ -52,7 +52,7 @@ import Testing
     let work = (1...32 as ClosedRange<UInt64>).map { persist($0, kibibytes: 1000) }
     var durable: [UInt64] = []
     var syncs = before.syncs
-    try LogThread.carryOut(work, log) {
+    try LogThread.execute(work, log) {
       durable.append($0.number)
       // Nothing is durable that no sync has made so.
       #expect(log.statistics.syncs > syncs)

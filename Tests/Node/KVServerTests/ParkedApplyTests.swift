@@ -1,7 +1,7 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVPlacement
-import KVQuorum
 import Testing
 
 @testable import KVServer
@@ -73,8 +73,8 @@ import Testing
     func fill() throws -> (carts: LiveKeyspace, notes: LiveKeyspace) {
       let node = try LiveNode(configuration)
       defer { node.shutDown() }
-      let carts = try node.makeKeyspace("carts", QuorumSettings(conflict: .siblings))
-      let notes = try node.makeKeyspace("notes", QuorumSettings())
+      let carts = try node.makeKeyspace("carts", APSettings(conflict: .siblings))
+      let notes = try node.makeKeyspace("notes", APSettings())
       for key in keys[0] { node.put(key, Self.old, in: carts) }
       for key in keys[0] {
         #expect(try LiveNode.wait { try node.value(of: key, in: carts) == Self.old })

@@ -16,7 +16,7 @@ import Testing
   /// What others have read from the files is in memory for those that wait: they take no place, and
   /// nobody would begin the ones behind them.
   @Test func allThatWaitForFilesAreBegunWhereThereIsRoom() {
-    var files = ReadQueue.Files(limit: 2)
+    var files = ReadQueue.DiskReads(limit: 2)
     let begun = (1...9 as ClosedRange<UInt64>).map {
       files.begin(.group(read($0)))
     }
@@ -32,7 +32,7 @@ import Testing
   @Test func readsOfACongestedConnectionWaitUntilItDrains() {
     var queue = ReadQueue()
     func holds(_ number: UInt64, of connection: UInt64) -> Bool {
-      queue.holds(.group(read(number, of: connection)))
+      queue.holdIfCongested(.group(read(number, of: connection)))
     }
     let before = holds(1, of: 7)
     queue.congested(ConnectionID(7), now: .zero)

@@ -77,7 +77,7 @@ import Testing
 
   private static func map(_ nodes: Set<UInt32>) -> ClusterMap {
     let members = nodes.sorted().map {
-      MemberRecord(node: NodeID($0), incarnation: 1, address: "h:\($0)")
+      MemberRecord(node: NodeID($0), directoryID: 1, address: "h:\($0)")
     }
     return ClusterMap(forming: 7, members: members, replicaSets: [], defaultMode: .cp)
   }

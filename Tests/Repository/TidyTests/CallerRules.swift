@@ -22,7 +22,7 @@ enum Callers {
     "Sources/Algorithms/KVRaft/RaftCore.swift": [
       "installAbandoned": "the other end of `beginInstall`, beside `installed`"
     ],
-    "Jepsen-lite/JepsenHistory/Promises/Promises+Staleness.swift": [
+    "Jepsen-lite/JepsenHistory/Guarantees/Guarantees+Staleness.swift": [
       "versionStaleness": "the bounds of reads in ap keyspaces are held by it"
     ],
   ]

@@ -8,17 +8,17 @@ enum Layers {
     ("KVRaft", ["KVBase"]),
     ("KVGossip", ["KVBase"]),
     ("KVPlacement", ["KVBase"]),
-    ("KVQuorum", ["KVBase"]),
+    ("KVLeaderless", ["KVBase"]),
     ("KVSaga", ["KVCommand"]),
     ("KVMoves", ["KVCommand", "KVPlacement"]),
-    ("KVWire", ["KVCommand", "KVQuorum"]),
+    ("KVWire", ["KVCommand", "KVLeaderless"]),
     ("KVLink", ["KVWire"]),
     ("KVLog", ["KVBase"]),
-    ("KVState", ["KVCommand", "KVQuorum", "KVSaga"]),
+    ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
     (
       "KVNodeCore",
-      ["KVLink", "KVLog", "KVState", "KVRaft", "KVGossip", "KVMoves", "KVQuorum", "KVSaga"]
+      ["KVLink", "KVLog", "KVState", "KVRaft", "KVGossip", "KVMoves", "KVLeaderless", "KVSaga"]
     ),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog"]),
@@ -48,7 +48,7 @@ enum Layers {
   /// Modules that decide and therefore read nothing from the machine: no Foundation, C library,
   /// lock or thread.
   static let cores: Set<String> = [
-    "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVQuorum", "KVSaga", "KVLink",
+    "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
     "KVMoves", "KVClientCore", "KVNodeCore",
   ]
 

@@ -7,7 +7,7 @@ enum Sizes {
 
   /// Files that may pass `fileLines`, each with its reason. Never past `fileLinesEver`.
   static let longFiles: [String: String] = [
-    "Sources/Storage/KVState/Apply/ApplyTurn.swift":
+    "Sources/Storage/KVState/Apply/BatchApplier.swift":
       "every kind of entry in one place; what each does is decided by its parts",
     "Sources/Node/KVNodeCore/RaftGroup/RaftGroup.swift":
       "every input of an engine in one place; what each means is decided by its parts",
@@ -15,7 +15,7 @@ enum Sizes {
       "every input of a host in one place; what each means is decided by its parts",
     "Sources/Node/KVNodeCore/Shard/Shard.swift":
       "every input of a shard in one place; the engines and the ap plane decide",
-    "Sources/Node/KVNodeCore/AP/QuorumReplica.swift":
+    "Sources/Node/KVNodeCore/AP/APReplica.swift":
       "every input of an engine in one place; what each means is decided by its parts",
   ]
 

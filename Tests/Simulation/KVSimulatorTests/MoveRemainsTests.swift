@@ -13,7 +13,7 @@ import Testing
     let node = simulation.nodes[4]
     let map = try #require(simulation.nodes.newestMap)
     func remains(_ map: ClusterMap) -> [String] {
-      MoveRemains.find(on: node, map, simulation.world.observer.raft)
+      MoveLeftovers.find(on: node, map, simulation.world.observer.raft)
     }
     let held: UInt16 = map.replicaSets[1].replica(on: node.id) == nil ? 1 : 0
     let (own, other) = (PartitionID(held), PartitionID(1 - held))

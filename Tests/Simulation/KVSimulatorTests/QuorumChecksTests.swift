@@ -1,6 +1,6 @@
 import KVBase
+import KVLeaderless
 import KVNodeCore
-import KVQuorum
 import KVState
 import KVWire
 import Testing
@@ -21,10 +21,10 @@ import Testing
   private func update(
     _ milliseconds: UInt64, of node: UInt32 = 1, key: String = "o1", _ value: String? = "v",
     policy: ConflictPolicy = .lastWriteWins
-  ) -> QuorumEntry {
+  ) -> APEntry {
     let live = VersionedValue(version(milliseconds, node), value.map { Bytes($0) })
     return .update(
-      KeyedRecord(KeyName(key), QuorumRecord(policy, live: [live])), floor: .zero, hints: []
+      KeyedRecord(KeyName(key), APRecord(policy, live: [live])), floor: .zero, hints: []
     )
   }
 
@@ -32,10 +32,10 @@ import Testing
 
   /// What the first node writes: it starts with a ceiling of 10 ms, and one of 100 ms is durable.
   private func findings(
-    _ entries: [QuorumEntry], then: (inout QuorumLogChecks) -> Void = { _ in }
+    _ entries: [APEntry], then: (inout APLogChecks) -> Void = { _ in }
   ) -> [Check] {
-    var checks = QuorumLogChecks(nodes: 3, partitions: 1)
-    var status = QuorumStatus(partition: Self.partition)
+    var checks = APLogChecks(nodes: 3, partitions: 1)
+    var status = APStatus(partition: Self.partition)
     status.ceiling = time(10)
     checks.recovered([status], by: 0)
     write([.ceiling(time(100))], 1, &checks)
@@ -45,13 +45,13 @@ import Testing
     return checks.removeFindings().map(\.0)
   }
 
-  private func write(_ entries: [QuorumEntry], _ number: UInt64, _ checks: inout QuorumLogChecks) {
+  private func write(_ entries: [APEntry], _ number: UInt64, _ checks: inout APLogChecks) {
     checks.written(
-      [WrittenQuorumEntries(number: number, partition: Self.partition, entries: entries)],
+      [WrittenAPEntries(number: number, partition: Self.partition, entries: entries)],
       wallMilliseconds: 50, by: 0)
   }
 
-  private func merge(_ milliseconds: UInt64, floor: UInt64) -> QuorumEntry {
+  private func merge(_ milliseconds: UInt64, floor: UInt64) -> APEntry {
     guard case .update(let record, _, _) = update(milliseconds) else { return .ceiling(.zero) }
     return .merge([record], floor: time(floor))
   }
@@ -77,7 +77,7 @@ import Testing
     #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])
     // A clock that was set back excuses what had gathered before, and nothing after.
     let found = findings([]) { checks in
-      checks.gathered(wallMilliseconds: 51, by: 0)
+      checks.observeClock(wallMilliseconds: 51, by: 0)
       for number in [2, 3] as [UInt64] {
         self.write([self.update(latest + 1, of: 2)], number, &checks)
       }
@@ -94,14 +94,14 @@ import Testing
   }
 
   private func message(
-    _ body: QuorumMessage.Body, from: UInt32, to: UInt32
-  ) -> QuorumMessage {
-    QuorumMessage(
+    _ body: APMessage.Body, from: UInt32, to: UInt32
+  ) -> APMessage {
+    APMessage(
       partition: Self.partition, from: ReplicaID(node: NodeID(from)),
       to: ReplicaID(node: NodeID(to)), epoch: Epoch(1), stable: .zero, clock: .zero, body: body)
   }
 
-  private func mark(_ milliseconds: UInt64) -> QuorumMessage {
+  private func mark(_ milliseconds: UInt64) -> APMessage {
     message(.round(.mark(round: 1, time(milliseconds))), from: 1, to: 2)
   }
 
@@ -123,7 +123,7 @@ import Testing
   /// What the second replica asks, and what the first one answers before its log has it, and after.
   @Test func whatOthersAreToldToBeDurableIs() {
     guard case .update(let record, _, _) = update(20, of: 2) else { return }
-    let cases: [(QuorumMessage.Body, QuorumEntry, QuorumMessage.Body)] = [
+    let cases: [(APMessage.Body, APEntry, APMessage.Body)] = [
       (
         .update(operation: 7, record, floor: .zero, isPeriodic: false), update(20, of: 2),
         .updateAnswer(operation: 7, .stored)
@@ -152,9 +152,9 @@ import Testing
 
   // MARK: Records
 
-  private func checks() -> QuorumChecks { QuorumChecks(nodes: 3, partitions: 1) }
+  private func checks() -> APChecks { APChecks(nodes: 3, partitions: 1) }
 
-  private func write(_ entry: QuorumEntry, by nodes: [Int], _ checks: inout QuorumChecks) {
+  private func write(_ entry: APEntry, by nodes: [Int], _ checks: inout APChecks) {
     for node in nodes {
       checks.written([entry], by: node)
       checks.applied([entry], Self.partition, by: node)
@@ -163,13 +163,13 @@ import Testing
 
   private func acknowledge(
     _ version: Version, of key: String, at level: Consistency, shown: [Version] = [],
-    known: QuorumChecks.Known? = nil, isPeriodic: Bool = false, _ checks: inout QuorumChecks
+    known: APChecks.Known? = nil, isPeriodic: Bool = false, _ checks: inout APChecks
   ) {
     checks.acknowledged(
       PlannedOperation(kind: .write("v"), key: key),
-      QuorumReceipt(
+      APReceipt(
         level: level, node: version.replica.node, partition: Self.partition, version: version,
-        clock: version.time, answered: []),
+        clock: version.time, responders: []),
       shown: shown, known: known, isPeriodic: isPeriodic)
   }
 
@@ -198,24 +198,24 @@ import Testing
   }
 
   @Test(arguments: [true, false], [[0], [0, 1]])
-  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isLost: Bool, holders: [Int]) {
+  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isDesynchronized: Bool, holders: [Int]) {
     var checks = checks()
     write(update(20), by: holders, &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
-    checks.forget(0, isLost: isLost)
+    checks.forget(0, isDesynchronized: isDesynchronized)
     checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
-    #expect(checks.hasFound != (isLost && holders == [0]))
+    #expect(checks.hasFound != (isDesynchronized && holders == [0]))
   }
 
   @Test(arguments: [19, 20] as [UInt64])
   func aWriteThatARoundHasSpreadOutlastsItsFirstDisk(stable: UInt64) {
-    var checks = QuorumChecks(nodes: 3, partitions: 1, changesMembers: true)
+    var checks = APChecks(nodes: 3, partitions: 1, changesMembers: true)
     write(update(20), by: [0], &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
-    var status = QuorumStatus(partition: Self.partition)
+    var status = APStatus(partition: Self.partition)
     (status.stable, status.fence) = (time(stable), time(stable))
     _ = checks.reported(status, by: 1, "n2")
-    checks.forget(0, isLost: true)
+    checks.forget(0, isDesynchronized: true)
     checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
     #expect(checks.hasFound == (stable == 20))
   }
@@ -230,9 +230,9 @@ import Testing
     acknowledge(version(20), of: "o1", at: .one, shown: [version(10)], &checks)
     acknowledge(
       version(30), of: "o1", at: .quorum, shown: isSupersededTwice ? [version(10)] : [], &checks)
-    checks.forget(0, isLost: true)
+    checks.forget(0, isDesynchronized: true)
     let live = [10, 30].map { VersionedValue(version($0), Bytes("v")) }
-    let record = KeyedRecord(KeyName("o1"), QuorumRecord(.siblings, live: live))
+    let record = KeyedRecord(KeyName("o1"), APRecord(.siblings, live: live))
     checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n3")
     #expect(checks.hasFound == isSupersededTwice)
   }
@@ -250,8 +250,8 @@ import Testing
     #expect(checks.removeFindings().map(\.0) == [.realTime])
   }
 
-  private func report(_ stable: UInt64, by node: Int, _ checks: inout QuorumChecks) {
-    var status = QuorumStatus(partition: Self.partition)
+  private func report(_ stable: UInt64, by node: Int, _ checks: inout APChecks) {
+    var status = APStatus(partition: Self.partition)
     status.fence = time(stable)
     status.stable = time(stable)
     _ = checks.reported(status, by: node, "n\(node + 1)")
@@ -289,7 +289,7 @@ import Testing
     let (first, second, third) = (version(20), version(30), version(40))
     var checks = SiblingChecks()
     func judge(_ live: [Version]) -> Int {
-      checks.judge(live, of: key, after: checks.known(of: key)).count
+      checks.check(live, of: key, after: checks.known(of: key)).count
     }
     checks.acknowledged(key, first, shown: [])
     checks.acknowledged(key, second, shown: [])

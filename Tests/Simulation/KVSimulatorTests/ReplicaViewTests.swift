@@ -6,7 +6,7 @@ import Testing
   @Test func aRemovedReplicaMayStillApplyWhatWasDurableInOrder() {
     var view = ReplicaView()
     for hash in 1...4 as ClosedRange<UInt64> {
-      view.append(EntryMark(term: 1, hash: hash))
+      view.append(EntryFingerprint(term: 1, hash: hash))
       view.awaits(hash)
     }
     view.persisted(3)

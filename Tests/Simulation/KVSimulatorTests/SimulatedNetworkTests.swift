@@ -83,8 +83,8 @@ import Testing
     network.scheduled = []
     network.stalled(stalled, time: stall.time)
     #expect(!network.connections[id].isOpen)
-    let told = network.scheduled.filter { if case .gone = $0.event { true } else { false } }
-    #expect(told.count == 2)
+    let notified = network.scheduled.filter { if case .gone = $0.event { true } else { false } }
+    #expect(notified.count == 2)
     network.unblock(from: 0, to: 1, time: stall.time + 1)
     let late = arrivals(&network)
     #expect(late.isEmpty)
@@ -93,7 +93,7 @@ import Testing
 
   @Test func anUnrulyLinkLosesDoublesAndReorders() {
     var (network, id) = connected()
-    network.makeUnruly(
+    network.makeUnreliable(
       from: 0, to: 1, lossPerMille: 100, duplicatePerMille: 100, reorderPerMille: 100)
     let sent = 10_000
     for number in 0..<sent {
@@ -109,7 +109,7 @@ import Testing
 
   @Test func clientsAreSparedByUnrulyLinks() {
     var (network, id) = connected()
-    network.makeUnruly(
+    network.makeUnreliable(
       from: 0, to: 1, lossPerMille: 1000, duplicatePerMille: 0, reorderPerMille: 0)
     network.send(
       id, toOpener: false, .frame(Frame(type: .request, stream: 1, payload: Bytes("x"))), time: 0)
@@ -123,11 +123,11 @@ import Testing
     let isTaken = network.delivers(id, toOpener: false)
     #expect(!isTaken)
     #expect(network.counts.lostWithConnection == 1)
-    let told = network.scheduled.compactMap { due -> Bool? in
+    let notified = network.scheduled.compactMap { due -> Bool? in
       guard case .gone(_, let toOpener, _) = due.event else { return nil }
       return toOpener
     }
-    #expect(told == [true])
+    #expect(notified == [true])
   }
 
   /// Who is told that a connection has ended.

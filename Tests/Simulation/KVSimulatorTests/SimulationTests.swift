@@ -23,16 +23,16 @@ import Testing
     #expect(report.counts.readsChecked > 50)
   }
 
-  private func calm(_ settings: QuorumSettings) -> SimulationProfile {
+  private func calm(_ settings: APSettings) -> SimulationProfile {
     var profile = SimulationProfile(name: "calm")
-    profile.quorum = settings
+    profile.apSettings = settings
     return profile
   }
 
   /// Nobody refuses anything, and nobody is left with anything to do.
   @Test(arguments: ConflictPolicy.allCases)
   func aCalmClusterAnswersEverythingOfAnApKeyspace(conflict: ConflictPolicy) throws {
-    let report = try run(1, calm(QuorumSettings(conflict: conflict)), seconds: 5)
+    let report = try run(1, calm(APSettings(conflict: conflict)), seconds: 5)
     #expect(report.violations == [])
     #expect(report.counts.operations > 200)
     #expect(report.counts.definite == report.counts.operations)
@@ -45,7 +45,7 @@ import Testing
         startNanoseconds: 500_000_000, lengthNanoseconds: 5_000_000_000,
         fault: .unruly(loss: 0, duplicate: 600, reorder: 0))
     ])
-    let report = try run(1, calm(QuorumSettings()), seconds: 6, plan: plan)
+    let report = try run(1, calm(APSettings()), seconds: 6, plan: plan)
     #expect(report.violations == [])
     #expect(report.counts.network.duplicated > 200)
   }
@@ -162,7 +162,7 @@ import Testing
       let report = try run(seed, .links, seconds: 4, plan: plan)
       #expect(report.violations == [], "seed \(seed)")
       let faults = report.faults[FaultKind.halfOpen.index]
-      #expect(faults.injected == 1 && faults.bit == 1)
+      #expect(faults.injected == 1 && faults.effective == 1)
       #expect(report.counts.network.halfOpened > 10)
       #expect(report.recoveryNanoseconds > 2_000_000_000)
     }
@@ -191,7 +191,7 @@ import Testing
         seed, SimulationProfile(name: "calm"), seconds: 6, trace: true, plan: plan)
       #expect(report.violations == [], "seed \(seed)")
       let faults = report.faults[FaultKind.wipe.index]
-      #expect(faults.injected == 1 && faults.bit == 1)
+      #expect(faults.injected == 1 && faults.effective == 1)
       #expect(report.traceLines.contains { $0.contains("n2 is refused") })
       #expect(report.counts.definite > 200)
     }

@@ -38,7 +38,7 @@ import Testing
     let simulation = try Simulation(SimulationOptions(seed: 1, profile: .stale, seconds: 20))
     let report = simulation.run()
     #expect(report.violations == [])
-    #expect(report.faults[FaultKind.pause.index].bit > 0)
+    #expect(report.faults[FaultKind.pause.index].effective > 0)
     #expect(simulation.world.observer.staleness.readsChecked > 100)
   }
 }

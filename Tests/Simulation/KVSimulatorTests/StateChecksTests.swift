@@ -59,11 +59,11 @@ import Testing
     #expect(first.status(of: group)?.appliedIndex == second.status(of: group)?.appliedIndex)
     var checks = StateChecks()
     for (name, machines) in [("n1", first), ("n2", second)] {
-      let image = try #require(try machines.image(of: group))
-      checks.compare(image, group, name, effects)
-      checks.compare(image, stored: try machines.storedImage(of: group), group, name)
+      let snapshot = try #require(try machines.stateSnapshot(of: group))
+      checks.compare(snapshot, group, name, effects)
+      checks.compare(snapshot, stored: try machines.storedSnapshot(of: group), group, name)
     }
-    #expect(checks.imagesCompared == 1)
+    #expect(checks.statesCompared == 1)
     return checks.removeFindings().map(\.what)
   }
 
@@ -99,8 +99,8 @@ import Testing
     }
     try write(machines) { $0.delete(key: StateKey(group, generation).record(.default, "a")) }
     var checks = StateChecks()
-    let image = try #require(try machines.image(of: group))
-    checks.compare(image, group, "n1", effects)
+    let snapshot = try #require(try machines.stateSnapshot(of: group))
+    checks.compare(snapshot, group, "n1", effects)
     #expect(checks.removeFindings().map(\.check) == [.equalState])
   }
 
@@ -127,8 +127,8 @@ import Testing
     _ = try apply([entry(1, put("a", "1"), client: other)], to: second)
     var checks = StateChecks()
     for (name, machines) in [("n1", first), ("n2", second)] {
-      let image = try #require(try machines.image(of: group))
-      checks.compare(image, group, name, effects(of: "a", "1"))
+      let snapshot = try #require(try machines.stateSnapshot(of: group))
+      checks.compare(snapshot, group, name, effects(of: "a", "1"))
     }
     #expect(checks.hasFound)
   }

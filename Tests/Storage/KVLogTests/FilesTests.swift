@@ -118,7 +118,7 @@ import Testing
       as [(UInt8, DirectoryAdvice)]
     {
       var bytes = IdentityFormat.encode(
-        Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, incarnation: 4))
+        Identity(node: NodeID(1), clusterID: 2, creationDigest: 3, directoryID: 4))
       bytes[11] = format
       let error = #expect(throws: StorageError.self) {
         try IdentityFormat.decode(bytes, file: "identity")

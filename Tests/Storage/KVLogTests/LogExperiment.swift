@@ -152,10 +152,10 @@ struct LogExperiment {
   }
 
   private mutating func cover() throws -> String? {
-    try log.log.cover()
+    try log.log.seal()
     possible = [model]
     let end = log.log.end
-    try log.log.cover()
+    try log.log.seal()
     return log.log.end == end ? nil : "a cover of a cover"
   }
 

@@ -38,7 +38,7 @@ import Testing
   @Test(arguments: LogKind.allCases)
   func damageOfTheLastBatchIsFound(kind: LogKind) throws {
     let (log, last) = try makeLog(kind)
-    try log.log.cover()
+    try log.log.seal()
     let image = try log.image
     for offset in last where offset % 5 == 0 {
       var damaged = image
@@ -52,7 +52,7 @@ import Testing
   @Test(arguments: LogKind.allCases, [5, 1_000, 3_700, 3_721, 3_729, 3_737, 3_745, 8_200])
   func aPageThatIsLostTakesNoBatchWithItUnseen(kind: LogKind, payload: Int) throws {
     let (log, last) = try makeLog(kind, payload: payload)
-    try log.log.cover()
+    try log.log.seal()
     let image = try log.image
     for page in (last.lowerBound / pageBytes)...((last.upperBound - 1) / pageBytes) {
       for filler: UInt8 in [0, 0xA5] {
@@ -70,7 +70,7 @@ import Testing
   @Test(arguments: LogKind.allCases)
   func aTornCoverEndsTheLog(kind: LogKind) throws {
     let (log, last) = try makeLog(kind)
-    try log.log.cover()
+    try log.log.seal()
     let image = try log.image
     let end = log.extent.end
     for cut in Array(last.upperBound..<end).filter({ $0 % 512 == 0 }) + [last.upperBound, end - 8] {
@@ -80,7 +80,7 @@ import Testing
         let opened = try TestLog.open(kind, torn, options: log.options)
         #expect(opened.log.recovered.first?.log.lastIndex == LogIndex(2))
         // It is written again, as nobody knows whether it was whole.
-        try opened.log.cover()
+        try opened.log.seal()
         let again = try opened.image
         for offset in [last.lowerBound, last.upperBound - 9] {
           var damaged = again
@@ -102,14 +102,14 @@ import Testing
   @Test(arguments: LogKind.allCases)
   func aCoverIsWrittenOnce(kind: LogKind) throws {
     let (log, _) = try makeLog(kind)
-    try log.log.cover()
+    try log.log.seal()
     let before = try log.image
     let syncs = log.statistics.syncs
-    for _ in 0..<3 { try log.log.cover() }
+    for _ in 0..<3 { try log.log.seal() }
     #expect(try log.image == before)
     #expect(log.statistics.syncs == syncs)
     let opened = try log.reopened()
-    try opened.log.cover()
+    try opened.log.seal()
     #expect(opened.extent.end == log.extent.end)
     // The log goes on after it.
     try opened.append(.entries(group, [.test(3)]))
@@ -123,11 +123,11 @@ import Testing
   func aSegmentWithoutRoomIsEnded(kind: LogKind) throws {
     let new = try TestLog.create(kind)
     let empty = try new.image
-    try new.log.cover()
+    try new.log.seal()
     #expect(try new.image == empty)
     let (log, last) = try makeLog(kind, segmentBytes: 1024)
     let name = log.activeName
-    try log.log.cover()
+    try log.log.seal()
     #expect(log.activeName != name)
     let image = try log.image
     for offset in last where offset % 5 == 0 {

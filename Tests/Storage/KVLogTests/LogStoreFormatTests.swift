@@ -22,7 +22,7 @@ import Testing
     for i in writer.bytes.indices {
       var changed = writer.bytes
       changed[i] ^= 1
-      #expect(throws: SegmentHeader.Fault.damaged) { try SegmentHeader(Bytes(changed)) }
+      #expect(throws: SegmentHeader.HeaderError.damaged) { try SegmentHeader(Bytes(changed)) }
     }
   }
 

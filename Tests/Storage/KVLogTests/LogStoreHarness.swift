@@ -46,7 +46,7 @@ typealias LogImage = [String: [UInt8]]
 /// A log of either kind, its disk, and what a test does to them.
 final class TestLog {
   enum Store {
-    case real(SegmentedLog, ScratchDirectory)
+    case real(FileLog, ScratchDirectory)
     case memory(MemoryLog)
   }
 
@@ -71,7 +71,7 @@ final class TestLog {
     switch kind {
     case .real:
       let directory = try ScratchDirectory()
-      let log = try SegmentedLog.create(
+      let log = try FileLog.create(
         directory: directory.path, nodeID: node, creationDigest: digest, options: options)
       return TestLog(kind, options: options, store: .real(log, directory))
     case .memory:
@@ -99,7 +99,7 @@ final class TestLog {
       try directory.write(image)
       let result = Result { () throws(StorageError) -> Store in
         .real(
-          try SegmentedLog.open(
+          try FileLog.open(
             directory: directory.path, nodeID: node, creationDigest: digest, options: options),
           directory)
       }

@@ -119,22 +119,22 @@ import Testing
   @Test func aLogIsMadeOnceAndLockedWhileOpen() throws {
     let scratch = try ScratchDirectory()
     let path = scratch.path + "/log"
-    #expect(try !SegmentedLog.isPresent(directory: path))
-    var log: SegmentedLog? = try SegmentedLog.create(
+    #expect(try !FileLog.isPresent(directory: path))
+    var log: FileLog? = try FileLog.create(
       directory: path, nodeID: NodeID(1), creationDigest: 2)
     try log?.append([.begin(busy)])
     try log?.sync()
     let inUse = try #require(throws: StorageError.self) {
-      try SegmentedLog.open(directory: path, nodeID: NodeID(1), creationDigest: 2)
+      try FileLog.open(directory: path, nodeID: NodeID(1), creationDigest: 2)
     }
     #expect(inUse.description.contains("in use"))
     log = nil
-    #expect(try SegmentedLog.isPresent(directory: path))
+    #expect(try FileLog.isPresent(directory: path))
     let again = try #require(throws: StorageError.self) {
-      try SegmentedLog.create(directory: path, nodeID: NodeID(1), creationDigest: 2)
+      try FileLog.create(directory: path, nodeID: NodeID(1), creationDigest: 2)
     }
     #expect(again.description.contains("holds a log already"))
-    log = try SegmentedLog.open(directory: path, nodeID: NodeID(1), creationDigest: 2)
+    log = try FileLog.open(directory: path, nodeID: NodeID(1), creationDigest: 2)
     #expect(log?.recovered.map(\.group) == [busy])
   }
 }

@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import KVState
 import Testing
 
@@ -10,32 +10,32 @@ import Testing
 
   /// What apply writes, read from the store itself.
   @Test func rowsAsApplyWritesThem() throws {
-    let states = QuorumStates(store: MemoryState())
+    let states = APStates(store: MemoryState())
     let replica = ReplicaID(rawValue: 0x22)
     func version(_ time: UInt64) -> Version { Version(time: HybridTime(time), replica: replica) }
     let value = VersionedValue(version(0x31), "v", expiry: HybridTime(0x99))
     let sibling = VersionedValue(version(0x33), "s")
-    let entries: [QuorumEntry] = [
+    let entries: [APEntry] = [
       .ceiling(HybridTime(0x50)), .fence(HybridTime(0x20)), .commit(HybridTime(0x10)),
       .dropKeyspace(KeyspaceID(6)),
       .update(
-        KeyedRecord(KeyName(KeyspaceID(5), "k"), QuorumRecord(.lastWriteWins, live: [value])),
+        KeyedRecord(KeyName(KeyspaceID(5), "k"), APRecord(.lastWriteWins, live: [value])),
         floor: .zero, hints: [ReplicaID(rawValue: 0x23)]),
       .update(
         KeyedRecord(
           KeyName(KeyspaceID(5), "d"),
-          QuorumRecord(.lastWriteWins, live: [VersionedValue(version(0x32), nil)])),
+          APRecord(.lastWriteWins, live: [VersionedValue(version(0x32), nil)])),
         floor: .zero, hints: []),
       .update(
         KeyedRecord(
           KeyName(KeyspaceID(8), "s"),
-          QuorumRecord(
+          APRecord(
             .siblings, live: [sibling],
             seen: SeenVersions(replica, after: HybridTime(0x30), through: HybridTime(0x33)))),
         floor: .zero, hints: []),
     ]
-    let batch = QuorumEntries(sequence: 1, entries: entries)
-    let request = QuorumApplyRequest(partition: Self.partition, batches: [batch], end: .zero)
+    let batch = APEntries(sequence: 1, entries: entries)
+    let request = APApplyRequest(partition: Self.partition, batches: [batch], end: .zero)
     _ = try states.apply([request], tier: .memory)
     let rows = try states.store.makeView().all()
     let zero = "0000000000000000"

@@ -1,24 +1,24 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import KVState
 import Testing
 
-extension QuorumStates {
+extension APStates {
   /// Applies entries of the test's partition, with all that follows from them: records that are
   /// read for parked entries, and steps. `defers` says each time whether a step is taken later.
   func run(
-    _ batches: [QuorumEntries], tier: ReadTier = .all, defers: () -> Bool = { false }
+    _ batches: [APEntries], tier: ReadTier = .all, defers: () -> Bool = { false }
   ) throws {
     let partition = QuorumTestCluster.partition
     let machines = StateMachines(store: store)
     // A step that was left by an earlier call.
-    try takeStep(partition)
-    var requests = [QuorumApplyRequest(partition: partition, batches: batches, end: .zero)]
+    try runBackgroundTask(partition)
+    var requests = [APApplyRequest(partition: partition, batches: batches, end: .zero)]
     while true {
       var outcome = try apply(requests, tier: tier)
       if tier == .all {
-        #expect(outcome.steps.isEmpty)
-        outcome.steps = try apply([], tier: .memory).steps
+        #expect(outcome.backgroundTasks.isEmpty)
+        outcome.backgroundTasks = try apply([], tier: .memory).backgroundTasks
       }
       #expect(tier == .memory || outcome.parked.isEmpty)
       requests = try outcome.parked.map { parked in
@@ -26,15 +26,15 @@ extension QuorumStates {
         return parked.resumed(with: try machines.lookUp(parked.keys[...]))
       }
       let isLater = defers()
-      if !isLater { for partition in outcome.steps { try takeStep(partition) } }
-      if requests.isEmpty, isLater || outcome.steps.isEmpty { return }
+      if !isLater { for partition in outcome.backgroundTasks { try runBackgroundTask(partition) } }
+      if requests.isEmpty, isLater || outcome.backgroundTasks.isEmpty { return }
     }
   }
 
   /// Whether it holds and says what it should.
   func expect(_ dumb: DumbQuorum, sequence: UInt64) throws {
     let partition = QuorumTestCluster.partition
-    let nothing = QuorumApplyRequest(partition: partition, batches: [], end: .zero)
+    let nothing = APApplyRequest(partition: partition, batches: [], end: .zero)
     let status = try #require(try apply([nothing], tier: .all).results.last)
     #expect(status.sequence == sequence)
     #expect(status.stable == dumb.stable)
@@ -43,16 +43,16 @@ extension QuorumStates {
     #expect(status.hints.map(\.replica) == dumb.hints.keys.sorted())
     #expect(status.hints.map(\.keys) == dumb.hints.keys.sorted().map { dumb.hints[$0]?.count })
     // Others may wait to be removed.
-    let deletions = dumb.records.values.count { $0.live.last.map { $0.value == nil } ?? false }
-    #expect(status.deletions >= deletions)
+    let tombstones = dumb.records.values.count { $0.live.last.map { $0.value == nil } ?? false }
+    #expect(status.tombstones >= tombstones)
     for (target, names) in dumb.hints {
-      let all = QuorumQuery.hints(target, after: nil, limit: 1000)
-      #expect(try read(partition, all, tier: .all)?.answer == .hints(names.sorted(), more: false))
+      let all = APQuery.hints(target, after: nil, limit: 1000)
+      #expect(try read(partition, all, tier: .all)?.result == .hints(names.sorted(), more: false))
     }
     var pages: [KeyedRecord] = []
     for keyspace in [1, 2, 7].map({ KeyspaceID($0) }) where !dumb.dropped.contains(keyspace) {
       let range = RecordRange(keyspace, from: Bytes(), to: nil, limit: 1000)
-      guard case .page(let page, false)? = try read(partition, .page(range), tier: .all)?.answer
+      guard case .page(let page, false)? = try read(partition, .page(range), tier: .all)?.result
       else {
         Issue.record("no page of \(keyspace)")
         return
@@ -61,9 +61,9 @@ extension QuorumStates {
     }
     #expect(pages == dumb.all)
     for keyed in dumb.all {
-      let query = QuorumQuery.record(keyed.name, keyed.record.policy)
+      let query = APQuery.record(keyed.name, keyed.record.policy)
       let answer = try read(partition, query, tier: .memory) ?? read(partition, query, tier: .all)
-      #expect(answer == StateAnswer(.record(keyed.record), stable: dumb.stable))
+      #expect(answer == APQueryResponse(.record(keyed.record), stable: dumb.stable))
     }
     try expectSums(dumb)
   }
@@ -72,15 +72,15 @@ extension QuorumStates {
   /// else.
   private func expectSums(_ dumb: DumbQuorum) throws {
     let partition = QuorumTestCluster.partition
-    let all = QuorumQuery.sums(through: HybridTime(.max))
-    let answer = try read(partition, all, tier: .memory)?.answer
-    guard case .sums(let sums?)? = answer else { return }
-    let other = QuorumStates<MemoryState>(store: MemoryState())
-    let given = QuorumEntries(
+    let all = APQuery.sums(through: HybridTime(.max))
+    let result = try read(partition, all, tier: .memory)?.result
+    guard case .sums(let sums?)? = result else { return }
+    let other = APStates<MemoryState>(store: MemoryState())
+    let given = APEntries(
       sequence: 1, entries: [.merge(dumb.all, floor: .zero), .commit(dumb.stable)])
     try other.run([given])
-    #expect(try other.read(partition, all, tier: .memory)?.answer == answer)
-    let slots = QuorumQuery.outlines(sums.map(\.slot))
+    #expect(try other.read(partition, all, tier: .memory)?.result == result)
+    let slots = APQuery.outlines(sums.map(\.slot))
     #expect(
       try other.read(partition, slots, tier: .memory) == (try read(partition, slots, tier: .memory))
     )

@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import KVState
 import Testing
 
@@ -16,17 +16,17 @@ import Testing
       var cluster = QuorumTestCluster(seed: seed)
       cluster.run(400)
       let limit = seed % 3 == 0 ? 6 : 1000
-      let states = QuorumStates(store: fixture.store, recentKeyLimit: limit)
+      let states = APStates(store: fixture.store, recentKeyLimit: limit)
       var dumb = DumbQuorum()
       var rest = cluster.logs[0][...]
       while !rest.isEmpty {
         let batches = Array(rest.prefix(1 + Int(random.below(3))))
         rest = rest.dropFirst(batches.count)
-        let shown = dumb.records.mapValues { $0.shown(at: cluster.clock) }
+        let shown = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
         for entry in batches.flatMap(\.entries) { dumb.apply(entry) }
         if batches.flatMap(\.entries).allSatisfy(\.isCommit) {
           // A higher stable time changes nothing that is shown.
-          let after = dumb.records.mapValues { $0.shown(at: cluster.clock) }
+          let after = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
           #expect(after.filter { !$0.value.isEmpty } == shown.filter { !$0.value.isEmpty })
         }
         (fixture.store as? MemoryState)?.missesMemory = random.chance(1, in: 3)
@@ -51,10 +51,10 @@ import Testing
       cluster.run(300)
       cluster.settle()
       let log = cluster.logs[0]
-      let reference = QuorumStates(store: MemoryState())
+      let reference = APStates(store: MemoryState())
       try reference.run(log)
       var fixture = start
-      var states = QuorumStates(store: fixture.store)
+      var states = APStates(store: fixture.store)
       var next = 0
       var applied = 0
       while next < log.count {
@@ -65,7 +65,7 @@ import Testing
         if random.chance(1, in: 5) { try fixture.store.flush() }
         guard random.chance(1, in: 4) else { continue }
         fixture = try fixture.crashed(&random)
-        states = QuorumStates(store: fixture.store)
+        states = APStates(store: fixture.store)
         let status = try states.open(Self.partition)
         #expect(status.sequence <= UInt64(applied))
         // More than is needed: what is applied is passed over.
@@ -75,7 +75,7 @@ import Testing
       try states.run([])
       let rows = try fixture.store.makeView().all()
       #expect(rows == (try reference.store.makeView().all()))
-      #expect(try states.open(Self.partition).deletions == 0)
+      #expect(try states.open(Self.partition).tombstones == 0)
       // No deletion, nothing expired, no hint and no row of what is due.
       let prefix = StateKey(Self.partition).start(of: .hint)
       #expect(rows.allSatisfy { $0.key < prefix })
@@ -99,10 +99,10 @@ import Testing
       cluster.append(.commit(max(cluster.holds[0].stable, cluster.holds[1].stable)), 1 - from)
     }
     for at in 0..<2 { cluster.endTurn(at) }
-    let answers = try cluster.logs.map { log -> [StateAnswer] in
-      let states = QuorumStates(store: MemoryState())
+    let answers = try cluster.logs.map { log -> [APQueryResponse] in
+      let states = APStates(store: MemoryState())
       try states.run(log)
-      let queries: [QuorumQuery] = [
+      let queries: [APQuery] = [
         .digests(ScrubRange(KeyspaceID(1), after: nil)),
         .digests(ScrubRange(KeyspaceID(2), after: nil)),
         .sums(through: through.adding(milliseconds: 1_000_000)),
@@ -114,7 +114,7 @@ import Testing
       }
     }
     #expect(answers[0] == answers[1])
-    guard case .sums(let sums?) = answers[0][2].answer else {
+    guard case .sums(let sums?) = answers[0][2].result else {
       Issue.record("\(answers[0][2])")
       return
     }
@@ -125,21 +125,21 @@ import Testing
   /// changed than is remembered. An empty list would say that the replica lacks nothing of the
   /// others'.
   @Test func keysThatAreForgottenAreNotTakenForEqualOnes() throws {
-    let states = QuorumStates(store: MemoryState(), recentKeyLimit: 4)
+    let states = APStates(store: MemoryState(), recentKeyLimit: 4)
     func put(_ numbers: ClosedRange<UInt64>) throws {
       try states.run(
         numbers.map { number in
           let version = Version(
             time: HybridTime(milliseconds: number), replica: ReplicaID(rawValue: 1))
-          let record = QuorumRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
+          let record = APRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
           let name = KeyName(KeyspaceID(2), Bytes("key \(number)"))
-          return QuorumEntries(
+          return APEntries(
             sequence: number,
             entries: [.update(KeyedRecord(name, record), floor: .zero, hints: [])])
         })
     }
-    func ask(_ query: QuorumQuery) throws -> QuorumAnswer? {
-      try states.read(Self.partition, query, tier: .memory)?.answer
+    func ask(_ query: APQuery) throws -> APQueryResult? {
+      try states.read(Self.partition, query, tier: .memory)?.result
     }
     try put(1...3)
     let answer = try ask(.sums(through: HybridTime(milliseconds: 1000)))
@@ -162,24 +162,24 @@ import Testing
   /// again after that.
   @Test func aDeletionIsCountedOnceThoughTheRecentKeysBecomeTooMany() throws {
     let store = MemoryState()
-    let states = QuorumStates(store: store, recentKeyLimit: 2)
+    let states = APStates(store: store, recentKeyLimit: 2)
     _ = try states.open(Self.partition)
     func deletion(_ key: Bytes, _ milliseconds: UInt64) -> KeyedRecord {
       let version = Version(
         time: HybridTime(milliseconds: milliseconds), replica: ReplicaID(rawValue: 1))
       return KeyedRecord(
-        KeyName(.default, key), QuorumRecord(.lastWriteWins, live: [VersionedValue(version, nil)]))
+        KeyName(.default, key), APRecord(.lastWriteWins, live: [VersionedValue(version, nil)]))
     }
     store.missesMemory = true
     let first = [deletion("a", 10), deletion("b", 20), deletion("c", 30)]
     let second = [deletion("n", 15), deletion("x", 50), deletion("y", 60), deletion("z", 40)]
-    let entries = first.map { QuorumEntry.update($0, floor: .zero, hints: []) }
-    try states.run([QuorumEntries(sequence: 1, entries: entries)], tier: .memory)
+    let entries = first.map { APEntry.update($0, floor: .zero, hints: []) }
+    try states.run([APEntries(sequence: 1, entries: entries)], tier: .memory)
     try states.run(
-      [QuorumEntries(sequence: 2, entries: [.merge(second, floor: .zero)])], tier: .memory)
-    let nothing = QuorumApplyRequest(partition: Self.partition, batches: [], end: .zero)
+      [APEntries(sequence: 2, entries: [.merge(second, floor: .zero)])], tier: .memory)
+    let nothing = APApplyRequest(partition: Self.partition, batches: [], end: .zero)
     let status = try #require(try states.apply([nothing], tier: .all).results.last)
-    #expect(status.sequence == 2 && status.deletions == 7)
+    #expect(status.sequence == 2 && status.tombstones == 7)
   }
 
   /// Records are looked up so many at a time. What is applied by then is not looked up again, and
@@ -187,19 +187,19 @@ import Testing
   @Test func entriesOfManyRecordsGoOnWhereTheyWaited() throws {
     let store = MemoryState()
     store.missesMemory = true
-    let states = QuorumStates(store: store)
+    let states = APStates(store: store)
     let machines = StateMachines(store: store)
     let batches = (1...UInt64(Limits.applyLookups + 10)).map { number in
       let version = Version(time: HybridTime(number), replica: ReplicaID(rawValue: 1))
-      let record = QuorumRecord(
+      let record = APRecord(
         .siblings, live: [VersionedValue(version, "value", expiry: .zero)],
         seen: SeenVersions(version.replica, after: HybridTime(number - 1), through: version.time))
       let name = KeyName(KeyspaceID(2), Bytes("key \(number)"))
-      return QuorumEntries(
+      return APEntries(
         sequence: number, entries: [.update(KeyedRecord(name, record), floor: .zero, hints: [])])
     }
     var requests = [
-      QuorumApplyRequest(partition: Self.partition, batches: batches, end: LogPosition(7))
+      APApplyRequest(partition: Self.partition, batches: batches, end: LogPosition(7))
     ]
     for applied in [0, Limits.applyLookups] {
       let outcome = try states.apply(requests, tier: .memory)
@@ -213,7 +213,7 @@ import Testing
   }
 }
 
-extension QuorumEntry {
+extension APEntry {
   fileprivate var isCommit: Bool { if case .commit = self { true } else { false } }
 }
 

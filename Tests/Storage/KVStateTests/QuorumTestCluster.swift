@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import KVState
 
 /// What an ap replica must hold, written as plainly as can be: every entry takes effect at once, on
@@ -8,19 +8,19 @@ struct DumbQuorum {
   var stable = HybridTime.zero
   var fence = HybridTime.zero
   var ceiling = HybridTime.zero
-  var records: [KeyName: QuorumRecord] = [:]
+  var records: [KeyName: APRecord] = [:]
   var hints: [ReplicaID: Set<KeyName>] = [:]
   var dropped: Set<KeyspaceID> = []
 
-  mutating func apply(_ entry: QuorumEntry) {
+  mutating func apply(_ entry: APEntry) {
     switch entry {
     case .update(let keyed, let floor, let targets):
       guard !dropped.contains(keyed.name.keyspace) else { return }
-      merge(keyed, floor: floor, isFirstHand: true)
+      merge(keyed, floor: floor, isFromCoordinator: true)
       for target in targets { hints[target, default: []].insert(keyed.name) }
     case .merge(let all, let floor):
       for keyed in all where !dropped.contains(keyed.name.keyspace) {
-        merge(keyed, floor: floor, isFirstHand: false)
+        merge(keyed, floor: floor, isFromCoordinator: false)
       }
     case .fence(let through): fence = max(fence, through)
     case .commit(let through):
@@ -42,14 +42,14 @@ struct DumbQuorum {
     hints = hints.filter { !$0.value.isEmpty }
   }
 
-  private mutating func merge(_ keyed: KeyedRecord, floor: HybridTime, isFirstHand: Bool) {
-    let own = records[keyed.name] ?? QuorumRecord(keyed.record.policy)
-    let incoming = isFirstHand ? keyed.record : own.admitted(of: keyed.record, floor: stable)
+  private mutating func merge(_ keyed: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool) {
+    let own = records[keyed.name] ?? APRecord(keyed.record.policy)
+    let incoming = isFromCoordinator ? keyed.record : own.admitted(of: keyed.record, floor: stable)
     let merged = own.merged(with: incoming, floor: stable, otherFloor: floor)
     set(keyed.name, merged.trimmed(through: stable))
   }
 
-  private mutating func set(_ name: KeyName, _ record: QuorumRecord) {
+  private mutating func set(_ name: KeyName, _ record: APRecord) {
     records[name] = record.isEmpty ? nil : record
   }
 
@@ -67,12 +67,12 @@ struct QuorumTestCluster {
   static let dropped = KeyspaceID(7)
 
   /// Each element is what one turn appended.
-  private(set) var logs: [[QuorumEntries]] = [[], []]
+  private(set) var logs: [[APEntries]] = [[], []]
   /// What each holds with all that was appended.
   private(set) var holds = [DumbQuorum(), DumbQuorum()]
   private(set) var clock = HybridTime(milliseconds: 1_000_000)
-  private var late: [(entry: QuorumEntry, version: Version, to: Int)] = []
-  private var gathered: [[QuorumEntry]] = [[], []]
+  private var late: [(entry: APEntry, version: Version, to: Int)] = []
+  private var gathered: [[APEntry]] = [[], []]
   private var committed = HybridTime.zero
   private var random: SeededRandom
   private let names: [(name: KeyName, policy: ConflictPolicy)]
@@ -126,7 +126,7 @@ struct QuorumTestCluster {
 
   private mutating func anyName() -> KeyName { names[Int(random.below(UInt64(names.count)))].name }
 
-  mutating func append(_ entry: QuorumEntry, _ at: Int) {
+  mutating func append(_ entry: APEntry, _ at: Int) {
     holds[at].apply(entry)
     gathered[at].append(entry)
   }
@@ -134,7 +134,7 @@ struct QuorumTestCluster {
   mutating func endTurn(_ at: Int) {
     guard !gathered[at].isEmpty else { return }
     logs[at].append(
-      QuorumEntries(sequence: UInt64(logs[at].count) + 1, entries: gathered[at]))
+      APEntries(sequence: UInt64(logs[at].count) + 1, entries: gathered[at]))
     gathered[at] = []
   }
 
@@ -147,7 +147,7 @@ struct QuorumTestCluster {
     let value = VersionedValue(
       version, isDeletion ? nil : Bytes("value \(clock.rawValue)"),
       expiry: isDeletion ? .zero : expiry)
-    var record = QuorumRecord(policy, live: [value])
+    var record = APRecord(policy, live: [value])
     var floor = HybridTime.zero
     if policy == .siblings {
       record.live = isDeletion ? [] : [value]
@@ -155,7 +155,7 @@ struct QuorumTestCluster {
         version.replica, after: HybridTime(clock.rawValue - 1), through: clock)
       if isDeletion || random.chance(1, in: 2) {
         let context = VersionContext(
-          holds[at].records[name] ?? QuorumRecord(policy), floor: holds[at].stable)
+          holds[at].records[name] ?? APRecord(policy), floor: holds[at].stable)
         record.seen.formUnion(context.claims)
         floor = context.floor
       }
@@ -163,7 +163,7 @@ struct QuorumTestCluster {
     let hints = random.chance(1, in: 5) ? [ReplicaID(rawValue: 8 + random.below(2))] : []
     let keyed = KeyedRecord(name, record)
     append(.update(keyed, floor: floor, hints: hints), at)
-    let entry = QuorumEntry.update(keyed, floor: floor, hints: [])
+    let entry = APEntry.update(keyed, floor: floor, hints: [])
     late.append((entry, version, 1 - at))
   }
 

@@ -37,7 +37,7 @@ struct SagaStage<F: StoreFixture> {
     updates = result.sagas
     // What was applied is never asked for again, and is gone through with each request.
     log.entries.removeFirst(log.entries.count - 1)
-    for answer in result.sagas?.answers ?? [] {
+    for answer in result.sagas?.responses ?? [] {
       waiting.append(.saga(SagaEntry.answer(answer).encoded))
     }
     for record in result.sagas?.records ?? [] {
@@ -51,8 +51,8 @@ struct SagaStage<F: StoreFixture> {
   }
 
   /// What a replica of an ap keyspace answers; `nil`: the message is for the log.
-  private mutating func write(_ message: SagaMessage) -> SagaAnswer? {
-    let body: SagaAnswer.Body
+  private mutating func write(_ message: SagaMessage) -> SagaResponse? {
+    let body: SagaResponse.Body
     switch message.body {
     case .version:
       lastVersion += 1
@@ -68,7 +68,7 @@ struct SagaStage<F: StoreFixture> {
         attempt: attempt, .applied(.written(version: LogIndex(version.time.rawValue))))
     default: return nil
     }
-    return SagaAnswer(message.run, message.saga, number: message.number, body)
+    return SagaResponse(message.run, message.saga, number: message.number, body)
   }
 
   /// The next entry; false: nothing is left to do.

@@ -84,8 +84,8 @@ import Testing
     #expect(isAdded && left == "7")
   }
 
-  private static func order(_ order: SagaRecord.Order) -> CommandBody {
-    .mutate(keyspace: .sagas, key: "one", .put(value: SagaRequest.order(order).encoded))
+  private static func order(_ order: SagaRecord.OperatorCommand) -> CommandBody {
+    .mutate(keyspace: .sagas, key: "one", .put(value: SagaRequest.command(order).encoded))
   }
 
   @Test func aSagaIsGivenUpByAnOrder() throws {
@@ -106,9 +106,9 @@ import Testing
 
   /// After the pivot a counter is no number: a person has it tried again, left out, or ended.
   @Test(arguments: [
-    (SagaRecord.Order.retry, "1"), (.skip, "text"), (.resolve, "text"),
+    (SagaRecord.OperatorCommand.retry, "1"), (.skip, "text"), (.resolve, "text"),
   ])
-  func whatIsStuckGoesOnByAnOrder(_ order: SagaRecord.Order, _ expected: String) throws {
+  func whatIsStuckGoesOnByAnOrder(_ order: SagaRecord.OperatorCommand, _ expected: String) throws {
     let definition = try SagaDefinition(
       parsing: Array(
         """
@@ -171,7 +171,7 @@ import Testing
       try stage.apply(.mutate(keyspace: keyspace, key: Bytes("saga \(number)"), mutation))
       while try stage.step() {}
       guard number == count / 2 || number == count else { continue }
-      let image = try #require(try stage.machines.image(of: sagaGroup))
+      let image = try #require(try stage.machines.stateSnapshot(of: sagaGroup))
       var size: [KeyspaceID: Int] = [:]
       for (keyspace, key, record) in try image.records() {
         size[keyspace, default: 0] += key.count + record.value.count
@@ -209,7 +209,9 @@ import Testing
     let before = try rows()
     let watermark = SagaWatermark(live: [], applied: stage.log.lastIndex)
     try stage.apply(.saga(SagaEntry.ended(home: sagaGroup, watermark).encoded))
-    #expect(stage.updates?.remembered == [] && stage.updates?.reminded == [sagaGroup])
+    #expect(
+      stage.updates?.trackedCoordinators == []
+        && stage.updates?.respondedCoordinators == [sagaGroup])
     #expect(try rows() < before - 100)
   }
 

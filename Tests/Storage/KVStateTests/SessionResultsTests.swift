@@ -21,7 +21,7 @@ import Testing
           Issue.record("client \(random) was refused")
           return
         }
-        table.keep(.done, of: use, admittedAt: position)
+        table.cache(.done, of: use, admittedAt: position)
         #expect(table.sessions.reduce(0) { $0 + $1.results.count } <= 10)
       }
     }
@@ -43,7 +43,7 @@ import Testing
       Issue.record("\(use) was refused")
       return
     }
-    table.keep(.done, of: use, admittedAt: position)
+    table.cache(.done, of: use, admittedAt: position)
   }
 
   @Test func whoAcknowledgesMakesRoom() {

@@ -53,7 +53,7 @@ extension StateApplyTests {
       (add("n", 1), .notAnInteger),
       (put("n", Bytes()), .written(version: at(31))),
       (add("n", 1), .notAnInteger),
-      (.meta(.form(formed())), .noSuchKeyspace),
+      (.meta(.bootstrap(formed())), .noSuchKeyspace),
       (.expireSessions(createdThroughMilliseconds: 5), .done),
       (.dropKeyspaceRecords(k), .done),
       (.dropKeyspaceRecords(k), .done),

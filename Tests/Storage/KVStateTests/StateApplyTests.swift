@@ -71,19 +71,19 @@ import Testing
 
   @Test(arguments: StoreKind.allCases)
   func mapCommands(_ kind: StoreKind) throws {
-    let first = MemberRecord(node: NodeID(2), incarnation: 7, address: "a:1")
+    let first = MemberRecord(node: NodeID(2), directoryID: 7, address: "a:1")
     var moved = first
     moved.address = "b:1"
-    let other = MemberRecord(node: NodeID(2), incarnation: 8, address: "a:1")
-    let early = MemberRecord(node: NodeID(1), incarnation: 9, address: "c:1")
+    let other = MemberRecord(node: NodeID(2), directoryID: 8, address: "a:1")
+    let early = MemberRecord(node: NodeID(1), directoryID: 9, address: "c:1")
     let cart = KeyspaceDescriptor(id: KeyspaceID(2), name: "cart", mode: .ap)
     let again = KeyspaceDescriptor(id: KeyspaceID(3), name: "cart", mode: .cp)
-    let stranger = MemberRecord(node: NodeID(3), incarnation: 9, address: "c:1")
+    let stranger = MemberRecord(node: NodeID(3), directoryID: 9, address: "c:1")
     let steps: [(MetaCommand, CommandResult, epoch: UInt64)] = [
-      (.registerMember(first), .incarnationConflict(recorded: 0), 0),
-      (.form(.unformed), .done, 0),
-      (.form(formed(5)), .done, 1),
-      (.form(formed(6)), .done, 1),
+      (.registerMember(first), .directoryIDConflict(recorded: 0), 0),
+      (.bootstrap(.empty), .done, 0),
+      (.bootstrap(formed(5)), .done, 1),
+      (.bootstrap(formed(6)), .done, 1),
       (.createKeyspace(name: "cart", mode: .ap), .keyspace(cart), 2),
       (.createKeyspace(name: "cart", mode: .cp), .keyspaceExists(cart), 2),
       (.createKeyspace(name: "no such name!", mode: .cp), .invalidName, 2),
@@ -93,13 +93,13 @@ import Testing
       (.createKeyspace(name: "cart", mode: .cp), .keyspace(again), 4),
       (.registerMember(first), .done, 5),
       (.registerMember(first), .done, 5),
-      (.registerMember(other), .incarnationConflict(recorded: 7), 5),
+      (.registerMember(other), .directoryIDConflict(recorded: 7), 5),
       (.registerMember(moved), .done, 6),
       (.registerMember(early), .done, 7),
-      (.registerMember(stranger), .incarnationConflict(recorded: 0), 7),
+      (.registerMember(stranger), .directoryIDConflict(recorded: 0), 7),
     ]
     try over(kind) { machines in
-      try machines.create(.meta, .unformed)
+      try machines.create(.meta, .empty)
       var log = StateTestLog(.meta)
       var epoch: UInt64 = 0
       for step in steps {
@@ -123,12 +123,12 @@ import Testing
     for i in 1..<Limits.keyspaces { _ = map.apply(.createKeyspace(name: "k\(i)", mode: .cp)) }
     #expect(map.apply(.createKeyspace(name: "one-more", mode: .cp)) == .tooManyKeyspaces)
     for i in 1...Limits.nodes {
-      let member = MemberRecord(node: NodeID(UInt32(i)), incarnation: 1, address: "a")
+      let member = MemberRecord(node: NodeID(UInt32(i)), directoryID: 1, address: "a")
       #expect(map.apply(.registerMember(member)) == .done)
     }
     let epoch = map.epoch
-    let member = MemberRecord(node: NodeID(65), incarnation: 1, address: "a")
-    #expect(map.apply(.registerMember(member)) == .incarnationConflict(recorded: 0))
+    let member = MemberRecord(node: NodeID(65), directoryID: 1, address: "a")
+    #expect(map.apply(.registerMember(member)) == .directoryIDConflict(recorded: 0))
     #expect(map.epoch == epoch)
     var writer = ByteWriter()
     map.encode(into: &writer)

@@ -160,7 +160,7 @@ import Testing
   /// Rows that only some groups have: a joint configuration and the map.
   @Test func rowsOfTheMetaGroup() throws {
     let machines = StateMachines(store: MemoryState())
-    try machines.createGroup(.meta, meta: .unformed)
+    try machines.createGroup(.meta, meta: .empty)
     var log = StateTestLog(.meta)
     let joint = GroupConfiguration(
       voters: [1, 2].map { ReplicaID(rawValue: $0) },
@@ -168,7 +168,7 @@ import Testing
     var writer = ByteWriter()
     joint.encode(into: &writer)
     log.append(.configuration, writer.take())
-    log.append(.meta(.form(formed(0xC1, members: 1, mode: .ap))))
+    log.append(.meta(.bootstrap(formed(0xC1, members: 1, mode: .ap))))
     _ = try machines.apply([log.request(after: .zero)])
     let view = try machines.store.makeView()
     let key = StateKey(.meta, firstGeneration)

@@ -35,7 +35,7 @@ import Testing
     ])
     // "a" was written by the same batch, so only "b" is missing.
     #expect(outcome.results.map(\.index) == [LogIndex(2), LogIndex(1)])
-    #expect(outcome.results.map(\.isWhole) == [false, true])
+    #expect(outcome.results.map(\.isComplete) == [false, true])
     let parked = try #require(outcome.parked.first)
     #expect(outcome.parked.count == 1 && parked.keys.count == 1)
     #expect(parked.request.entries.map(\.index) == [LogIndex(3), LogIndex(4)])
@@ -44,7 +44,7 @@ import Testing
     request.records = try machines.lookUp(parked.keys[...])
     let rest = try machines.applyInMemory([request])
     #expect(rest.parked.isEmpty)
-    #expect(rest.results.map(\.index) == [LogIndex(4)] && rest.results[0].isWhole)
+    #expect(rest.results.map(\.index) == [LogIndex(4)] && rest.results[0].isComplete)
   }
 
   /// Whatever is in memory or not, and however much is looked up at one time, results, digest and

@@ -58,7 +58,7 @@ func formed(
   let ids = (1...members).map { NodeID(UInt32($0)) }
   let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: ids[0])])
   return ClusterMap(
-    forming: id, members: ids.map { MemberRecord(node: $0, incarnation: 0, address: "") },
+    forming: id, members: ids.map { MemberRecord(node: $0, directoryID: 0, address: "") },
     replicaSets: [set, set], defaultMode: mode)
 }
 

@@ -23,15 +23,15 @@ extension FuzzTarget {
 
   private static func answers(to payload: Bytes) -> [GossipOutputs.Message] {
     var core = GossipCore(
-      node: NodeID(1), incarnation: 1, address: "n1:1", software: "s", announcement: 0,
+      node: NodeID(1), directoryID: 1, address: "n1:1", software: "s", incarnation: 0,
       random: SeededRandom(seed: 1))
-    let others = (2...4).map { GossipMember(node: NodeID($0), incarnation: 1, address: "n\($0):1") }
+    let others = (2...4).map { GossipMember(node: NodeID($0), directoryID: 1, address: "n\($0):1") }
     core.set(clusterID: 7, others, now: .zero)
     var outputs = GossipOutputs()
     for step in 0..<8 as Range<UInt64> {
       let now = Now(instant: .zero + .milliseconds(200 * step), wallMilliseconds: 200 * step)
       core.tick(now: now, into: &outputs)
-      if let number = outputs.announcement { core.persisted(announcement: number) }
+      if let number = outputs.incarnation { core.persisted(incarnation: number) }
       guard step == 1 || step == 2 else { continue }
       try? core.receive(payload, by: step == 1 ? .datagram : .link, now: now, into: &outputs)
     }
@@ -44,15 +44,15 @@ extension FuzzTarget {
       .down(by: NodeID(2)), .suspect(by: [NodeID(2)]),
     ]
     let updates = zip(1..., claims).map {
-      MemberUpdate(node: NodeID($0), incarnation: 1, announcement: 2, claim: $1)
+      MemberUpdate(node: NodeID($0), directoryID: 1, incarnation: 2, claim: $1)
     }
     let bodies: [GossipMessage.Body] = [
-      .ping(sequence: 1, target: NodeID(1), incarnation: 1), .nack(sequence: 1), .updates,
-      .pingRequest(sequence: 1, target: NodeID(3), incarnation: 1), .exchange(isAnswer: false),
+      .ping(sequence: 1, target: NodeID(1), directoryID: 1), .nack(sequence: 1), .updates,
+      .pingRequest(sequence: 1, target: NodeID(3), directoryID: 1), .exchange(isFinal: false),
       .ack(sequence: 1, GossipMessage.Vitals(wallMilliseconds: 8, load: 9)),
     ]
     return bodies.map {
-      GossipMessage(clusterID: 7, from: NodeID(2), incarnation: 1, body: $0, updates: updates)
+      GossipMessage(clusterID: 7, from: NodeID(2), directoryID: 1, body: $0, updates: updates)
         .encoded.array.dropLast(8)
     }
   }

@@ -1,8 +1,8 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVLog
 import KVNodeCore
-import KVQuorum
 import KVRaft
 import KVState
 import KVWire
@@ -113,7 +113,7 @@ extension FuzzTarget {
     group: GroupID(1), role: .leader, term: Term(2), leader: NodeID(1), commit: LogIndex(9),
     applied: LogIndex(8), last: LogIndex(10), base: LogIndex(0), digest: 5)
   let report = NodeReport(
-    node: NodeID(1), incarnation: 2, clusterID: 3, epoch: Epoch(4), version: "1.0",
+    node: NodeID(1), directoryID: 2, clusterID: 3, epoch: Epoch(4), version: "1.0",
     uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8, groups: [group],
     peers: [.init(node: NodeID(2), link: .connected, sinceMilliseconds: 9)])
   let view = ClusterView(
@@ -136,8 +136,8 @@ extension FuzzTarget {
 @Sendable private func helloSamples() -> [Hello] {
   [
     Hello(
-      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), incarnation: 4,
-      isBlank: false, software: "kvnode")
+      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), directoryID: 4,
+      isEmptyNode: false, software: "kvnode")
   ]
 }
 
@@ -161,7 +161,7 @@ extension FuzzTarget {
     .raft(.heartbeat(.init(commit: LogIndex(6), round: 10))),
     .raft(.heartbeatResponse(.init(round: 10))), .raft(.timeoutNow),
     .snapshot(.offer(transfer: 8, index: LogIndex(100), term: Term(2))),
-    .snapshot(.request(transfer: 8, SnapshotPlace(sequence: 1, digest: 5))),
+    .snapshot(.request(transfer: 8, SnapshotPosition(sequence: 1, digest: 5))),
     .snapshot(.chunk(transfer: 8, sequence: 1, isLast: true, bytes: "chunk")),
     .snapshot(.done(transfer: 8, succeeded: false)),
   ]
@@ -171,18 +171,18 @@ extension FuzzTarget {
   }
     + quorumBodies().map {
       .partition(
-        QuorumMessage(
+        APMessage(
           partition: PartitionID(2), from: from, to: to, epoch: Epoch(6),
           stable: HybridTime(milliseconds: 7), clock: HybridTime(milliseconds: 9), body: $0))
     }
 }
 
-private func quorumBodies() -> [QuorumMessage.Body] {
+private func quorumBodies() -> [APMessage.Body] {
   let version = Version(time: HybridTime(milliseconds: 8), replica: ReplicaID(node: NodeID(1)))
   let name = KeyName(.default, "key")
   let seen = SeenVersions(version.replica, after: .zero, through: version.time)
-  let last = QuorumRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
-  let siblings = QuorumRecord(.siblings, live: [VersionedValue(version, "value")], seen: seen)
+  let last = APRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
+  let siblings = APRecord(.siblings, live: [VersionedValue(version, "value")], seen: seen)
   return [
     .update(operation: 1, KeyedRecord(name, siblings), floor: .zero, isPeriodic: false),
     .updateAnswer(operation: 1, .stored),

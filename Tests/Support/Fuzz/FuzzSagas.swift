@@ -16,14 +16,14 @@ extension FuzzTarget {
   private static var record: SagaRecord {
     SagaRecord(
       SagaID(createdMilliseconds: 5, name: "one"), title: "transfer", digest: plan.digest,
-      plan.steps, run: SagaRun(home: GroupID(3), index: LogIndex(9)), milliseconds: 7)
+      plan.steps, run: SagaRun(coordinator: GroupID(3), index: LogIndex(9)), milliseconds: 7)
   }
 
   /// What clients ask of sagas, what groups tell each other of them, and what they keep.
   static let sagas: [FuzzTarget] = [
     FuzzTarget(
       name: "saga request",
-      seeds: { [SagaRequest.start(plan).encoded.array, SagaRequest.order(.skip).encoded.array] },
+      seeds: { [SagaRequest.start(plan).encoded.array, SagaRequest.command(.skip).encoded.array] },
       run: { bytes in
         guard let request = try? SagaRequest(decoding: bytes) else { return false }
         // A node judges it before it proposes it.
@@ -34,7 +34,7 @@ extension FuzzTarget {
       name: "saga entry",
       seeds: {
         let watermark = SagaWatermark(live: [LogIndex(9)], applied: LogIndex(12))
-        let answer = SagaAnswer(
+        let answer = SagaResponse(
           record.run, record.id, number: 0, .step(attempt: 0, .died(isNext: true)))
         return record.messages.map { SagaEntry.message($0, watermark).encoded.array }
           + [
@@ -49,8 +49,8 @@ extension FuzzTarget {
       name: "saga record",
       seeds: {
         var undone = record
-        undone.answered(0, attempt: 0, .applied(.added(value: 3, version: LogIndex(4))))
-        undone.answered(1, attempt: 0, .refused(.notAnInteger))
+        undone.handleStepResponse(0, attempt: 0, .applied(.added(value: 3, version: LogIndex(4))))
+        undone.handleStepResponse(1, attempt: 0, .refused(.notAnInteger))
         return [record, undone].map { record in
           var writer = ByteWriter()
           record.encode(into: &writer)

@@ -58,7 +58,7 @@ private func check(_ frame: Frame) {
 let sampleSession = SessionStamp(
   client: ClientID(createdMilliseconds: 1_700_000_000_000, random: 42), sequence: 7,
   lowestUnacknowledged: 3)
-let sampleMember = MemberRecord(node: NodeID(3), incarnation: 99, address: "127.0.0.1:7403")
+let sampleMember = MemberRecord(node: NodeID(3), directoryID: 99, address: "127.0.0.1:7403")
 let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: .ap)
 
 @Sendable func commandSamples() -> [Command] {
@@ -75,7 +75,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .dropKeyspaceRecords(KeyspaceID(4)), .expireSessions(createdThroughMilliseconds: 12),
     .endSession,
     .meta(.createKeyspace(name: "carts", mode: .ap)), .meta(.dropKeyspace(name: "carts")),
-    .meta(.registerMember(sampleMember)), .meta(.form(mapSamples()[1])),
+    .meta(.registerMember(sampleMember)), .meta(.bootstrap(mapSamples()[1])),
   ]
   return bodies.map { Command(session: sampleSession, body: $0) }
 }
@@ -87,7 +87,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .outOfBounds(current: 3), .notAnInteger, .keyspaceDropped,
     .sessionExpired(renewAt: 8), .sequenceTooLow, .createdAhead(renewAt: 8), .sequenceReused,
     .tooManyUnacknowledged, .done, .keyspace(sampleKeyspace), .keyspaceExists(sampleKeyspace),
-    .noSuchKeyspace, .tooManyKeyspaces, .invalidName, .incarnationConflict(recorded: 6),
+    .noSuchKeyspace, .tooManyKeyspaces, .invalidName, .directoryIDConflict(recorded: 6),
     .appended(length: 12, version: LogIndex(9)), .valueTooLong(current: 12),
   ]
 }
@@ -98,7 +98,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     forming: 77, members: [sampleMember], replicaSets: [set, set, set], defaultMode: .cp)
   full.keyspaces.append(sampleKeyspace)
   full.dropped = [KeyspaceID(2), KeyspaceID(3)]
-  return [.unformed, full]
+  return [.empty, full]
 }
 
 @Sendable func entrySamples() -> [LogEntry] {

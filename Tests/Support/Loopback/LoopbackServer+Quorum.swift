@@ -1,21 +1,21 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 
 /// The keyspace `carts` of the server, in mode ap with siblings.
 struct LoopbackQuorum {
   static let keyspace = KeyspaceDescriptor(
-    id: KeyspaceID(2), name: "carts", mode: .ap, quorum: QuorumSettings(conflict: .siblings))
+    id: KeyspaceID(2), name: "carts", mode: .ap, apSettings: APSettings(conflict: .siblings))
 
   private var values: [Bytes: [VersionedValue]] = [:]
   private var clock = HybridTime(milliseconds: 1_700_000_000_000)
   private let replica = ReplicaID(node: NodeID(1))
 
-  private func receipt(_ request: Request, _ version: Version?) -> QuorumReceipt {
-    QuorumReceipt(
+  private func receipt(_ request: Request, _ version: Version?) -> APReceipt {
+    APReceipt(
       level: request.consistency ?? .quorum, node: NodeID(1), partition: PartitionID(0),
-      version: version ?? .zero, clock: clock, answered: [NodeID(1), NodeID(2)],
+      version: version ?? .zero, clock: clock, responders: [NodeID(1), NodeID(2)],
       repaired: [NodeID(2)])
   }
 
@@ -36,12 +36,12 @@ struct LoopbackQuorum {
       guard case .mutate(Self.keyspace.id, let key, let mutation) = command.body else { return nil }
       clock = clock.next
       let version = Version(time: clock, replica: replica)
-      let context = request.quorum?.context.flatMap {
+      let context = request.apOptions?.context.flatMap {
         try? VersionContext(decoding: $0, for: KeyName(Self.keyspace.id, key))
       }
       var live = (values[key] ?? []).filter { !(context?.live.contains($0.version) ?? false) }
       if case .put(let put) = mutation {
-        let life = request.quorum?.timeToLive
+        let life = request.apOptions?.timeToLive
         let expiry = life.map { clock.adding(milliseconds: $0.milliseconds) } ?? .zero
         live.append(VersionedValue(version, put.value, expiry: expiry))
       }

@@ -106,8 +106,8 @@ final class ServedConnection: ConnectionHandler {
     switch frame.type {
     case .hello:
       let hello = Hello(
-        role: .node, clusterID: 7, creationDigest: 1, node: NodeID(1), incarnation: 1,
-        isBlank: false, software: "loopback")
+        role: .node, clusterID: 7, creationDigest: 1, node: NodeID(1), directoryID: 1,
+        isEmptyNode: false, software: "loopback")
       let position = FrameEncoder.begin(.hello, stream: 0, into: &connection.output)
       hello.encode(into: &connection.output)
       FrameEncoder.end(position, into: &connection.output)
@@ -159,7 +159,7 @@ extension LoopbackServer {
     if let reply = quorum.reply(to: request) { return reply }
     switch request.body {
     case .map:
-      let node = MemberRecord(node: NodeID(1), incarnation: 1, address: endpoint)
+      let node = MemberRecord(node: NodeID(1), directoryID: 1, address: endpoint)
       let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
       var map = ClusterMap(
         forming: 7, members: [node], replicaSets: [set, set], defaultMode: .cp)

@@ -63,8 +63,8 @@ import Testing
   }
 
   @Test func helpWinsOverMistakes() throws {
-    #expect(try spec.parse(["--help", "--nonsense"]).asksForHelp)
-    #expect(try spec.parse(["k", "-h"]).asksForHelp)
+    #expect(try spec.parse(["--help", "--nonsense"]).helpRequested)
+    #expect(try spec.parse(["k", "-h"]).helpRequested)
   }
 
   @Test func theFlagWinsThenTheEnvironmentThenTheFileThenTheDefault() throws {
@@ -77,7 +77,7 @@ import Testing
     #expect(all.text("output") == "table")
     #expect(all.setting("timeout").origin == .file(path: "the.conf", line: 3))
     #expect(try all.duration("timeout") == .seconds(9))
-    #expect(all.setting("endpoints").origin == .standard)
+    #expect(all.setting("endpoints").origin == .defaultValue)
     #expect(all.texts("endpoints") == ["a:1", "b:2"])
     #expect(all.isOn("hex"))
     #expect(!all.has("token"))

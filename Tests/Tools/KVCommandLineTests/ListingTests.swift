@@ -7,7 +7,7 @@ import Testing
 /// What `kvctl plan`, `moves`, `ring` and `leader` show of four partitions of 1 GiB on three nodes.
 @Suite struct ListingTests {
   private static func member(_ id: UInt32) -> MemberRecord {
-    MemberRecord(node: NodeID(id), incarnation: UInt64(id), address: "n\(id):1")
+    MemberRecord(node: NodeID(id), directoryID: UInt64(id), address: "n\(id):1")
   }
 
   private func map(_ commands: [MetaCommand] = []) -> ClusterMap {
@@ -29,7 +29,7 @@ import Testing
           commit: .zero, applied: .zero, last: .zero, base: .zero, digest: 0)
       }
       let report = NodeReport(
-        node: member.node, incarnation: member.incarnation, clusterID: 9, epoch: map.epoch,
+        node: member.node, directoryID: member.directoryID, clusterID: 9, epoch: map.epoch,
         version: "",
         uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: groups,
         peers: [],
@@ -69,7 +69,7 @@ import Testing
   }
 
   @Test func whatWouldCostAMajorityOrAReplicaIsObjectedTo() {
-    let replaced = map([.replaceMember(NodeID(3), incarnation: 3)])
+    let replaced = map([.replaceMember(NodeID(3), directoryID: 3)])
     #expect(PlanListing(status(map(), down: 3), after: replaced).objection == nil)
     #expect(
       PlanListing(status(map(), down: 2), after: replaced).objection
@@ -87,9 +87,11 @@ import Testing
 
   /// Removing the expected node, too, would be refused.
   @Test func aRemovalThatWaitsForASuccessorIsToBeCalledOff() {
-    let successor = MemberRecord(node: NodeID(4), incarnation: 0, address: "h:4")
+    let successor = MemberRecord(node: NodeID(4), directoryID: 0, address: "h:4")
     let waiting = map([.addMember(successor), .removeMember(NodeID(3))])
-    let advice = PlanListing(status(waiting, down: 4), after: waiting).waits(for: [NodeID(4)])
+    let advice = PlanListing(status(waiting, down: 4), after: waiting).blockedMoveAdvice(for: [
+      NodeID(4)
+    ])
     #expect(
       advice.first?.contains("'kvctl members undrain 3' and 'kvctl members remove 4'") == true)
   }

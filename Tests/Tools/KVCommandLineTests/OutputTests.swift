@@ -31,7 +31,7 @@ import Testing
 
   func report(_ node: UInt32, leads: Set<UInt32>, groups: UInt32, applied: UInt64) -> NodeReport {
     NodeReport(
-      node: NodeID(node), incarnation: 1, clusterID: 9, epoch: Epoch(4), version: "0.1.0",
+      node: NodeID(node), directoryID: 1, clusterID: 9, epoch: Epoch(4), version: "0.1.0",
       uptimeMilliseconds: 3_723_000, logBytes: 64 << 20, stateBytes: 1_234_567_890,
       clientConnections: 3,
       groups: (0..<groups).map { group in
@@ -46,7 +46,7 @@ import Testing
 
   func status(address: String = "127.0.0.1:7401") -> ClusterStatus {
     let nodes = (1...3).map { id in
-      MemberRecord(node: NodeID(UInt32(id)), incarnation: UInt64(id), address: address)
+      MemberRecord(node: NodeID(UInt32(id)), directoryID: UInt64(id), address: address)
     }
     let set = ReplicaSet(epoch: Epoch(1), voters: nodes.map { ReplicaID(node: $0.node) })
     let view = ClusterView(
@@ -143,11 +143,11 @@ import Testing
       return
     }
     #expect(nodes[0]["reason"] == .text(waiting.waitsFor) && nodes[1]["id"] == .null)
-    #expect(status.hasAnswer)
+    #expect(status.hasResponse)
   }
 
-  private static let quorum = QuorumReport(
-    stableLagMilliseconds: 125_000, deletions: 1200,
+  private static let quorum = APReport(
+    stableLagMilliseconds: 125_000, tombstones: 1200,
     hints: [.init(node: NodeID(3), keys: 4321, bytes: 3 << 20, ageMilliseconds: 125_000)],
     alarms: 1,
     quarantine: "this node's clock is 300 ms ahead of the clocks of the other nodes")
@@ -158,7 +158,7 @@ import Testing
     #expect(!status.text().contains("ap:"))
     status.view.map.keyspaces.append(
       KeyspaceDescriptor(id: KeyspaceID(2), name: "carts", mode: .ap))
-    status.rows[0].report?.quorum = Self.quorum
+    status.rows[0].report?.apReport = Self.quorum
     let text = status.text()
     #expect(
       text.contains(
@@ -181,7 +181,7 @@ import Testing
   @Test func hintsAreListedByTheNodeThatIsOwedThem() {
     var status = status()
     #expect(HintList(status.rows).text() == "no node is owed anything\n")
-    status.rows[0].report?.quorum = Self.quorum
+    status.rows[0].report?.apReport = Self.quorum
     #expect(
       HintList(status.rows).text() == """
         OWED TO  KEPT BY  RECORDS  BYTES   AGE
@@ -219,7 +219,7 @@ import Testing
       (step.absent, step.undecided) = (absent, undecided)
       summary.add(step)
       summary.add(RepairStep())
-      return summary.ending
+      return summary.exitCode
     }
     #expect(ending(absent: [], undecided: 0) == .ok)
     #expect(ending(absent: [], undecided: 1) == .other)
@@ -285,8 +285,8 @@ import Testing
     for mode in KeyspaceMode.allCases {
       for level in Consistency.allCases {
         let lines = Levels.explanation(level, mode)
-        let isThere = Consistency.levels(of: mode, isWrite: false).contains(level)
-        #expect(lines.count == (isThere ? 6 : 1), "\(level), \(mode)")
+        let isAccountedFor = Consistency.levels(of: mode, isWrite: false).contains(level)
+        #expect(lines.count == (isAccountedFor ? 6 : 1), "\(level), \(mode)")
         #expect(lines.allSatisfy { $0.count <= 80 }, "\(lines)")
       }
     }

@@ -58,8 +58,8 @@ import Testing
   @Test func failuresAreToldInTheOrderOfTheLines() {
     var failures = ImportFailures()
     for number in [1, 2, 4, 5] { failures.begin(number) }
-    #expect(failures.end(4, [4], .init("down", isFinal: false)).isEmpty)
-    #expect(failures.end(2, [2], .init("no JSON", isFinal: true)).isEmpty)
+    #expect(failures.end(4, [4], .init("down", isPermanent: false)).isEmpty)
+    #expect(failures.end(2, [2], .init("no JSON", isPermanent: true)).isEmpty)
     #expect(failures.end(1, [1], nil) == ["line 2: no JSON", "line 4: down"])
     #expect(failures.end(5, [5], nil).isEmpty)
     #expect(failures.count == 2 && failures.lines == [[2], [4]])
@@ -73,7 +73,7 @@ import Testing
     var said: [String] = []
     for number in 1...1000 { failures.begin(number) }
     for number in (1...1000).reversed() {
-      said += failures.end(number, [7], .init("down", isFinal: false))
+      said += failures.end(number, [7], .init("down", isPermanent: false))
     }
     #expect(said.count == 11 && said.first == "line 1: down")
     #expect(failures.lines.count == 1000)
@@ -86,7 +86,7 @@ import Testing
   @Test func linesThatCanNeverBeStoredAreNotOfferedAsTheyAre() {
     var failures = ImportFailures()
     failures.begin(1)
-    _ = failures.end(1, [1], .init("not a JSON object", isFinal: true))
+    _ = failures.end(1, [1], .init("not a JSON object", isPermanent: true))
     #expect(
       failures.summary(path: "f", command: "again")
         == ", 1 failed; correct them in f, then 'again' tries them again")
@@ -94,8 +94,8 @@ import Testing
 
   @Test func whatAnEarlierImportLeftIsNotReplaced() {
     let there: Set = ["f", "f-2"]
-    #expect(ImportFailures.free("f", exists: there.contains) == "f-3")
-    #expect(ImportFailures.free("g", exists: there.contains) == "g")
+    #expect(ImportFailures.unusedPath("f", exists: there.contains) == "f-3")
+    #expect(ImportFailures.unusedPath("g", exists: there.contains) == "g")
   }
 
   /// Else the lines go into another keyspace, or to another cluster.
@@ -119,8 +119,8 @@ import Testing
   }
 
   @Test func aSentenceBeginsWithTheToolOnce() {
-    #expect(Console.complaint("kvctl", "kvctl put has no flag -x") == "kvctl put has no flag -x")
-    #expect(Console.complaint("kvctl", "KEY is missing") == "kvctl: KEY is missing")
+    #expect(Console.errorText("kvctl", "kvctl put has no flag -x") == "kvctl put has no flag -x")
+    #expect(Console.errorText("kvctl", "KEY is missing") == "kvctl: KEY is missing")
     #expect(Measure.records(1) == "1 record" && Measure.records(2000) == "2,000 records")
     #expect(Encodings.hexadecimal(UInt64(0xab)) == "00000000000000ab")
   }

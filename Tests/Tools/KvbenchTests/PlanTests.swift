@@ -28,7 +28,7 @@ import Testing
 
   /// It would be reported as cp, and fill a keyspace that keeps siblings.
   @Test func aLoadForACPKeyspaceGoesToNoOther() throws {
-    var map = ClusterMap.unformed
+    var map = ClusterMap.empty
     map.keyspaces = [
       KeyspaceDescriptor(id: .default, name: "default", mode: .cp),
       KeyspaceDescriptor(id: KeyspaceID(2), name: "carts", mode: .ap),
@@ -44,15 +44,15 @@ import Testing
   /// Puts without a context add siblings, up to the limit, and then nearly all of them fail.
   @Test func aLoadGoesToNoKeyspaceThatKeepsSiblings() throws {
     let plan = try plan(["--mode", "ap", "-k", "carts"])
-    func problem(_ mode: KeyspaceMode, _ quorum: QuorumSettings) -> String? {
+    func problem(_ mode: KeyspaceMode, _ quorum: APSettings) -> String? {
       plan.problem(
         withExisting: KeyspaceDescriptor(
-          id: KeyspaceID(2), name: "carts", mode: mode, quorum: quorum)
+          id: KeyspaceID(2), name: "carts", mode: mode, apSettings: quorum)
       )
     }
-    #expect(problem(.ap, QuorumSettings()) == nil)
-    #expect(problem(.ap, QuorumSettings(conflict: .siblings))?.contains("keeps siblings") == true)
-    #expect(problem(.ap, QuorumSettings(isPeriodic: true))?.contains("durability") == true)
-    #expect(problem(.cp, QuorumSettings())?.contains("of another mode") == true)
+    #expect(problem(.ap, APSettings()) == nil)
+    #expect(problem(.ap, APSettings(conflict: .siblings))?.contains("keeps siblings") == true)
+    #expect(problem(.ap, APSettings(isPeriodic: true))?.contains("durability") == true)
+    #expect(problem(.cp, APSettings())?.contains("of another mode") == true)
   }
 }

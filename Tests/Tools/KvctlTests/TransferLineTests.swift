@@ -1,7 +1,7 @@
 import KVBase
 import KVClient
 import KVCommandLine
-import KVQuorum
+import KVLeaderless
 import Testing
 
 @testable import kvctl
@@ -44,7 +44,7 @@ import Testing
     for key: Bytes in ["a", "b", "b", "b", "c", "a"] { siblings.add(key) }
     #expect(siblings.count == 2)
     #expect(
-      siblings.sentence(in: "notes").contains("2 lines have the key of the line before: 'notes'"))
+      siblings.warning(in: "notes").contains("2 lines have the key of the line before: 'notes'"))
   }
 
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])
@@ -56,9 +56,9 @@ import Testing
 
   @Test func theRestOfATimeToLiveIsCountedFromNow() {
     let expiry = Expiry(milliseconds: 1000)
-    #expect(!expiry.isOver(at: 999) && expiry.timeToLive(at: 999) == .milliseconds(1))
+    #expect(!expiry.hasPassed(at: 999) && expiry.timeToLive(at: 999) == .milliseconds(1))
     #expect(expiry.timeToLive(at: 400) == .milliseconds(600))
-    #expect(expiry.isOver(at: 1000) && expiry.timeToLive(at: 5000) == .milliseconds(1))
+    #expect(expiry.hasPassed(at: 1000) && expiry.timeToLive(at: 5000) == .milliseconds(1))
     // Whatever a file says.
     #expect(Expiry(milliseconds: .max).timeToLive(at: 0) > .seconds(500 * 365 * 86_400))
   }

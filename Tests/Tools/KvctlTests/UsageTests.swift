@@ -65,9 +65,9 @@ import Testing
     defer { try? FileManager.default.removeItem(at: folder) }
     let path = folder.appending(path: "token").path
     let version = Version(time: HybridTime(milliseconds: 5), replica: ReplicaID(node: NodeID(1)))
-    let receipt = QuorumReceipt(
+    let receipt = APReceipt(
       level: .one, node: NodeID(1), partition: PartitionID(0), version: version,
-      clock: version.time, answered: [NodeID(1)])
+      clock: version.time, responders: [NodeID(1)])
     let put = try context("put", ["a", "b", "--session", path, "-k", "carts"])
     #expect(try put.options().session == SessionMemory())
     try put.remember(receipt, "a", try put.options())

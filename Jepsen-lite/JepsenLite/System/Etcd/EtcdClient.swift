@@ -4,25 +4,25 @@ internal import KVCommandLine
 
 /// An etcd client that uses one node until a request fails, and then switches to the next node.
 final class EtcdClient: SystemClient {
-  private let doors: [EtcdDoor]
+  private let endpoints: [EtcdEndpoint]
   private let current: Locked<Int>
   /// Maximum number of attempts of `add` when concurrent writes conflict with it.
   private static let addTries = 32
 
-  init(_ doors: [EtcdDoor], first: Int) {
-    self.doors = doors
+  init(_ doors: [EtcdEndpoint], first: Int) {
+    self.endpoints = doors
     current = Locked(first)
   }
 
   func close() async {
-    for door in doors { door.close() }
+    for endpoint in endpoints { endpoint.close() }
   }
 
-  func perform(_ call: Call, timeout: Duration) async -> Answer {
+  func perform(_ call: Call, timeout: Duration) async -> CallResult {
     switch call {
     case .read(let key, let level): await read(key, level, timeout)
     case .write(let key, let value):
-      await ask("/v3/kv/put", Self.put(key, value), timeout) { answer, json in
+      await request("/v3/kv/put", Self.put(key, value), timeout) { answer, json in
         answer.version = Self.revision(json)
       }
     case .compareAndSet(let key, let expected, let new):
@@ -33,7 +33,7 @@ final class EtcdClient: SystemClient {
       await transact(
         Self.isAt(key, seen.version), "{\"request_put\":\(Self.put(key, new))}", timeout)
     case .delete(let key):
-      await ask("/v3/kv/deleterange", Self.name(key), timeout) { answer, json in
+      await request("/v3/kv/deleterange", Self.name(key), timeout) { answer, json in
         answer.version = Self.revision(json)
       }
     case .deleteVersion(let key, let version):
@@ -41,19 +41,19 @@ final class EtcdClient: SystemClient {
         Self.isAt(key, version), "{\"request_delete_range\":\(Self.name(key))}", timeout)
     case .add(let key, let delta): await add(key, delta, timeout)
     case .scan(let prefix): await scan(prefix, timeout)
-    case .run: Answer(.unsupported)
+    case .run: CallResult(.unsupported)
     }
   }
 
   // MARK: Calls
 
-  private func read(_ key: String, _ level: Call.Level, _ timeout: Duration) async -> Answer {
+  private func read(_ key: String, _ level: Call.Level, _ timeout: Duration) async -> CallResult {
     switch level {
-    case .session, .staleWithin: return Answer(.unsupported)
+    case .session, .staleWithin: return CallResult(.unsupported)
     case .linearizable, .stale: break
     }
     let body = "{\"key\":\"\(Self.encoded(key))\",\"serializable\":\(level == .stale)}"
-    return await ask("/v3/kv/range", body, timeout) { answer, json in
+    return await request("/v3/kv/range", body, timeout) { answer, json in
       answer.served = level == .stale ? "serializable" : "linearizable"
       guard let record = json["kvs"]?.list?.first else { return }
       answer.value = Self.text(record["value"])
@@ -61,21 +61,21 @@ final class EtcdClient: SystemClient {
     }
   }
 
-  private func scan(_ prefix: String, _ timeout: Duration) async -> Answer {
+  private func scan(_ prefix: String, _ timeout: Duration) async -> CallResult {
     let end = Encodings.base64(Self.end(ofPrefix: prefix))
     let body = "{\"key\":\"\(Self.encoded(prefix))\",\"range_end\":\"\(end)\"}"
-    return await ask("/v3/kv/range", body, timeout) { answer, json in
+    return await request("/v3/kv/range", body, timeout) { answer, json in
       answer.entries = (json["kvs"]?.list ?? []).map {
-        Answer.Entry(key: Self.text($0["key"]), value: Self.text($0["value"]))
+        CallResult.Entry(key: Self.text($0["key"]), value: Self.text($0["value"]))
       }
     }
   }
 
   private func transact(
     _ compare: String, _ success: String, _ timeout: Duration
-  ) async -> Answer {
+  ) async -> CallResult {
     let body = "{\"compare\":[\(compare)],\"success\":[\(success)]}"
-    return await ask("/v3/kv/txn", body, timeout) { answer, json in
+    return await request("/v3/kv/txn", body, timeout) { answer, json in
       if json["succeeded"] == .bool(true) {
         answer.version = Self.revision(json)
       } else {
@@ -85,12 +85,14 @@ final class EtcdClient: SystemClient {
   }
 
   /// etcd has no atomic increment, so read and compare-and-swap until there is no conflict.
-  private func add(_ key: String, _ delta: Int64, _ timeout: Duration) async -> Answer {
+  private func add(_ key: String, _ delta: Int64, _ timeout: Duration) async -> CallResult {
     let deadline = ContinuousClock.now + timeout
     for _ in 0..<Self.addTries {
       let found = await read(key, .linearizable, deadline - .now)
-      guard found.outcome == .done else { return Answer(.refused("the initial read failed")) }
-      guard let before = Int64(found.value ?? "0") else { return Answer(.refused("not a number")) }
+      guard found.outcome == .done else { return CallResult(.refused("the initial read failed")) }
+      guard let before = Int64(found.value ?? "0") else {
+        return CallResult(.refused("not a number"))
+      }
       var answer = await perform(
         .replace(key: key, found.seen, new: "\(before &+ delta)"),
         timeout: deadline - .now)
@@ -98,28 +100,30 @@ final class EtcdClient: SystemClient {
       answer.sum = answer.outcome == .done ? before &+ delta : nil
       return answer
     }
-    return Answer(.refused("increment conflicted with other writes \(Self.addTries) times"))
+    return CallResult(.refused("increment conflicted with other writes \(Self.addTries) times"))
   }
 
   // MARK: Requests
 
-  private func ask(
-    _ path: String, _ body: String, _ timeout: Duration, _ fill: (inout Answer, JSON) -> Void
-  ) async -> Answer {
-    guard timeout > .zero else { return Answer(.refused("timed out before the request was sent")) }
+  private func request(
+    _ path: String, _ body: String, _ timeout: Duration, _ fill: (inout CallResult, JSON) -> Void
+  ) async -> CallResult {
+    guard timeout > .zero else {
+      return CallResult(.refused("timed out before the request was sent"))
+    }
     let now = current.withLock { $0 }
-    switch await doors[now].ask(path, body, timeout) {
-    case .answer(let json):
-      var answer = Answer(.done)
+    switch await endpoints[now].request(path, body, timeout) {
+    case .response(let json):
+      var answer = CallResult(.done)
       answer.node = UInt32(now + 1)
       fill(&answer, json)
       return answer
     case .refused(let why):
-      current.withLock { $0 = (now + 1) % doors.count }
-      return Answer(.refused(why))
+      current.withLock { $0 = (now + 1) % endpoints.count }
+      return CallResult(.refused(why))
     case .unknown(let why):
-      current.withLock { $0 = (now + 1) % doors.count }
-      return Answer(.unknown(why))
+      current.withLock { $0 = (now + 1) % endpoints.count }
+      return CallResult(.unknown(why))
     }
   }
 

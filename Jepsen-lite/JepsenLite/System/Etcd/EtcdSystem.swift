@@ -8,7 +8,7 @@ internal import KVLoop
 package final class EtcdSystem: SystemUnderTest {
   private struct State: Sendable {
     var layout: Layout?
-    var doors: [EtcdDoor] = []
+    var endpoints: [EtcdEndpoint] = []
     var version = ""
   }
 
@@ -46,8 +46,8 @@ package final class EtcdSystem: SystemUnderTest {
   package var loadsLibraries: Bool { false }
 
   /// A Go program exits with code 2 on a panic and with code 1 on a fatal error that it reports.
-  package func expectedEnds(under fault: EndingFault) -> [ExpectedEnd] {
-    [1, 2].map { ExpectedEnd(code: $0, message: "") }
+  package func expectedExits(under fault: FatalFault) -> [ExpectedExit] {
+    [1, 2].map { ExpectedExit(code: $0, message: "") }
   }
 
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
@@ -73,7 +73,7 @@ package final class EtcdSystem: SystemUnderTest {
 
   package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
     EtcdClient(
-      layout.clientLinks.map { EtcdDoor(loop: loop, port: $0) }, first: number % layout.nodes)
+      layout.clientLinks.map { EtcdEndpoint(loop: loop, port: $0) }, first: number % layout.nodes)
   }
 
   // MARK: Queries
@@ -85,22 +85,23 @@ package final class EtcdSystem: SystemUnderTest {
     var revision: Int
   }
 
-  private func doors() -> [EtcdDoor] {
+  private func directEndpoints() -> [EtcdEndpoint] {
     state.withLock { state in
-      if state.doors.isEmpty, let layout = state.layout {
-        state.doors = layout.clientPorts.map { EtcdDoor(loop: loop, port: $0) }
+      if state.endpoints.isEmpty, let layout = state.layout {
+        state.endpoints = layout.clientPorts.map { EtcdEndpoint(loop: loop, port: $0) }
       }
-      return state.doors
+      return state.endpoints
     }
   }
 
-  private func status(of door: EtcdDoor) async -> Status? {
+  private func status(of endpoint: EtcdEndpoint) async -> Status? {
     // Use a separate connection, because each handles one request at a time and several tasks may
     // query at once.
-    let own = EtcdDoor(loop: loop, port: door.port)
+    let own = EtcdEndpoint(loop: loop, port: endpoint.port)
     defer { own.close() }
     guard
-      case .answer(let answer) = await own.ask("/v3/maintenance/status", "{}", .milliseconds(700)),
+      case .response(let answer) = await own.request(
+        "/v3/maintenance/status", "{}", .milliseconds(700)),
       let member = answer["header"]?["member_id"]?.text
     else { return nil }
     if let version = answer["version"]?.text { state.withLock { $0.version = version } }
@@ -113,11 +114,11 @@ package final class EtcdSystem: SystemUnderTest {
   /// Returns each node's status, or `nil` for a node that does not respond.
   @concurrent
   private func statuses() async -> [Status?] {
-    let doors = doors()
+    let doors = directEndpoints()
     var found = [Status?](repeating: nil, count: doors.count)
     await withTaskGroup(of: (Int, Status?).self) { group in
-      for (position, door) in doors.enumerated() {
-        group.addTask { (position, await self.status(of: door)) }
+      for (position, endpoint) in doors.enumerated() {
+        group.addTask { (position, await self.status(of: endpoint)) }
       }
       for await (position, status) in group { found[position] = status }
     }
@@ -131,7 +132,7 @@ package final class EtcdSystem: SystemUnderTest {
     return leading.max { (all[$0]?.applied ?? 0) < (all[$1]?.applied ?? 0) }.map { $0 + 1 }
   }
 
-  package func trouble() async -> String? {
+  package func healthProblem() async -> String? {
     let before = await statuses()
     guard !before.isEmpty else { return "no node was started" }
     for (position, status) in before.enumerated() {
@@ -155,12 +156,14 @@ package final class EtcdSystem: SystemUnderTest {
     while ContinuousClock.now < deadline {
       var hashes: [String] = []
       var revisions: Set<Int> = []
-      for door in doors() {
+      for endpoint in directEndpoints() {
         let body = "{\"revision\":\"0\"}"
-        guard case .answer(let answer) = await door.ask("/v3/maintenance/hash", body, .seconds(2)),
+        guard
+          case .response(let answer) = await endpoint.request(
+            "/v3/maintenance/hash", body, .seconds(2)),
           let hash = answer["hash"]?.integer
         else {
-          text = "the node on port \(door.port) did not return a hash"
+          text = "the node on port \(endpoint.port) did not return a hash"
           continue
         }
         hashes.append("\(hash) up to \(answer["compact_revision"]?.integer ?? 0)")
@@ -170,7 +173,7 @@ package final class EtcdSystem: SystemUnderTest {
         let areEqual = hashes.allSatisfy { $0 == hashes[0] }
         return [
           Inspection(
-            name, isGood: areEqual,
+            name, isPassed: areEqual,
             text: areEqual
               ? "\(nodes) nodes have the same hash at revision \(revisions.first ?? 0)"
               : "the hashes at revision \(revisions.first ?? 0) differ: "
@@ -180,16 +183,16 @@ package final class EtcdSystem: SystemUnderTest {
       if revisions.count > 1 { text = "the revisions did not converge: \(revisions.sorted())" }
       try? await Task.sleep(for: .milliseconds(200))
     }
-    return [Inspection(name, isGood: false, couldCheck: false, text: text)]
+    return [Inspection(name, isPassed: false, couldCheck: false, text: text)]
   }
 
   package func close() async {
     let doors = state.withLock { state in
-      let doors = state.doors
-      state.doors = []
+      let doors = state.endpoints
+      state.endpoints = []
       return doors
     }
-    for door in doors { door.close() }
+    for endpoint in doors { endpoint.close() }
     loop.stop()
   }
 }

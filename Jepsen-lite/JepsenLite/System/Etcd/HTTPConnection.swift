@@ -8,11 +8,11 @@ internal import KVLoop
 /// Everything except `init`, `post` and `close` must run on the event loop thread.
 final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
   enum Result: Sendable {
-    case answer(status: Int, body: [UInt8])
+    case response(status: Int, body: [UInt8])
     /// The request never left this process.
     case notSent(String)
     /// The request was sent, at least in part, and its outcome is unknown.
-    case noAnswer(String)
+    case noResponse(String)
   }
 
   private struct Pending {
@@ -45,7 +45,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
   }
 
   func close() {
-    _ = loop.post { self.end(.noAnswer("the connection was closed")) }
+    _ = loop.post { self.end(.noResponse("the connection was closed")) }
   }
 
   // MARK: Event loop thread
@@ -57,7 +57,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
       continuation.resume(returning: .notSent("another request is in progress"))
       return
     }
-    let timer = LoopTimer(loop: loop) { [unowned self] in end(.noAnswer("request timed out")) }
+    let timer = LoopTimer(loop: loop) { [unowned self] in end(.noResponse("request timed out")) }
     timer.start(after: timeout)
     response = HTTPResponse()
     let open =
@@ -81,7 +81,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     guard let ended = pending else { return }
     pending = nil
     ended.timer.close()
-    if case .noAnswer(let why) = result, !ended.isSent {
+    if case .noResponse(let why) = result, !ended.isSent {
       ended.continuation.resume(returning: .notSent(why))
     } else {
       ended.continuation.resume(returning: result)
@@ -98,15 +98,15 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     guard connection === self.connection else { return }
     switch response.feed(bytes) {
     case .more: break
-    case .broken: end(.noAnswer("the response is not valid HTTP"))
-    case .complete(let status, let body): complete(.answer(status: status, body: body))
+    case .broken: end(.noResponse("the response is not valid HTTP"))
+    case .complete(let status, let body): complete(.response(status: status, body: body))
     }
   }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
     guard connection === self.connection else { return }
     self.connection = nil
-    complete(.noAnswer("\(reason)"))
+    complete(.noResponse("\(reason)"))
   }
 }
 
@@ -118,12 +118,12 @@ struct HTTPResponse {
     case complete(status: Int, body: [UInt8])
   }
 
-  private static let longest = 16 << 20
+  private static let maximumBytes = 16 << 20
   private var bytes: [UInt8] = []
 
   mutating func feed(_ piece: Bytes) -> Progress {
     bytes += piece.array
-    guard bytes.count <= Self.longest else { return .broken }
+    guard bytes.count <= Self.maximumBytes else { return .broken }
     guard let end = Self.find("\r\n\r\n", in: bytes[...]) else { return .more }
     let head = String(decoding: bytes[..<end], as: UTF8.self)
     let lines = head.split(whereSeparator: \.isNewline)
@@ -164,7 +164,9 @@ struct HTTPResponse {
       guard let end = find("\r\n", in: remaining) else { return .more }
       let size = String(
         decoding: remaining[..<end].prefix { $0 != UInt8(ascii: ";") }, as: UTF8.self)
-      guard let count = Int(size, radix: 16), count >= 0, count <= longest else { return .broken }
+      guard let count = Int(size, radix: 16), count >= 0, count <= maximumBytes else {
+        return .broken
+      }
       remaining = remaining[(end + 2)...]
       guard remaining.count >= count + 2 else { return .more }
       if count == 0 { return .complete(status: status, body: body) }

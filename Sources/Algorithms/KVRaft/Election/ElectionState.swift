@@ -28,7 +28,7 @@ struct ElectionState: Sendable {
   private(set) var deadline: Instant
   private(set) var voteWithheldUntil: Instant
   /// The time of the last contact with a leader or, while this replica was the leader, a majority.
-  private(set) var quorumHeardAt: Instant
+  private(set) var lastQuorumContact: Instant
   private var fastUntil: Instant = .zero
   /// The time at which a candidate started to write its own vote; `nil` once the vote is durable.
   private var ownVoteSince: Instant?
@@ -47,7 +47,7 @@ struct ElectionState: Sendable {
     leaseGuard = settings.leaseLength + settings.leaseDriftBound
     self.random = random
     deadline = now
-    quorumHeardAt = now
+    lastQuorumContact = now
     voteWithheldUntil = hasKnownATerm ? now + leaseGuard : .zero
     rearm(now: now)
     if isOnlyVoter { deadline = max(now, voteWithheldUntil) }
@@ -56,15 +56,17 @@ struct ElectionState: Sendable {
   // MARK: Timers
 
   /// Records a message from the leader of the current term.
-  mutating func leaderHeard(now: Instant) {
+  mutating func recordLeaderContact(now: Instant) {
     voteWithheldUntil = now + leaseGuard
-    quorumHeardAt = now
+    lastQuorumContact = now
     fastUntil = .zero
     rearm(now: now)
   }
 
   /// Records, when this replica steps down as leader, that it last heard from a majority at `time`.
-  mutating func quorumHeard(at time: Instant) { quorumHeardAt = max(quorumHeardAt, time) }
+  mutating func recordQuorumContact(at time: Instant) {
+    lastQuorumContact = max(lastQuorumContact, time)
+  }
 
   func isWithinLeaderLease(now: Instant) -> Bool { now < voteWithheldUntil }
 
@@ -85,7 +87,7 @@ struct ElectionState: Sendable {
 
   #if PlantedFaults
     /// Planted fault: never campaigns again, unless a message from a leader resets the timer.
-    mutating func giveUp() { deadline = .distantFuture }
+    mutating func disableTimer() { deadline = .distantFuture }
   #endif
 
   /// Records that this replica became a candidate and started to write its own vote.

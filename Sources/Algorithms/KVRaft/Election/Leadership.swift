@@ -59,7 +59,7 @@ struct Leadership: Sendable {
     transfer = Transfer(target: target, deadline: deadline)
   }
 
-  mutating func giveUpExpiredTransfer(now: Instant) {
+  mutating func abortExpiredTransfer(now: Instant) {
     if let transfer, now >= transfer.deadline { self.transfer = nil }
   }
 

@@ -17,7 +17,7 @@ enum RoleState: Sendable, Equatable {
   }
 
   /// The leader that this follower knows of; `nil` if it knows of none or in any other role.
-  var followed: ReplicaID? {
+  var knownLeader: ReplicaID? {
     if case .follower(let leader) = self { return leader }
     return nil
   }

@@ -17,5 +17,5 @@ extension GroupConfiguration {
     return writer.take()
   }
 
-  var memberCountLimitHolds: Bool { members.count <= Limits.replicasPerGroup }
+  var isWithinMemberLimit: Bool { members.count <= Limits.replicasPerGroup }
 }

@@ -30,16 +30,16 @@ struct ReadRounds: Sendable {
   private(set) var lastTicket = ReadTicket(0)
   /// Tickets up to and including this one are assigned to a round or already resolved.
   private var assigned = ReadTicket(0)
-  private var answered = ReadTicket(0)
+  private var resolved = ReadTicket(0)
   /// Reads may be served without a heartbeat round until this time.
   private var leaseUntil: Instant = .zero
-  private var isLeaseGivenUp = false
+  private var isLeaseRevoked = false
 
   init(leaseLength: TimeAmount) { self.leaseLength = leaseLength }
 
   // MARK: Reads
 
-  mutating func ask() -> ReadTicket {
+  mutating func issueTicket() -> ReadTicket {
     lastTicket = ReadTicket(lastTicket.rawValue + 1)
     return lastTicket
   }
@@ -73,7 +73,7 @@ struct ReadRounds: Sendable {
       leaseUntil = max(leaseUntil, round.startedAt + leaseLength)
       startedAt = round.startedAt
       if let ticket = round.ticket {
-        answered = ticket
+        resolved = ticket
         outputs.reads.append(.ready(through: ticket, index: round.index))
       }
     }
@@ -84,34 +84,34 @@ struct ReadRounds: Sendable {
   /// starts or ends.
   mutating func abort(into outputs: inout RaftOutputs) {
     open.removeAll()
-    if answered < lastTicket { outputs.reads.append(.aborted) }
+    if resolved < lastTicket { outputs.reads.append(.aborted) }
     assigned = lastTicket
-    answered = lastTicket
+    resolved = lastTicket
     leaseUntil = .zero
-    isLeaseGivenUp = false
+    isLeaseRevoked = false
   }
 
   // MARK: Lease
 
-  func hasLease(now: Instant) -> Bool { !isLeaseGivenUp && now < leaseUntil }
+  func hasLease(now: Instant) -> Bool { !isLeaseRevoked && now < leaseUntil }
 
   #if PlantedFaults
     /// Planted fault: whether the lease would be valid if leases never expired.
-    var hasEndlessLease: Bool { !isLeaseGivenUp }
+    var hasEndlessLease: Bool { !isLeaseRevoked }
   #endif
 
-  mutating func giveUpLease() { isLeaseGivenUp = true }
+  mutating func revokeLease() { isLeaseRevoked = true }
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
     if confirmed > current {
       return "confirmed heartbeat round \(confirmed) exceeds the current round \(current)"
     }
-    if assigned > lastTicket || answered > assigned {
-      return "tickets out of order: resolved \(answered), assigned \(assigned), last \(lastTicket)"
+    if assigned > lastTicket || resolved > assigned {
+      return "tickets out of order: resolved \(resolved), assigned \(assigned), last \(lastTicket)"
     }
     var number: UInt64 = 0
-    var ticket = answered
+    var ticket = resolved
     for position in 0..<open.count {
       let round = open[position]
       if round.number <= number || round.number > current {

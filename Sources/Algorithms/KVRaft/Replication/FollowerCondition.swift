@@ -20,10 +20,10 @@ package struct FollowerCondition: OptionSet, Hashable, Sendable {
   package init(rawValue: UInt8) { self.rawValue = rawValue }
 
   /// The follower's apply backlog is full.
-  package static var takesNoEntries: Self { Self(rawValue: 1) }
+  package static var refusesEntries: Self { Self(rawValue: 1) }
   /// The follower's disk is stalled or its state store cannot keep up, so it should not lead.
-  package static var unfitToLead: Self { Self(rawValue: 2) }
-  package static var all: Self { [.takesNoEntries, .unfitToLead] }
+  package static var unhealthy: Self { Self(rawValue: 2) }
+  package static var all: Self { [.refusesEntries, .unhealthy] }
 }
 
 /// Tracks the size of the entries received from a leader but not yet applied, as runs of
@@ -76,7 +76,7 @@ struct ApplyBacklog: Sendable {
 
 extension RaftCore {
   /// Sets the condition that this replica reports to the leader from now on.
-  package mutating func describe(as condition: FollowerCondition) {
+  package mutating func report(as condition: FollowerCondition) {
     volatile.condition = condition
   }
 
@@ -86,5 +86,5 @@ extension RaftCore {
   package var committedBacklogBytes: Int { volatile.committedBacklogBytes }
 
   /// Whether a majority currently accepts entries. Always true on a replica that is not the leader.
-  package var majorityTakesEntries: Bool { replication.majorityTakesEntries }
+  package var majorityAcceptsEntries: Bool { replication.majorityAcceptsEntries }
 }

@@ -39,7 +39,7 @@ struct Progress: Sendable {
   private(set) var lastContact: Instant?
   /// The time at which this leader made the peer a voter; `nil` if it has been a voter since the
   /// start of the term.
-  private var votesSince: Instant?
+  private var voterSince: Instant?
   /// The condition that the peer last reported.
   private(set) var condition: FollowerCondition = []
   /// The latest heartbeat round of this term to which the peer responded.
@@ -49,7 +49,7 @@ struct Progress: Sendable {
   private var inflight = RingQueue<Inflight>(limit: Limits.inflightAppends)
   private(set) var inflightBytes = 0
   /// The time at which a probe was sent, or at which `match` last advanced with appends in flight.
-  private var lastStep: Instant
+  private var lastProgress: Instant
 
   init(replica: ReplicaID, next: LogIndex, now: Instant) {
     self.replica = replica
@@ -57,23 +57,23 @@ struct Progress: Sendable {
     isOutgoingVoter = false
     match = .zero
     self.next = next
-    lastStep = now
+    lastProgress = now
   }
 
   var isVoter: Bool { isIncomingVoter || isOutgoingVoter }
 
   /// The contact time that check-quorum uses. A newly promoted voter gets one election timeout to
   /// respond. Any other peer that has never responded counts as out of contact.
-  var contactForQuorum: Instant { max(lastContact ?? .zero, votesSince ?? .zero) }
+  var contactForQuorum: Instant { max(lastContact ?? .zero, voterSince ?? .zero) }
 
   mutating func setVoter(incoming: Bool, outgoing: Bool, since: Instant?) {
-    if !isVoter, incoming || outgoing { votesSince = since }
+    if !isVoter, incoming || outgoing { voterSince = since }
     isIncomingVoter = incoming
     isOutgoingVoter = outgoing
   }
 
   /// Records a response to `round`. Returns true if the peer had not confirmed that round before.
-  mutating func heard(round: UInt64, at now: Instant) -> Bool {
+  mutating func recordResponse(round: UInt64, at now: Instant) -> Bool {
     lastContact = max(now, lastContact ?? now)
     guard round > confirmedRound else { return false }
     confirmedRound = round
@@ -84,13 +84,13 @@ struct Progress: Sendable {
   /// appends count as lost. Replication resumes after `match` once the peer accepts entries again.
   mutating func noteCondition(_ condition: FollowerCondition) {
     self.condition = condition
-    guard condition.contains(.takesNoEntries), state == .replicate else { return }
+    guard condition.contains(.refusesEntries), state == .replicate else { return }
     clearInflight()
     next = match.next
   }
 
   func maySend(upTo lastIndex: LogIndex, windowBytes: Int) -> Bool {
-    guard !condition.contains(.takesNoEntries) else { return false }
+    guard !condition.contains(.refusesEntries) else { return false }
     return switch state {
     case .probe: !isPaused
     case .replicate: next <= lastIndex && inflightBytes < windowBytes && !inflight.isFull
@@ -103,10 +103,10 @@ struct Progress: Sendable {
     switch state {
     case .probe:
       isPaused = true
-      lastStep = now
+      lastProgress = now
     case .replicate:
       guard last >= next else { return }
-      if inflight.isEmpty { lastStep = now }
+      if inflight.isEmpty { lastProgress = now }
       inflight.append(Inflight(lastIndex: last, bytes: bytes))
       inflightBytes += bytes
       next = last.next
@@ -122,7 +122,7 @@ struct Progress: Sendable {
     if hasRisen {
       match = index
       next = max(next, match.next)
-      lastStep = now
+      lastProgress = now
     }
     switch state {
     case .probe:
@@ -161,11 +161,11 @@ struct Progress: Sendable {
   mutating func resume(at now: Instant, after interval: TimeAmount) -> Bool {
     switch state {
     case .probe:
-      if now - lastStep >= interval { isPaused = false }
+      if now - lastProgress >= interval { isPaused = false }
       return false
     case .replicate:
-      guard !inflight.isEmpty, now - lastStep >= interval * 2 else { return false }
-      lastStep = now
+      guard !inflight.isEmpty, now - lastProgress >= interval * 2 else { return false }
+      lastProgress = now
       return true
     case .snapshot:
       return false
@@ -198,7 +198,7 @@ struct Progress: Sendable {
       if index != nil { next = match.next }
       // Retry a failed transfer only after the peer's next response, not immediately.
       isPaused = index == nil
-      lastStep = now
+      lastProgress = now
     }
     return hasRisen
   }

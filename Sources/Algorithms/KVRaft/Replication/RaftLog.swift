@@ -117,7 +117,7 @@ struct RaftLog: Sendable {
 
   /// Total size of the buffers that the tail retains, counting each once. For tests of the memory
   /// bound.
-  var heldBytes: Int {
+  var retainedBytes: Int {
     var bytes = 0
     for position in head..<slots.count {
       let payload = slots[position].payload
@@ -191,7 +191,7 @@ struct EntryBatch: Sendable {
   }
 
   /// Returns true if this batch can be sent as one append that starts at index `first`.
-  func suits(from first: LogIndex, maxBytes: Int) -> Bool {
+  func isReusable(from first: LogIndex, maxBytes: Int) -> Bool {
     guard !entries.isEmpty, entries[0].index == first else { return false }
     return bytes <= maxBytes || entries.count == 1
   }

@@ -12,7 +12,7 @@ internal import KVBase
 /// the invariants of each `Progress` hold.
 struct Replication: Sendable {
   /// The fields that all appends and heartbeats sent at one time have in common.
-  struct Heading: Sendable {
+  struct Header: Sendable {
     var term: Term
     var commit: LogIndex
     var round: UInt64
@@ -29,7 +29,7 @@ struct Replication: Sendable {
   /// behind. The read may have been requested in an earlier term.
   private var openLogRead: LogIndex?
   /// Whether a majority accepts entries, so that proposals can be committed.
-  private(set) var majorityTakesEntries = true
+  private(set) var majorityAcceptsEntries = true
 
   init(settings: RaftSettings) { self.settings = settings }
 
@@ -42,21 +42,21 @@ struct Replication: Sendable {
     lastIndex: LogIndex, now: Instant
   ) {
     peers.removeAll(keepingCapacity: true)
-    arrange(
+    setPeers(
       as: configuration, without: id, lastIndex: lastIndex, votersSince: nil, now: now)
     for position in peers.indices where voters.contains(peers[position].replica) {
-      _ = peers[position].heard(round: 0, at: now)
+      _ = peers[position].recordResponse(round: 0, at: now)
     }
   }
 
   /// Sets the peers to the members of `configuration`, keeping the progress of those that remain.
-  mutating func arrange(
+  mutating func setPeers(
     as configuration: GroupConfiguration, without id: ReplicaID, lastIndex: LogIndex, now: Instant
   ) {
-    arrange(as: configuration, without: id, lastIndex: lastIndex, votersSince: now, now: now)
+    setPeers(as: configuration, without: id, lastIndex: lastIndex, votersSince: now, now: now)
   }
 
-  private mutating func arrange(
+  private mutating func setPeers(
     as configuration: GroupConfiguration, without id: ReplicaID, lastIndex: LogIndex,
     votersSince: Instant?, now: Instant
   ) {
@@ -79,7 +79,7 @@ struct Replication: Sendable {
 
   mutating func removePeers() {
     peers.removeAll(keepingCapacity: true)
-    majorityTakesEntries = true
+    majorityAcceptsEntries = true
   }
 
   func position(of replica: ReplicaID) -> Int? {
@@ -129,14 +129,14 @@ struct Replication: Sendable {
   /// Records the condition that the peer reported in a response.
   mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int) {
     let before = peers[position].condition
-    guard condition != before || condition.contains(.takesNoEntries) else { return }
+    guard condition != before || condition.contains(.refusesEntries) else { return }
     peers[position].noteCondition(condition)
     if condition != before { noteConditions() }
   }
 
   private mutating func noteConditions() {
-    majorityTakesEntries =
-      majority(own: 1) { $0.condition.contains(.takesNoEntries) ? 0 : 1 } > 0
+    majorityAcceptsEntries =
+      majority(own: 1) { $0.condition.contains(.refusesEntries) ? 0 : 1 } > 0
   }
 
   // MARK: Sending
@@ -144,7 +144,7 @@ struct Replication: Sendable {
   /// Sends heartbeats that echo the peers' stamps. `confirmed` is the latest round that a majority
   /// has confirmed, or `nil` if no stamps may be echoed.
   mutating func sendHeartbeats(
-    toVotersOnly: Bool, _ heading: Heading, echoing confirmed: UInt64?,
+    toVotersOnly: Bool, _ heading: Header, echoing confirmed: UInt64?,
     into outputs: inout RaftOutputs
   ) {
     for position in peers.indices where peers[position].isVoter || !toVotersOnly {
@@ -161,7 +161,7 @@ struct Replication: Sendable {
   /// Sends each peer its missing entries, as far as its window allows. `batch` caches the entries
   /// most recently copied from the log in this event loop iteration.
   mutating func sendEntries(
-    of log: RaftLog, _ heading: Heading, sharing batch: inout EntryBatch, now: Instant,
+    of log: RaftLog, _ heading: Header, sharing batch: inout EntryBatch, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     for position in peers.indices {
@@ -171,7 +171,7 @@ struct Replication: Sendable {
   }
 
   private mutating func sendEntries(
-    toPeerAt position: Int, of log: RaftLog, _ heading: Heading, sharing batch: inout EntryBatch,
+    toPeerAt position: Int, of log: RaftLog, _ heading: Header, sharing batch: inout EntryBatch,
     now: Instant, into outputs: inout RaftOutputs
   ) {
     let lastIndex = log.lastIndex
@@ -189,7 +189,7 @@ struct Replication: Sendable {
         readLog(from: next, through: log.tailFirst.previous, into: &outputs)
         return
       }
-      if !batch.suits(from: next, maxBytes: settings.appendBytes) {
+      if !batch.isReusable(from: next, maxBytes: settings.appendBytes) {
         batch = EntryBatch(
           log.entries(from: next, through: lastIndex, maxBytes: settings.appendBytes))
       }
@@ -202,7 +202,7 @@ struct Replication: Sendable {
   /// Sends an append that starts at the peer's next index. An empty append only checks whether the
   /// peer has the previous entry.
   private mutating func sendAppend(
-    _ entries: [LogEntry], bytes: Int, toPeerAt position: Int, of log: RaftLog, _ heading: Heading,
+    _ entries: [LogEntry], bytes: Int, toPeerAt position: Int, of log: RaftLog, _ heading: Header,
     now: Instant, into outputs: inout RaftOutputs
   ) {
     let previous = peers[position].next.previous
@@ -245,8 +245,8 @@ struct Replication: Sendable {
 
   /// Records a response in this term, which shows that the peer followed this leader when it
   /// received `round`. Returns true if the peer had not confirmed that round before.
-  mutating func heard(fromPeerAt position: Int, round: UInt64, now: Instant) -> Bool {
-    peers[position].heard(round: round, at: now)
+  mutating func recordResponse(fromPeerAt position: Int, round: UInt64, now: Instant) -> Bool {
+    peers[position].recordResponse(round: round, at: now)
   }
 
   /// Stores a stamp from the peer to be echoed later. The stamp arrived during round `current`.
@@ -279,7 +279,7 @@ struct Replication: Sendable {
   /// Handles a heartbeat response, which carries no information about the peer's log. If in-flight
   /// appends appear to be lost, sends an empty append to find out.
   mutating func receiveHeartbeatResponse(
-    fromPeerAt position: Int, log: RaftLog, _ heading: Heading, now: Instant,
+    fromPeerAt position: Int, log: RaftLog, _ heading: Header, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     guard peers[position].resume(at: now, after: settings.heartbeatInterval) else { return }
@@ -301,7 +301,7 @@ struct Replication: Sendable {
   /// Sends entries that were read from the log store, starting at `from`, to the peers that need
   /// them. `entries` is `nil` if they have been compacted; those peers then need a snapshot.
   mutating func logRead(
-    from: LogIndex, entries: [LogEntry]?, log: RaftLog, _ heading: Heading, now: Instant,
+    from: LogIndex, entries: [LogEntry]?, log: RaftLog, _ heading: Header, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     guard let entries, let last = entries.last else {

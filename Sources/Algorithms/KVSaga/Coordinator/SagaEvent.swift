@@ -18,13 +18,13 @@ package struct SagaEvent: Hashable, Sendable {
     /// The step was rejected and is retried automatically.
     case retried = 8
     /// An operator requested a retry.
-    case ordered = 9
+    case retryRequested = 9
     /// An operator skipped the step or its compensation.
     case skipped = 10
     /// An operator ended the saga in its current state.
     case resolved = 11
     /// A new run started.
-    case begunAnew = 12
+    case restarted = 12
   }
 
   package var kind: Kind

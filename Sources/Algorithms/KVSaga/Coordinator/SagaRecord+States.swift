@@ -15,7 +15,7 @@ extension SagaRecord {
     package var attempt: UInt32 = 0
     /// Whether the step is being cancelled. The participant's response decides whether the saga
     /// continues.
-    package var isFencing = false
+    package var isCancelling = false
     /// Whether the cancellation is due to an operator's abort.
     package var isAborted = false
     /// For a step in an ap keyspace, the version with which it is written, however often it is
@@ -23,7 +23,7 @@ extension SagaRecord {
     package var version: Version?
   }
 
-  package enum Undoing: Hashable, Sendable {
+  package enum CompensationStatus: Hashable, Sendable {
     /// The step cannot have taken effect.
     case unnecessary
     case waiting
@@ -35,10 +35,10 @@ extension SagaRecord {
 
   package struct Compensating: Hashable, Sendable {
     /// The compensation status of each step.
-    package internal(set) var steps: [Undoing]
+    package internal(set) var steps: [CompensationStatus]
     /// Whether the saga restarts after compensating, because it conflicted with another saga's
     /// write intent.
-    package var beginsAnew: Bool
+    package var restarts: Bool
 
     var isDone: Bool { steps.allSatisfy { $0 == .unnecessary || $0 == .done } }
   }

@@ -71,7 +71,9 @@ package struct SagaRecord: Hashable, Sendable {
 
   // MARK: Responses
 
-  package mutating func answered(_ number: Int, attempt: UInt32, _ answer: SagaStepAnswer) {
+  package mutating func handleStepResponse(
+    _ number: Int, attempt: UInt32, _ answer: SagaStepResponse
+  ) {
     guard case .running(let running) = state, number == running.step else { return }
     switch answer {
     case .applied(let result): advance(result)
@@ -84,50 +86,50 @@ package struct SagaRecord: Hashable, Sendable {
       guard attempt == running.attempt, operations[number].role != .retriable else { return }
       note(.died, number)
       cause = running.isAborted ? .aborted(step: number) : .died(step: number, isNext: isNext)
-      compensate(mayHaveRun: false, beginsAnew: !running.isAborted)
+      compensate(mayHaveRun: false, restarts: !running.isAborted)
     }
   }
 
   private mutating func refused(_ running: Running, _ result: CommandResult) {
     let operation = operations[running.step]
-    if !running.isFencing, running.attempt < UInt32(operation.retries) {
+    if !running.isCancelling, running.attempt < UInt32(operation.retries) {
       note(.retried, running.step)
       var next = running
       next.attempt += 1
       state = .running(next)
     } else if operation.role == .retriable {
-      guard !running.isFencing else { return }
+      guard !running.isCancelling else { return }
       note(.stuck, running.step)
       state = .stuck(running, result)
     } else {
       note(.refused, running.step)
       cause = .refused(step: running.step, result)
-      compensate(mayHaveRun: false, beginsAnew: false)
+      compensate(mayHaveRun: false, restarts: false)
     }
   }
 
   /// Handles a step that got no response in time. Steps after the pivot never time out.
   package mutating func timedOut(_ number: Int, attempt: UInt32) {
     guard case .running(var running) = state, number == running.step, attempt == running.attempt,
-      !running.isFencing
+      !running.isCancelling
     else { return }
     switch operations[number].role {
     case .compensatable:
       note(.timedOut, number)
       cause = .timedOut(step: number)
       compensate(
-        mayHaveRun: !SagaFault.silenceTakenForRefusal.isPlanted, beginsAnew: false)
+        mayHaveRun: !SagaFault.silenceTakenForRefusal.isPlanted, restarts: false)
     case .pivot where SagaFault.pivotTakenForRefused.isPlanted:
-      compensate(mayHaveRun: false, beginsAnew: false)
+      compensate(mayHaveRun: false, restarts: false)
     case .pivot:
-      running.isFencing = true
+      running.isCancelling = true
       state = .running(running)
     case .retriable: break
     }
   }
 
-  package mutating func fenced(_ number: Int, _ answer: SagaUndoAnswer) {
-    guard case .running(let running) = state, running.isFencing, number == running.step else {
+  package mutating func handleCancelResponse(_ number: Int, _ answer: SagaUndoResponse) {
+    guard case .running(let running) = state, running.isCancelling, number == running.step else {
       return
     }
     switch answer {
@@ -136,14 +138,14 @@ package struct SagaRecord: Hashable, Sendable {
       // An abort already recorded its event when it was requested.
       if !running.isAborted { note(.timedOut, number) }
       cause = running.isAborted ? .aborted(step: number) : .timedOut(step: number)
-      compensate(mayHaveRun: false, beginsAnew: false)
-    case .never: leaveOut()
+      compensate(mayHaveRun: false, restarts: false)
+    case .never: skipStep()
     case .undone, .stuck, .closed, .ended: break
     }
   }
 
   /// Continues without the current step, as an operator requested.
-  private mutating func leaveOut() {
+  private mutating func skipStep() {
     isIncomplete = true
     advance(nil)
   }
@@ -164,23 +166,23 @@ package struct SagaRecord: Hashable, Sendable {
     } else {
       note(.refused, next)
       cause = .refused(step: next, .notAnInteger)
-      compensate(mayHaveRun: false, beginsAnew: false)
+      compensate(mayHaveRun: false, restarts: false)
     }
   }
 
   // MARK: Steps in ap keyspaces
 
   /// Records the version that an ap replica reserved for the step. Only the first one is kept.
-  package mutating func versioned(_ number: Int, _ version: Version) {
+  package mutating func handleVersion(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step,
-      running.version == nil || SagaFault.versionGivenAnew.isPlanted, operations[number].isQuorum
+      running.version == nil || SagaFault.versionGivenAnew.isPlanted, operations[number].isAP
     else { return }
     running.version = version
     state = .running(running)
   }
 
   /// Discards a version that no replica accepts any more and with which the step had no effect.
-  package mutating func outdated(_ number: Int, _ version: Version) {
+  package mutating func handleOutdatedVersion(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step, running.version == version
     else { return }
     running.version = nil
@@ -191,16 +193,16 @@ package struct SagaRecord: Hashable, Sendable {
 
   /// Starts compensating. `mayHaveRun` means that the current step's outcome is unknown, so that
   /// step is compensated too.
-  private mutating func compensate(mayHaveRun: Bool, beginsAnew: Bool) {
+  private mutating func compensate(mayHaveRun: Bool, restarts: Bool) {
     guard case .running(let running) = state else { return }
     reached = max(reached, running.step + 1)
     let last = mayHaveRun ? running.step : running.step - 1
-    let steps = operations.indices.map { $0 <= last ? Undoing.waiting : .unnecessary }
-    state = .compensating(Compensating(steps: steps, beginsAnew: beginsAnew))
+    let steps = operations.indices.map { $0 <= last ? CompensationStatus.waiting : .unnecessary }
+    state = .compensating(Compensating(steps: steps, restarts: restarts))
     finishCompensation()
   }
 
-  package mutating func compensated(_ number: Int, _ answer: SagaUndoAnswer) {
+  package mutating func handleUndoResponse(_ number: Int, _ answer: SagaUndoResponse) {
     guard case .compensating(var undoing) = state, undoing.steps.indices.contains(number) else {
       return
     }
@@ -231,7 +233,7 @@ package struct SagaRecord: Hashable, Sendable {
   private mutating func finishCompensation() {
     guard case .compensating(let undoing) = state, undoing.isDone else { return }
     if isIncomplete { return end(.resolved) }
-    end(undoing.beginsAnew && runs < Limits.sagaRuns ? nil : .compensated)
+    end(undoing.restarts && runs < Limits.sagaAttempts ? nil : .compensated)
   }
 
   // MARK: Ending
@@ -240,7 +242,7 @@ package struct SagaRecord: Hashable, Sendable {
     // Notify every key that any run has reached, once per key. Skip ap keyspaces, because ap
     // replicas keep no saga state.
     let keys = operations.indices.prefix(reached).filter { at in
-      !operations[at].isQuorum
+      !operations[at].isAP
         && !operations[..<at].contains { $0.isSameKey(as: operations[at]) }
     }
     state = .ending(Ending(outcome: outcome, keys: keys))
@@ -248,7 +250,7 @@ package struct SagaRecord: Hashable, Sendable {
 
   /// Records that a step's key has acknowledged the end of the run. Once all keys have, the saga
   /// ends or restarts. A non-final acknowledgement from before an abort does not count as final.
-  package mutating func endHeard(_ number: Int, isFinal: Bool) {
+  package mutating func handleEndResponse(_ number: Int, isFinal: Bool) {
     guard case .ending(var ending) = state, isFinal == (ending.outcome != nil) else { return }
     ending.keys.removeAll { $0 == number }
     state = .ending(ending)
@@ -268,7 +270,7 @@ package struct SagaRecord: Hashable, Sendable {
         runs += 1
         // Keep only the last conflict from earlier runs, because there may be many runs.
         events = events.filter { $0.kind == .died }.suffix(1)
-        note(.begunAnew, 0)
+        note(.restarted, 0)
         results = Array(repeating: nil, count: operations.count)
         state = .running(Running())
       }
@@ -281,7 +283,7 @@ package struct SagaRecord: Hashable, Sendable {
 
   // MARK: Operator commands
 
-  package enum Order: UInt8, Sendable {
+  package enum OperatorCommand: UInt8, Sendable {
     /// Retry the rejected step or compensation.
     case retry = 1
     /// Continue without the step, or keep an effect that cannot be compensated.
@@ -293,25 +295,25 @@ package struct SagaRecord: Hashable, Sendable {
   }
 
   /// Returns the reason that the command cannot be executed, or `nil` if it can.
-  package func refusal(of order: Order) -> SagaRefusal? {
-    guard order == .abort else { return isStuck ? nil : .notStuck }
+  package func refusal(of command: OperatorCommand) -> SagaRefusal? {
+    guard command == .abort else { return isStuck ? nil : .notStuck }
     return isStuck ? .stuck : canBeAborted ? nil : .decided
   }
 
-  package mutating func order(_ order: Order) {
-    guard refusal(of: order) == nil else { return }
-    switch (order, state) {
+  package mutating func execute(_ command: OperatorCommand) {
+    guard refusal(of: command) == nil else { return }
+    switch (command, state) {
     case (.abort, _): abort()
     case (.resolve, _):
       note(.resolved, stuckStep)
       end(.resolved)
-    case (_, .stuck(let running, _)): decide(order, running)
+    case (_, .stuck(let running, _)): unstick(command, running)
     case (_, .compensating(var undoing)):
       // The events for skipped compensations are recorded when their participants respond.
-      if order == .retry { note(.ordered, stuckStep) }
+      if command == .retry { note(.retryRequested, stuckStep) }
       for at in undoing.steps.indices {
         guard case .stuck = undoing.steps[at] else { continue }
-        undoing.steps[at] = order == .skip ? .closing : .waiting
+        undoing.steps[at] = command == .skip ? .closing : .waiting
       }
       state = .compensating(undoing)
     case (_, .running), (_, .ending), (_, .ended): break
@@ -327,19 +329,19 @@ package struct SagaRecord: Hashable, Sendable {
     }
   }
 
-  private mutating func decide(_ order: Order, _ stuck: Running) {
+  private mutating func unstick(_ command: OperatorCommand, _ stuck: Running) {
     var running = stuck
-    if order == .skip {
+    if command == .skip {
       note(.skipped, running.step)
-      running.isFencing = true
+      running.isCancelling = true
       state = .running(running)
       // A write to an ap keyspace cannot be cancelled, so skip the step without waiting.
-      if operations[running.step].isQuorum { leaveOut() }
+      if operations[running.step].isAP { skipStep() }
       return
     }
     // Stay stuck if the step's value still cannot be computed from earlier results.
     guard operations[running.step].resolved(results) != nil else { return }
-    note(.ordered, running.step)
+    note(.retryRequested, running.step)
     running.attempt += 1
     running.version = nil
     state = .running(running)
@@ -350,7 +352,7 @@ package struct SagaRecord: Hashable, Sendable {
     switch state {
     case .running(let running):
       operations[running.step].role != .retriable && !running.isAborted
-    case .compensating(let undoing): undoing.beginsAnew
+    case .compensating(let undoing): undoing.restarts
     case .ending(let ending): ending.outcome == nil
     case .stuck, .ended: false
     }
@@ -361,17 +363,17 @@ package struct SagaRecord: Hashable, Sendable {
     case .running(var running):
       note(.aborted, running.step)
       if operations[running.step].role == .pivot {
-        running.isFencing = true
+        running.isCancelling = true
         running.isAborted = true
         state = .running(running)
       } else {
         cause = .aborted(step: running.step)
-        compensate(mayHaveRun: !SagaFault.abortForgetsLastStep.isPlanted, beginsAnew: false)
+        compensate(mayHaveRun: !SagaFault.abortForgetsLastStep.isPlanted, restarts: false)
       }
     case .compensating(var undoing):
       note(.aborted, cause?.step ?? 0)
       cause = .aborted(step: cause?.step ?? 0)
-      undoing.beginsAnew = false
+      undoing.restarts = false
       state = .compensating(undoing)
     case .ending:
       note(.aborted, cause?.step ?? 0)

@@ -25,7 +25,7 @@ package struct SagaWatermark: Hashable, Sendable {
   func hasEnded(_ index: LogIndex) -> Bool { index <= through && !unfinished.contains(index) }
 
   /// Returns whether this watermark covers every ended run of `other`, and more.
-  func isBeyond(_ other: SagaWatermark) -> Bool {
+  func isNewer(_ other: SagaWatermark) -> Bool {
     through > other.through
       || through == other.through && unfinished.count < other.unfinished.count
   }
@@ -49,26 +49,26 @@ package struct SagaWatermark: Hashable, Sendable {
 
 /// The latest watermark that a participant has received from each coordinator.
 package struct SagaWatermarks: Hashable, Sendable {
-  private struct One: Hashable, Sendable {
-    var home: GroupID
+  private struct Entry: Hashable, Sendable {
+    var coordinator: GroupID
     var watermark: SagaWatermark
   }
 
   /// Sorted by coordinator.
-  private var all: [One] = []
+  private var all: [Entry] = []
 
   package init() {}
 
   /// Records a watermark. Returns true if it is newer than the known one, in which case the rows of
   /// ended runs can be deleted.
-  package mutating func note(_ watermark: SagaWatermark, of home: GroupID) -> Bool {
-    let at = all.firstIndex { $0.home >= home } ?? all.endIndex
-    if at < all.endIndex, all[at].home == home {
+  package mutating func note(_ watermark: SagaWatermark, of coordinator: GroupID) -> Bool {
+    let at = all.firstIndex { $0.coordinator >= coordinator } ?? all.endIndex
+    if at < all.endIndex, all[at].coordinator == coordinator {
       // Ignore an old watermark, which may come from an earlier leader or a delayed message.
-      guard watermark.isBeyond(all[at].watermark) else { return false }
+      guard watermark.isNewer(all[at].watermark) else { return false }
       all[at].watermark = watermark
     } else {
-      all.insert(One(home: home, watermark: watermark), at: at)
+      all.insert(Entry(coordinator: coordinator, watermark: watermark), at: at)
     }
     return true
   }
@@ -76,6 +76,6 @@ package struct SagaWatermarks: Hashable, Sendable {
   /// Returns whether `run` is known to have ended. Messages for such a run are rejected without
   /// storing anything. The step rows that would otherwise reject them have been deleted.
   package func hasEnded(_ run: SagaRun) -> Bool {
-    all.first { $0.home == run.home }?.watermark.hasEnded(run.index) ?? false
+    all.first { $0.coordinator == run.coordinator }?.watermark.hasEnded(run.index) ?? false
   }
 }

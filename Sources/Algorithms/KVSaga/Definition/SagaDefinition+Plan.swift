@@ -22,14 +22,14 @@ extension SagaDefinition {
     var operations: [SagaOperation] = []
     for (at, step) in steps.enumerated() {
       // A definition that was built in code instead of parsed has not been validated yet.
-      let reading = SagaReading(inputs: inputs, before: Array(steps[..<at]))
+      let reading = SagaStepParser(inputs: inputs, before: Array(steps[..<at]))
       if let rule = reading.brokenRule(step) { throw planner.problem(at, rule) }
       guard let found = keyspace(step.mutation.keyspace) else {
         throw planner.problem(at, "unknown keyspace '\(step.mutation.keyspace)'")
       }
       if found.mode == .ap { try planner.check(at, in: found) }
       var operation = try planner.operation(at, in: found.id)
-      operation.isQuorum = found.mode == .ap
+      operation.isAP = found.mode == .ap
       operations.append(operation)
     }
     var plan = SagaPlan(
@@ -60,7 +60,7 @@ private struct SagaPlanner {
         "\(name), so the step cannot be compensated; move it after the step with "
           + "\"pivot\": true")
     }
-    guard keyspace.quorum.conflict == .lastWriteWins else {
+    guard keyspace.apSettings.conflict == .lastWriteWins else {
       throw problem(
         at,
         "\(name) that keeps siblings, which only a client that has read them can replace; "
@@ -74,7 +74,7 @@ private struct SagaPlanner {
 
   func operation(_ at: Int, in keyspace: KeyspaceID) throws(SagaProblem) -> SagaOperation {
     let step = definition.steps[at]
-    let key = try known(step.mutation.key, of: at, "the key")
+    let key = try constant(step.mutation.key, of: at, "the key")
     guard (1...Limits.keyBytes).contains(key.count) else {
       throw problem(at, "invalid key length \(key.count): must be 1 to \(Limits.keyBytes) bytes")
     }
@@ -118,7 +118,7 @@ private struct SagaPlanner {
       let (value, later) = try value(template, of: at)
       return (
         .put(
-          value: value, condition: .ifValue(try known(expected, of: at, "the expected value"))),
+          value: value, condition: .ifValue(try constant(expected, of: at, "the expected value"))),
         later
       )
     case .append(let template):
@@ -134,7 +134,7 @@ private struct SagaPlanner {
     }
   }
 
-  private func known(
+  private func constant(
     _ template: SagaTemplate, of at: Int, _ what: String
   ) throws(SagaProblem) -> Bytes {
     let (value, later) = try value(template, of: at)

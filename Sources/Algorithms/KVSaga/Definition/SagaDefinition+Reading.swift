@@ -35,7 +35,7 @@ extension SagaDefinition {
     guard !before.contains(where: { $0.name == name }) else {
       throw fields.problem("name", "duplicate step name '\(name)'")
     }
-    let reading = SagaReading(inputs: inputs, before: before)
+    let reading = SagaStepParser(inputs: inputs, before: before)
     let named = actions.filter { fields.has($0) }
     guard named.count == 1, let action = named.first else {
       let what = named.isEmpty ? "no action" : "several actions (\(named.joined(separator: ", ")))"
@@ -67,7 +67,7 @@ extension SagaDefinition {
       }
       var body = try inverse.object(action, "the \(action) action")
       // A compensation may also refer to the step that it compensates.
-      let reading = SagaReading(inputs: inputs, before: before + [step])
+      let reading = SagaStepParser(inputs: inputs, before: before + [step])
       step.compensation = try reading.action(action, &body)
       try body.finish()
       try inverse.finish()
@@ -80,7 +80,7 @@ extension SagaDefinition {
 
 /// Parses and validates the parts of one step, given the inputs and earlier steps that it may refer
 /// to.
-struct SagaReading {
+struct SagaStepParser {
   let inputs: [String]
   let before: [SagaDefinition.Step]
 

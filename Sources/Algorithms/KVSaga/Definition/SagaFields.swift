@@ -13,7 +13,7 @@ struct SagaFields {
   private var members: [LocatedJSON.Member]
   /// The line of every field, including consumed ones, for problems that are found later.
   private var lines: [String: Int] = [:]
-  private var asked: [String] = []
+  private var requestedNames: [String] = []
 
   init(_ json: LocatedJSON, _ path: String, _ what: String) throws(SagaProblem) {
     guard case .object(let members) = json.value else {
@@ -41,12 +41,12 @@ struct SagaFields {
   func has(_ name: String) -> Bool { lines[name] != nil }
 
   private mutating func take(_ name: String) -> LocatedJSON? {
-    asked.append(name)
+    requestedNames.append(name)
     guard let at = members.firstIndex(where: { $0.name == name }) else { return nil }
     return members.remove(at: at).value
   }
 
-  private mutating func need(_ name: String) throws(SagaProblem) -> LocatedJSON {
+  private mutating func require(_ name: String) throws(SagaProblem) -> LocatedJSON {
     if let value = take(name) { return value }
     // The field may be present but misspelled.
     let near = members.map(\.name).filter {
@@ -58,7 +58,7 @@ struct SagaFields {
   }
 
   mutating func text(_ name: String) throws(SagaProblem) -> String {
-    let json = try need(name)
+    let json = try require(name)
     guard case .text(let text) = json.value, !text.isEmpty else {
       throw problem(name, "expected a non-empty string, found \(json.kind)")
     }
@@ -67,7 +67,7 @@ struct SagaFields {
 
   /// Reads a string field, and also accepts an unquoted integer.
   mutating func textOrNumber(_ name: String) throws(SagaProblem) -> String {
-    let json = try need(name)
+    let json = try require(name)
     switch json.value {
     case .text(let text): return text
     case .integer(let number): return String(number)
@@ -92,7 +92,7 @@ struct SagaFields {
   }
 
   mutating func list(_ name: String) throws(SagaProblem) -> [LocatedJSON] {
-    let json = try need(name)
+    let json = try require(name)
     guard case .array(let list) = json.value else {
       throw problem(name, "expected an array, found \(json.kind)")
     }
@@ -114,7 +114,7 @@ struct SagaFields {
 
   mutating func object(_ name: String, _ what: String) throws(SagaProblem) -> SagaFields {
     try SagaFields(
-      try need(name), [path, name].filter { !$0.isEmpty }.joined(separator: "."), what)
+      try require(name), [path, name].filter { !$0.isEmpty }.joined(separator: "."), what)
   }
 
   /// Throws if the object has a field that was not consumed.
@@ -123,6 +123,6 @@ struct SagaFields {
     throw problem(
       strange.name,
       "\(what) has an unknown field '\(strange.name)'"
-        + SagaProblem.suggestion(for: strange.name, among: asked))
+        + SagaProblem.suggestion(for: strange.name, among: requestedNames))
   }
 }

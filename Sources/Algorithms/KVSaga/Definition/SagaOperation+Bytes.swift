@@ -25,7 +25,7 @@ extension SagaOperation {
     if case .mutation = compensation { flags |= 4 }
     if value != nil { flags |= 8 }
     if retries > 0 { flags |= 16 }
-    if isQuorum { flags |= 32 }
+    if isAP { flags |= 32 }
     writer.append(flags)
     writer.append(timeoutMilliseconds)
     if case .mutation(let mutation) = compensation { mutation.encodeWithKind(into: &writer) }
@@ -61,20 +61,20 @@ extension SagaOperation {
       retries = try reader.read(UInt8.self)
       retryMilliseconds = try reader.read(UInt32.self)
     }
-    isQuorum = flags & 32 != 0
+    isAP = flags & 32 != 0
   }
 }
 
 extension SagaRun {
   /// Encoding: u32 coordinator group, u64 index.
   package func encode(into writer: inout ByteWriter) {
-    writer.append(home.rawValue)
+    writer.append(coordinator.rawValue)
     writer.append(index.rawValue)
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let home = GroupID(try reader.read(UInt32.self))
-    self.init(home: home, index: LogIndex(try reader.read(UInt64.self)))
+    let coordinator = GroupID(try reader.read(UInt32.self))
+    self.init(coordinator: coordinator, index: LogIndex(try reader.read(UInt64.self)))
   }
 }
 

@@ -45,7 +45,7 @@ package struct SagaOperation: Hashable, Sendable {
   package var retryMilliseconds: UInt32 = 100
   /// Whether the key is in an ap keyspace. The step is then written to a quorum, with a version
   /// that the saga's coordinator has recorded.
-  package var isQuorum = false
+  package var isAP = false
 
   package init(
     _ keyspace: KeyspaceID, _ key: Bytes, _ mutation: KeyMutation, role: Role,

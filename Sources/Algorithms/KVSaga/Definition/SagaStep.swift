@@ -37,7 +37,7 @@ package struct SagaRow: Hashable, Sendable {
     /// The step conflicted with another saga on the key.
     case died
     /// The step was cancelled before it took effect, and will always be rejected.
-    case fenced
+    case cancelled
   }
 
   package var state: State
@@ -67,7 +67,7 @@ package struct SagaRow: Hashable, Sendable {
 }
 
 /// A participant's response to a step.
-package enum SagaStepAnswer: Hashable, Sendable {
+package enum SagaStepResponse: Hashable, Sendable {
   case applied(CommandResult)
   case refused(CommandResult)
   /// The step conflicted with another saga on the key. `isNext` means that this saga is the oldest
@@ -82,7 +82,7 @@ package enum SagaStepAnswer: Hashable, Sendable {
 
 /// A participant's response to a compensation, a cancellation, or an operator's decision to keep a
 /// step's effect.
-package enum SagaUndoAnswer: Hashable, Sendable {
+package enum SagaUndoResponse: Hashable, Sendable {
   /// The step had taken effect and is now compensated.
   case undone
   /// The step has not taken effect and never will.

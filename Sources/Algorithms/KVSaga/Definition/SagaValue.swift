@@ -122,7 +122,7 @@ extension SagaValue.Piece {
 
 extension SagaValue {
   /// Maximum number of pieces in one value.
-  static let mostPieces = 64
+  static let maximumPieces = 64
 
   /// Encoding: u8 piece count, then for each piece a u8 kind followed by either a length-prefixed
   /// value or a u8 step and a u8 field.

@@ -2,12 +2,12 @@ package import KVBase
 internal import KVCommand
 
 /// A participant's response to a message from a saga's coordinator.
-package struct SagaAnswer: Hashable, Sendable {
+package struct SagaResponse: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    case step(attempt: UInt32, SagaStepAnswer)
-    case undo(SagaUndoAnswer)
+    case step(attempt: UInt32, SagaStepResponse)
+    case undo(SagaUndoResponse)
     /// The response to a request to cancel the step.
-    case fence(SagaUndoAnswer)
+    case fence(SagaUndoResponse)
     /// Acknowledges the end of the run or, if `isFinal`, of the whole saga.
     case end(isFinal: Bool)
     /// The version reserved for a step in an ap keyspace.
@@ -35,7 +35,7 @@ package enum SagaEntry: Hashable, Sendable {
   /// A message from a coordinator to a participant.
   case message(SagaMessage, SagaWatermark)
   /// A response from a participant to a coordinator.
-  case answer(SagaAnswer)
+  case answer(SagaResponse)
   /// The coordinator's leader timed out waiting for the response to a step.
   case timedOut(SagaRun, SagaID, number: Int, attempt: UInt32)
   /// Tells a coordinator that the given group still has step rows for its sagas.
@@ -45,14 +45,14 @@ package enum SagaEntry: Hashable, Sendable {
 }
 
 extension SagaRecord {
-  package mutating func apply(_ answer: SagaAnswer) {
+  package mutating func apply(_ answer: SagaResponse) {
     switch answer.body {
-    case .step(let attempt, let step): answered(answer.number, attempt: attempt, step)
-    case .undo(let undo): compensated(answer.number, undo)
-    case .fence(let fence): fenced(answer.number, fence)
-    case .end(let isFinal): endHeard(answer.number, isFinal: isFinal)
-    case .version(let version): versioned(answer.number, version)
-    case .outdated(let version): outdated(answer.number, version)
+    case .step(let attempt, let step): handleStepResponse(answer.number, attempt: attempt, step)
+    case .undo(let undo): handleUndoResponse(answer.number, undo)
+    case .fence(let fence): handleCancelResponse(answer.number, fence)
+    case .end(let isFinal): handleEndResponse(answer.number, isFinal: isFinal)
+    case .version(let version): handleVersion(answer.number, version)
+    case .outdated(let version): handleOutdatedVersion(answer.number, version)
     }
   }
 }
@@ -86,9 +86,9 @@ extension SagaEntry {
     case .reminder(let group):
       writer.append(UInt8(4))
       writer.append(group.rawValue)
-    case .ended(let home, let watermark):
+    case .ended(let coordinator, let watermark):
       writer.append(UInt8(5))
-      writer.append(home.rawValue)
+      writer.append(coordinator.rawValue)
       watermark.encode(into: &writer)
     }
     return writer.take()
@@ -102,7 +102,7 @@ extension SagaEntry {
     case 1:
       let watermark = try SagaWatermark(from: &reader)
       self = .message(try SagaMessage(from: &reader), watermark)
-    case 2: self = .answer(try SagaAnswer(from: &reader))
+    case 2: self = .answer(try SagaResponse(from: &reader))
     case 3:
       let run = try SagaRun(from: &reader)
       let saga = try SagaID(from: &reader)
@@ -110,8 +110,8 @@ extension SagaEntry {
       self = .timedOut(run, saga, number: number, attempt: try reader.read(UInt32.self))
     case 4: self = .reminder(GroupID(try reader.read(UInt32.self)))
     case 5:
-      let home = GroupID(try reader.read(UInt32.self))
-      self = .ended(home: home, try SagaWatermark(from: &reader))
+      let coordinator = GroupID(try reader.read(UInt32.self))
+      self = .ended(home: coordinator, try SagaWatermark(from: &reader))
     default: throw .unknownValue(what: "saga entry", value: UInt64(kind))
     }
     try reader.finish()
@@ -186,7 +186,7 @@ extension SagaMessage {
   }
 }
 
-extension SagaAnswer {
+extension SagaResponse {
   fileprivate func encode(into writer: inout ByteWriter) {
     run.encode(into: &writer)
     saga.encode(into: &writer)
@@ -221,9 +221,9 @@ extension SagaAnswer {
     switch kind {
     case 1:
       let attempt = try reader.read(UInt32.self)
-      body = .step(attempt: attempt, try SagaStepAnswer(from: &reader))
-    case 2: body = .undo(try SagaUndoAnswer(from: &reader))
-    case 3: body = .fence(try SagaUndoAnswer(from: &reader))
+      body = .step(attempt: attempt, try SagaStepResponse(from: &reader))
+    case 2: body = .undo(try SagaUndoResponse(from: &reader))
+    case 3: body = .fence(try SagaUndoResponse(from: &reader))
     case 4, 7: body = .end(isFinal: kind == 7)
     case 5: body = .version(try Version(from: &reader))
     case 6: body = .outdated(try Version(from: &reader))
@@ -233,7 +233,7 @@ extension SagaAnswer {
   }
 }
 
-extension SagaStepAnswer {
+extension SagaStepResponse {
   fileprivate func encode(into writer: inout ByteWriter) {
     switch self {
     case .applied(let result):
@@ -261,7 +261,7 @@ extension SagaStepAnswer {
   }
 }
 
-extension SagaUndoAnswer {
+extension SagaUndoResponse {
   fileprivate func encode(into writer: inout ByteWriter) {
     switch self {
     case .undone: writer.append(UInt8(1))

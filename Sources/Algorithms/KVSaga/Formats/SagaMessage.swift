@@ -26,7 +26,7 @@ package struct SagaMessage: Hashable, Sendable {
   package var body: Body
 
   /// The attempt number if the message is for an ap replica; `nil` if it is for a group's log.
-  package var quorumAttempt: UInt32? {
+  package var apAttempt: UInt32? {
     switch body {
     case .version(let attempt), .write(_, let attempt): attempt
     case .step, .compensate, .close, .fence, .end: nil
@@ -51,18 +51,18 @@ extension SagaRecord {
   }
 
   private func body(_ running: Running) -> SagaMessage.Body {
-    if operations[running.step].isQuorum {
+    if operations[running.step].isAP {
       return running.version.map { .write($0, attempt: running.attempt) }
         ?? .version(attempt: running.attempt)
     }
     let age = SagaFault.ageForgotten.isPlanted ? SagaAge(milliseconds: .max, first: run) : age
-    return running.isFencing ? .fence : .step(age, attempt: running.attempt)
+    return running.isCancelling ? .fence : .step(age, attempt: running.attempt)
   }
 
   private func plantedMessages(_ running: Running) -> [SagaMessage] {
     let next = running.step + 1
     if SagaFault.pivotNotAwaited.isPlanted, operations[running.step].role == .pivot,
-      next < operations.count, !operations[next].isQuorum
+      next < operations.count, !operations[next].isAP
     {
       return [message(next, .step(age, attempt: 0))]
     }

@@ -5,7 +5,7 @@ internal import KVCommand
 /// the saga's ID as the key.
 package enum SagaRequest: Hashable, Sendable {
   case start(SagaPlan)
-  case order(SagaRecord.Order)
+  case command(SagaRecord.OperatorCommand)
 
   /// Encoding: u8 kind. A start continues with the u64 creation time, the title (short string), a
   /// u8 step count and the steps. An operator command continues with its u8 value.
@@ -16,9 +16,9 @@ package enum SagaRequest: Hashable, Sendable {
       writer.append(UInt8(1))
       writer.append(plan.createdMilliseconds)
       plan.encodeBody(into: &writer)
-    case .order(let order):
+    case .command(let command):
       writer.append(UInt8(2))
-      writer.append(order.rawValue)
+      writer.append(command.rawValue)
     }
     return writer.take()
   }
@@ -42,10 +42,10 @@ package enum SagaRequest: Hashable, Sendable {
       self = .start(plan)
     case 2:
       let raw = try reader.read(UInt8.self)
-      guard let order = SagaRecord.Order(rawValue: raw) else {
+      guard let command = SagaRecord.OperatorCommand(rawValue: raw) else {
         throw .unknownValue(what: "saga operator command", value: UInt64(raw))
       }
-      self = .order(order)
+      self = .command(command)
     default: throw .unknownValue(what: "saga request kind", value: UInt64(kind))
     }
     try reader.finish()
@@ -101,20 +101,20 @@ package struct SagaPlan: Hashable, Sendable {
       return "adds a delta that cannot be negated for compensation: \(add.delta)"
     }
     if let value = step.value {
-      guard value.pieces.count <= SagaValue.mostPieces else {
-        return "has a value with more than \(SagaValue.mostPieces) parts"
+      guard value.pieces.count <= SagaValue.maximumPieces else {
+        return "has a value with more than \(SagaValue.maximumPieces) parts"
       }
       for case .answer(let earlier, let field) in value.pieces {
         guard earlier < at else {
           return "refers to the result of step \(earlier + 1), which is not an earlier step"
         }
-        guard field == .version || !steps[earlier].isQuorum else {
+        guard field == .version || !steps[earlier].isAP else {
           return "refers to '\(field.name)' of step \(earlier + 1), but a step in an ap keyspace "
             + "has no such result"
         }
       }
     }
-    if step.isQuorum {
+    if step.isAP {
       guard step.role == .retriable else {
         return "is in an ap keyspace and cannot be compensated; move it after the pivot"
       }

@@ -53,7 +53,7 @@ enum SagaStateFormat {
       encode(running, into: &writer)
     case .compensating(let undoing):
       writer.append(UInt8(2))
-      writer.append(undoing.beginsAnew)
+      writer.append(undoing.restarts)
       for step in undoing.steps { encode(step, into: &writer) }
     case .ending(let ending):
       writer.append(UInt8(3))
@@ -77,10 +77,10 @@ enum SagaStateFormat {
     switch kind {
     case 1: return .running(try running(from: &reader, steps: steps))
     case 2:
-      let beginsAnew = try reader.readBool()
-      var undoing: [SagaRecord.Undoing] = []
+      let restarts = try reader.readBool()
+      var undoing: [SagaRecord.CompensationStatus] = []
       for _ in 0..<steps { undoing.append(try self.undoing(from: &reader)) }
-      return .compensating(SagaRecord.Compensating(steps: undoing, beginsAnew: beginsAnew))
+      return .compensating(SagaRecord.Compensating(steps: undoing, restarts: restarts))
     case 3:
       let outcome = try reader.read(UInt8.self)
       var keys: [Int] = []
@@ -107,7 +107,7 @@ enum SagaStateFormat {
   private static func encode(_ running: Running, into writer: inout ByteWriter) {
     writer.append(UInt8(running.step))
     writer.append(running.attempt)
-    let flags = (running.isFencing ? 1 : 0) | (running.isAborted ? 2 : 0)
+    let flags = (running.isCancelling ? 1 : 0) | (running.isAborted ? 2 : 0)
     writer.append(UInt8(flags | (running.version == nil ? 0 : 4)))
     running.version?.encode(into: &writer)
   }
@@ -120,13 +120,15 @@ enum SagaStateFormat {
     var running = Running(step: step, attempt: try reader.read(UInt32.self))
     let flags = try reader.read(UInt8.self)
     guard flags < 8 else { throw .unknownValue(what: "saga step flags", value: UInt64(flags)) }
-    running.isFencing = flags & 1 != 0
+    running.isCancelling = flags & 1 != 0
     running.isAborted = flags & 2 != 0
     if flags & 4 != 0 { running.version = try Version(from: &reader) }
     return running
   }
 
-  private static func encode(_ undoing: SagaRecord.Undoing, into writer: inout ByteWriter) {
+  private static func encode(
+    _ undoing: SagaRecord.CompensationStatus, into writer: inout ByteWriter
+  ) {
     switch undoing {
     case .unnecessary: writer.append(UInt8(1))
     case .waiting: writer.append(UInt8(2))
@@ -140,7 +142,7 @@ enum SagaStateFormat {
 
   private static func undoing(
     from reader: inout ByteReader
-  ) throws(WireError) -> SagaRecord.Undoing {
+  ) throws(WireError) -> SagaRecord.CompensationStatus {
     let kind = try reader.read(UInt8.self)
     switch kind {
     case 1: return .unnecessary

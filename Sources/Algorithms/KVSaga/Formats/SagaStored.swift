@@ -11,8 +11,8 @@ extension SagaKey {
   package func encode(into writer: inout ByteWriter) {
     writer.append(origin.rawValue)
     writer.append(base.rawValue)
-    writer.append(UInt32(marks.count))
-    for mark in marks {
+    writer.append(UInt32(intents.count))
+    for mark in intents {
       mark.run.encode(into: &writer)
       mark.saga.encode(into: &writer)
       writer.append(UInt8((mark.isShared ? 1 : 0) | (mark.isLock ? 2 : 0)))
@@ -34,14 +34,14 @@ extension SagaKey {
     let base = LogIndex(try reader.read(UInt64.self))
     let count = try reader.readCount(
       limit: Int(UInt16.max), minimumSize: 23, what: "saga write intents")
-    var marks: [SagaMark] = []
+    var marks: [WriteIntent] = []
     for _ in 0..<count {
       let run = try SagaRun(from: &reader)
       let saga = try SagaID(from: &reader)
       let flags = try reader.read(UInt8.self)
       guard flags < 4 else { throw .unknownValue(what: "write intent flags", value: UInt64(flags)) }
       marks.append(
-        SagaMark(run: run, saga: saga, isShared: flags & 1 != 0, isLock: flags & 2 != 0))
+        WriteIntent(run: run, saga: saga, isShared: flags & 1 != 0, isLock: flags & 2 != 0))
     }
     var reservation: Reservation?
     if try reader.readBool() {
@@ -92,7 +92,7 @@ extension SagaRow {
     case .died:
       writer.append(UInt8(4))
       result = nil
-    case .fenced:
+    case .cancelled:
       writer.append(UInt8(5))
       result = nil
     }
@@ -117,11 +117,11 @@ extension SagaRow {
     case 2: state = .undone(try CommandResult(from: &reader))
     case 3: state = .refused(try CommandResult(from: &reader))
     case 4: state = .died
-    case 5: state = .fenced
+    case 5: state = .cancelled
     default: throw .unknownValue(what: "saga step row state", value: UInt64(kind))
     }
   }
 
   /// Size in bytes of the previous value that is saved for compensation.
-  package var imageBytes: Int { before?.value.count ?? 0 }
+  package var savedValueBytes: Int { before?.value.count ?? 0 }
 }

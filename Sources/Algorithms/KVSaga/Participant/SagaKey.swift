@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 
 /// A saga's claim on a key, held from its first step on the key until its run ends.
-package struct SagaMark: Hashable, Sendable {
+package struct WriteIntent: Hashable, Sendable {
   package var run: SagaRun
   package var saga: SagaID
   /// Whether other sagas may also add to the value.
@@ -28,7 +28,7 @@ package struct SagaKey: Hashable, Sendable {
   }
 
   /// Sorted by run.
-  package private(set) var marks: [SagaMark] = []
+  package private(set) var intents: [WriteIntent] = []
   package private(set) var reservation: Reservation?
   /// Index of the entry that wrote the current value. A compensation that restores the previous
   /// value also restores its origin.
@@ -47,10 +47,10 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Restores the stored state.
   init(
-    _ marks: [SagaMark], _ reservation: Reservation?, origin: LogIndex, base: LogIndex,
+    _ marks: [WriteIntent], _ reservation: Reservation?, origin: LogIndex, base: LogIndex,
     pending: Record??
   ) {
-    self.marks = marks
+    self.intents = marks
     self.reservation = reservation
     self.origin = origin
     self.base = base
@@ -58,12 +58,12 @@ package struct SagaKey: Hashable, Sendable {
   }
 
   /// Whether the key has no saga state that needs to be stored.
-  package var isEmpty: Bool { marks.isEmpty && reservation == nil }
+  package var isEmpty: Bool { intents.isEmpty && reservation == nil }
 
-  package func mark(of run: SagaRun) -> SagaMark? { marks.first { $0.run == run } }
+  package func intent(of run: SagaRun) -> WriteIntent? { intents.first { $0.run == run } }
 
   /// The write intent of the saga that has locked the key, if any.
-  package var lock: SagaMark? { marks.first(where: \.isLock) }
+  package var lock: WriteIntent? { intents.first(where: \.isLock) }
 
   // MARK: Writes outside sagas
 
@@ -83,7 +83,7 @@ package struct SagaKey: Hashable, Sendable {
   /// Returns whether the step may proceed, or false if it conflicts. A conflicting step may take
   /// over the key's reservation.
   mutating func admits(_ step: SagaStep) -> Bool {
-    let others = marks.filter { $0.run != step.run }
+    let others = intents.filter { $0.run != step.run }
     let isOpen =
       others.allSatisfy { $0.isShared && !$0.isLock || SagaFault.lockShared.isPlanted }
       && step.operation.isShared
@@ -93,7 +93,7 @@ package struct SagaKey: Hashable, Sendable {
       }
       return false
     }
-    guard let reservation, mark(of: step.run) == nil, reservation.saga != step.saga else {
+    guard let reservation, intent(of: step.run) == nil, reservation.saga != step.saga else {
       return true
     }
     return step.age < reservation.age
@@ -102,25 +102,25 @@ package struct SagaKey: Hashable, Sendable {
   /// Returns whether the key has the maximum number of write intents, so that a further saga must
   /// wait.
   func isFull(for step: SagaStep) -> Bool {
-    marks.count >= Limits.sagaMarks && mark(of: step.run) == nil
+    intents.count >= Limits.sagaIntentsPerKey && intent(of: step.run) == nil
   }
 
   /// Returns whether a step after the pivot must wait for the write intents of other sagas.
   func isBusy(for step: SagaStep) -> Bool {
-    marks.count > 1 && !step.operation.isAddition
+    intents.count > 1 && !step.operation.isAddition
   }
 
   /// Records that the step took effect, as the entry at `index`.
-  mutating func took(_ step: SagaStep, at index: LogIndex) {
+  mutating func stepApplied(_ step: SagaStep, at index: LogIndex) {
     if reservation?.saga == step.saga { reservation = nil }
     if step.operation.role == .compensatable {
-      let at = marks.firstIndex { $0.run == step.run } ?? marks.endIndex
-      if at == marks.endIndex {
-        marks.append(SagaMark(run: step.run, saga: step.saga, isShared: true, isLock: false))
+      let at = intents.firstIndex { $0.run == step.run } ?? intents.endIndex
+      if at == intents.endIndex {
+        intents.append(WriteIntent(run: step.run, saga: step.saga, isShared: true, isLock: false))
       }
-      if !step.operation.isShared { marks[at].isShared = false }
-      if step.operation.takesLock { marks[at].isLock = true }
-      marks.sort { $0.run < $1.run }
+      if !step.operation.isShared { intents[at].isShared = false }
+      if step.operation.takesLock { intents[at].isLock = true }
+      intents.sort { $0.run < $1.run }
     }
     note(index, isAddition: step.operation.isAddition)
   }
@@ -128,7 +128,7 @@ package struct SagaKey: Hashable, Sendable {
   /// Removes the write intent of a run that has ended. If `isFinal`, the whole saga has ended, and
   /// its reservation is removed too.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
-    marks.removeAll {
+    intents.removeAll {
       ($0.run == run || $0.saga == saga && SagaFault.markOfSaga.isPlanted)
         && !($0.isLock && SagaFault.lockLeftBehind.isPlanted)
     }
@@ -140,10 +140,10 @@ package struct SagaKey: Hashable, Sendable {
   /// Records that the entry at `index` compensated the step with a new write. If there was no other
   /// write since the step, restores `origin`, so that the saga's earlier steps recognize their own
   /// writes when they are compensated.
-  mutating func tookBack(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
+  mutating func stepCompensated(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
     // If another saga has also added to the key, do not restore `origin`. That saga's compensation
     // would restore its saved value and erase any net effect of this compensation.
-    guard origin != row.origin || marks.count > 1 else { return restored(row) }
+    guard origin != row.origin || intents.count > 1 else { return restored(row) }
     note(index, isAddition: isAddition)
   }
 

@@ -10,7 +10,7 @@ package import KVCommand
 /// conflicts between sagas is specific to this project.
 package struct SagaParticipant: Sendable {
   /// The record that readers see. It does not change while the key is locked.
-  package private(set) var shown: Record?
+  package private(set) var visibleRecord: Record?
   /// The record that sagas see, including writes that are pending under a lock.
   private var record: Record?
   package private(set) var key: SagaKey
@@ -23,7 +23,7 @@ package struct SagaParticipant: Sendable {
   package init(
     record: Record?, key: SagaKey?, row: SagaRow?, isDropped: Bool = false, at index: LogIndex
   ) {
-    shown = record
+    visibleRecord = record
     self.record = key?.pending ?? record
     self.key = key ?? SagaKey(record)
     self.row = row
@@ -33,9 +33,9 @@ package struct SagaParticipant: Sendable {
 
   // MARK: Steps
 
-  package mutating func step(_ step: SagaStep) -> SagaStepAnswer {
+  package mutating func step(_ step: SagaStep) -> SagaStepResponse {
     if let row, !isReopened(row, by: step), !(row.isClosed && SagaFault.rowRemovedEarly.isPlanted) {
-      return answer(row, to: step)
+      return response(row, to: step)
     }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
     if key.isFull(for: step) { return .busy }
@@ -56,42 +56,42 @@ package struct SagaParticipant: Sendable {
     }
     row.originBefore = key.origin
     row.baseBefore = key.base
-    key.took(step, at: index)
+    key.stepApplied(step, at: index)
     row.origin = key.origin
     row.base = key.base
     self.row = row
     change(effect.change)
-    settle()
+    updateVisibility()
     return .applied(effect.result)
   }
 
   /// Returns whether `step` is a new attempt at a step that was rejected, so that it must be
   /// executed again.
   private func isReopened(_ row: SagaRow, by step: SagaStep) -> Bool {
-    if case .fenced = row.state, SagaFault.fenceForgotten.isPlanted { return true }
+    if case .cancelled = row.state, SagaFault.fenceForgotten.isPlanted { return true }
     guard case .refused = row.state else { return false }
     return step.attempt > row.attempt && !row.isClosed
   }
 
-  private mutating func refuse(_ step: SagaStep, _ result: CommandResult) -> SagaStepAnswer {
+  private mutating func refuse(_ step: SagaStep, _ result: CommandResult) -> SagaStepResponse {
     row = SagaRow(.refused(result), attempt: step.attempt)
     return .refused(result)
   }
 
-  private func answer(_ row: SagaRow, to step: SagaStep) -> SagaStepAnswer {
+  private func response(_ row: SagaRow, to step: SagaStep) -> SagaStepResponse {
     switch row.state {
     case .applied(let result), .undone(let result): .applied(result)
     case .refused(let result): .refused(result)
     case .died: .died(isNext: key.reservation?.saga == step.saga)
-    case .fenced: .refused(.done)
+    case .cancelled: .refused(.done)
     }
   }
 
   /// Makes the saga's record visible to readers, or keeps it pending if the key is locked.
-  private mutating func settle() {
+  private mutating func updateVisibility() {
     if key.lock == nil || SagaFault.pendingShown.isPlanted {
       key.pending = nil
-      shown = record
+      visibleRecord = record
     } else {
       key.pending = .some(record)
     }
@@ -108,10 +108,10 @@ package struct SagaParticipant: Sendable {
   // MARK: Compensation
 
   /// Compensates the step if it took effect, and otherwise ensures that it never will.
-  package mutating func compensate(_ operation: SagaOperation) -> SagaUndoAnswer {
-    guard var row else { return fence() }
+  package mutating func compensate(_ operation: SagaOperation) -> SagaUndoResponse {
+    guard var row else { return cancel() }
     switch row.state {
-    case .refused, .died, .fenced:
+    case .refused, .died, .cancelled:
       // Use the maximum attempt number, so that a late retry cannot reopen the step.
       self.row?.attempt = .max
       return .never
@@ -120,7 +120,7 @@ package struct SagaParticipant: Sendable {
     case .applied(let result), .undone(let result):
       if !isDropped {
         if let refusal = undo(operation, row) { return .stuck(refusal) }
-        settle()
+        updateVisibility()
       }
       row.state = .undone(result)
       // The saved record is no longer needed.
@@ -136,14 +136,15 @@ package struct SagaParticipant: Sendable {
       let effect = mutation.effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change)
-      key.tookBack(row, isAddition: mutation.kind == .add, at: index)
+      key.stepCompensated(row, isAddition: mutation.kind == .add, at: index)
       return nil
     }
     if key.origin == row.origin || SagaFault.undoOverwrites.isPlanted {
       // Restore the value under a new version, unless readers still see the old record. A reader
       // that saw the step's version must not see the old version again.
       record =
-        row.before == shown ? shown : row.before.map { Record(version: index, value: $0.value) }
+        row.before == visibleRecord
+        ? visibleRecord : row.before.map { Record(version: index, value: $0.value) }
       key.restored(row)
     } else if case .add(let add) = operation.mutation, key.base == row.base {
       // Others have added to the value since, so subtract the step's delta. If the value had been
@@ -151,24 +152,24 @@ package struct SagaParticipant: Sendable {
       let effect = KeyMutation.add(delta: 0 &- add.delta).effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change)
-      key.tookBack(row, isAddition: true, at: index)
+      key.stepCompensated(row, isAddition: true, at: index)
     }
     return nil
   }
 
   /// Ensures that the step never takes effect, unless it already has.
-  package mutating func fence() -> SagaUndoAnswer {
+  package mutating func cancel() -> SagaUndoResponse {
     switch row?.state {
     case .applied(let result), .undone(let result): return .applied(result)
-    case .refused, .died, .fenced, nil:
-      row = SagaRow(.fenced, attempt: .max)
+    case .refused, .died, .cancelled, nil:
+      row = SagaRow(.cancelled, attempt: .max)
       return .never
     }
   }
 
   /// Keeps whatever effect the step had, as an operator requested.
-  package mutating func close() -> SagaUndoAnswer {
-    guard let row else { return fence() }
+  package mutating func close() -> SagaUndoResponse {
+    guard let row else { return cancel() }
     if case .undone = row.state { return .undone }
     self.row?.close()
     return .closed
@@ -179,6 +180,6 @@ package struct SagaParticipant: Sendable {
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     key.end(run, of: saga, isFinal: isFinal)
     row?.close()
-    if !isDropped { settle() }
+    if !isDropped { updateVisibility() }
   }
 }

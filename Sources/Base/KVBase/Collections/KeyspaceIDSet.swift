@@ -18,7 +18,7 @@ package struct KeyspaceIDSet: Hashable, Sendable {
   }
 
   /// Whether `id` is adjacent to an existing range, so that inserting it needs no new range.
-  package func isBesideARange(_ id: KeyspaceID) -> Bool {
+  package func isAdjacentToRange(_ id: KeyspaceID) -> Bool {
     id.rawValue > 0 && contains(KeyspaceID(id.rawValue - 1))
       || id.rawValue < .max && contains(KeyspaceID(id.rawValue + 1))
   }

@@ -28,7 +28,7 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   /// The directory has been replaced by another directory.
   case replaced
   /// The directory is an older copy, or another process is running on a copy of it.
-  case wentBack
+  case rolledBack
   /// The directory is fenced and may hold ap writes that no other node has.
   case setAside
   /// The cluster was bootstrapped without this node.
@@ -48,11 +48,11 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "stop that process first; a node of another cluster needs its own --data-dir"
     case .otherNode: "choose another --data-dir or --id"
     case .otherSettings:
-      "start the node with the original settings. If those were wrong, \(Self.startAnew)"
+      "start the node with the original settings. If those were wrong, \(Self.startFresh)"
     case .notEmpty: "choose a new or empty directory with --data-dir"
     case .lostIdentity:
       "restore only the file 'identity', from a backup of any age. If the first start of this node "
-        + "was interrupted, \(Self.startAnew). Otherwise, " + Self.lostData.description
+        + "was interrupted, \(Self.startFresh). Otherwise, " + Self.lostData.description
     case .mixed:
       "restore 'identity', 'log' and 'state' together, as they were when the node last stopped"
     case .newerFormat: "start the newer build again"
@@ -69,7 +69,7 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     case .lostDisk:
       "start the node with its previous --data-dir. If that disk is permanently lost, "
         + "\(Self.replace)"
-    case .wentBack:
+    case .rolledBack:
       "run only one process for this node, with its most recent --data-dir. If that directory is "
         + "lost or is also rejected, \(Self.replace)"
     case .setAside:
@@ -102,7 +102,7 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   }
 
   /// Keeps the old directory, so that an operator who wrongly assumed it was empty can restore it.
-  private static var startAnew: String {
+  private static var startFresh: String {
     "move the directory away and start again; keep it until you have verified that no data is "
       + "missing, and put it back if the cluster rejects the node without it"
   }

@@ -14,11 +14,11 @@ extension Call {
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
       return problem
     }
-    if mode == .cp, case .repair = work { return RepairCommand.refusalWithConsensus }
-    return mode == .ap ? problemWithQuorumTerms : problemWithConsensusTerms
+    if mode == .cp, case .repair = work { return RepairCommand.cpKeyspaceMessage }
+    return mode == .ap ? problemWithAPOptions : problemWithCPOptions
   }
 
-  private var problemWithQuorumTerms: String? {
+  private var problemWithAPOptions: String? {
     if options.after != nil {
       return "an ap keyspace does not support reading after a log index; use a session token"
     }
@@ -39,7 +39,7 @@ extension Call {
     return nil
   }
 
-  private var problemWithConsensusTerms: String? {
+  private var problemWithCPOptions: String? {
     if options.context != nil {
       return "a cp keyspace does not support contexts; make the write conditional on the version"
     }

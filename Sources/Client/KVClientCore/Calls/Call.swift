@@ -94,7 +94,7 @@ enum CallState: Hashable, Sendable {
 
 /// One pass of a call over its candidate peers. Each bit mask has one bit per candidate, in route
 /// order.
-struct Round: Sendable {
+struct RetryRound: Sendable {
   private(set) var number: UInt32 = 0
   /// The `RouteTable.version` to which the bit masks refer.
   private(set) var routesVersion: UInt32 = 0
@@ -165,7 +165,7 @@ struct Attempts: Sendable {
   }
 
   /// Makes an attempt uncertain again because its response turned out to be invalid.
-  mutating func doubtAnswer() { uncertain += 1 }
+  mutating func distrustResponse() { uncertain += 1 }
 }
 
 /// The state of one call in progress: an application call, a part of one, or a map fetch.
@@ -184,7 +184,7 @@ struct Call: Sendable {
   var mode = KeyspaceMode.cp
   var keyspaceMisses: UInt8 = 0
   var route: Route = .unresolved
-  var round = Round()
+  var round = RetryRound()
   var attempts = Attempts()
   /// For a mutation, its sequence number and slot in the session window.
   var ticket: SessionTicket?
@@ -205,8 +205,8 @@ struct Call: Sendable {
   /// Whether a call that no node can serve has waited long enough to fail before its deadline. The
   /// wait is at least 1/20 of the call's timeout, because a node may only be stalled and a caller
   /// with a long timeout is willing to wait.
-  func mayGiveUp(after patience: TimeAmount, _ now: Instant) -> Bool {
-    now - began >= max(patience, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
+  func mayFailEarly(after timeout: TimeAmount, _ now: Instant) -> Bool {
+    now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }
 
   /// Whether the call may be resent while an earlier attempt is uncertain. An ap keyspace does not

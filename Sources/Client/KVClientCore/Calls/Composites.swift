@@ -10,24 +10,24 @@ internal import KVWire
 /// records. Ending sessions has no results to collect.
 struct Composites: Sendable {
   /// The results of a multi-get, in the order of its keys.
-  private struct Answers<Answer: Sendable, Receipt: Sendable>: Sendable {
-    var answers: [Answer]
+  private struct MultiGetResults<Answer: Sendable, Receipt: Sendable>: Sendable {
+    var results: [Answer]
     var receipts: [Receipt] = []
 
     mutating func add(_ some: [Answer], at positions: [Int32], _ receipts: [Receipt]) {
-      for (answer, position) in zip(some, positions) { answers[Int(position)] = answer }
+      for (answer, position) in zip(some, positions) { results[Int(position)] = answer }
       self.receipts += receipts
     }
   }
 
   private enum Progress: Sendable {
     case free
-    case gets(Answers<Record?, Receipt>)
+    case gets(MultiGetResults<Record?, Receipt>)
     case scan(ScanMerge<ScannedRecord>)
-    case ends
+    case endSessions
     /// The equivalents of `gets` and `scan` for ap keyspaces.
-    case quorumGets(Answers<FoundValues, QuorumReceipt>)
-    case quorumScan(ScanMerge<FoundKey>)
+    case apGets(MultiGetResults<FoundValues, APReceipt>)
+    case apScan(ScanMerge<FoundKey>)
   }
 
   private struct Composite: Sendable {
@@ -43,12 +43,12 @@ struct Composites: Sendable {
 
   mutating func beginMultiGet(keys: Int, mode: KeyspaceMode) -> Int32 {
     switch mode {
-    case .cp: begin(.gets(Answers(answers: Array(repeating: nil, count: keys))))
+    case .cp: begin(.gets(MultiGetResults(results: Array(repeating: nil, count: keys))))
     case .ap:
       begin(
-        .quorumGets(
-          Answers(
-            answers: Array(repeating: FoundValues(values: [], context: Bytes()), count: keys))))
+        .apGets(
+          MultiGetResults(
+            results: Array(repeating: FoundValues(values: [], context: Bytes()), count: keys))))
     }
   }
 
@@ -63,12 +63,12 @@ struct Composites: Sendable {
           ScanMerge(keyspace: keyspace, query: query, partitions: partitions, after: after)))
     case .ap:
       begin(
-        .quorumScan(
+        .apScan(
           ScanMerge(keyspace: keyspace, query: query, partitions: partitions, after: after)))
     }
   }
 
-  mutating func beginEnds() -> Int32 { begin(.ends) }
+  mutating func beginEndSessions() -> Int32 { begin(.endSessions) }
 
   private mutating func begin(_ progress: Progress) -> Int32 {
     if let slot = free.popLast() {
@@ -102,13 +102,13 @@ struct Composites: Sendable {
   func outcome(_ slot: Int32) -> Outcome? {
     let composite = slots[Int(slot)]
     switch composite.progress {
-    case .gets(let all) where composite.parts.isEmpty: return .records(all.answers, all.receipts)
-    case .quorumGets(let all) where composite.parts.isEmpty:
-      return .valuesOfKeys(all.answers, all.receipts)
+    case .gets(let all) where composite.parts.isEmpty: return .records(all.results, all.receipts)
+    case .apGets(let all) where composite.parts.isEmpty:
+      return .valuesOfKeys(all.results, all.receipts)
     case .scan(let merge) where merge.isDone: return .page(merge.page)
-    case .quorumScan(let merge) where merge.isDone: return .keyPage(merge.page)
-    case .ends where composite.parts.isEmpty: return .sessionsEnded
-    case .gets, .quorumGets, .scan, .quorumScan, .ends, .free: return nil
+    case .apScan(let merge) where merge.isDone: return .keyPage(merge.page)
+    case .endSessions where composite.parts.isEmpty: return .sessionsEnded
+    case .gets, .apGets, .scan, .apScan, .endSessions, .free: return nil
     }
   }
 
@@ -127,9 +127,9 @@ struct Composites: Sendable {
     case (.gets(var all), .records(let answers, let receipts)):
       all.add(answers, at: positions, receipts)
       slots[Int(slot)].progress = .gets(all)
-    case (.quorumGets(var all), .valuesOfKeys(let answers, let receipts)):
+    case (.apGets(var all), .valuesOfKeys(let answers, let receipts)):
       all.add(answers, at: positions, receipts)
-      slots[Int(slot)].progress = .quorumGets(all)
+      slots[Int(slot)].progress = .apGets(all)
     case (let progress, _):
       slots[Int(slot)].progress = progress
       return false
@@ -145,10 +145,10 @@ struct Composites: Sendable {
     case .scan(var merge):
       defer { slots[Int(slot)].progress = .scan(merge) }
       return merge.nextRequest()
-    case .quorumScan(var merge):
-      defer { slots[Int(slot)].progress = .quorumScan(merge) }
+    case .apScan(var merge):
+      defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.nextRequest()
-    case .free, .gets, .quorumGets, .ends: preconditionFailure("composite \(slot) is not a scan")
+    case .free, .gets, .apGets, .endSessions: preconditionFailure("composite \(slot) is not a scan")
     }
   }
 
@@ -161,8 +161,8 @@ struct Composites: Sendable {
     case (.scan(var merge), .records(let records)):
       defer { slots[Int(slot)].progress = .scan(merge) }
       return merge.receive(partition: partition, records, more: more)
-    case (.quorumScan(var merge), .keys(let keys)):
-      defer { slots[Int(slot)].progress = .quorumScan(merge) }
+    case (.apScan(var merge), .keys(let keys)):
+      defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.receive(partition: partition, keys, more: more)
     default: preconditionFailure("composite \(slot) is not a scan of this page's keyspace mode")
     }

@@ -15,7 +15,7 @@ extension Call {
   ) {
     var request = Request(.map, deadline: min(deadline - now, .seconds(3600)))
     request.epoch = epoch
-    if mode == .ap { request.quorum = quorumTerms(clock: clock) }
+    if mode == .ap { request.apOptions = apTerms(clock: clock) }
     switch work {
     case .mutate(let key, let change):
       encode(
@@ -53,9 +53,9 @@ extension Call {
     }
   }
 
-  private func quorumTerms(clock: HybridTime) -> QuorumTerms {
+  private func apTerms(clock: HybridTime) -> APRequestOptions {
     let latest = max(clock, options.session?.clock ?? .zero)
-    var terms = QuorumTerms(
+    var terms = APRequestOptions(
       context: options.context, timeToLive: options.timeToLive,
       clock: latest == .zero ? nil : latest)
     guard options.consistency == .session else { return terms }

@@ -12,11 +12,11 @@ struct PeerAddresses: Sendable {
   let isOverride: Bool
   /// Whether the first address is a configured endpoint. That address is always kept, because the
   /// user expects it to work.
-  let isGiven: Bool
+  let isConfigured: Bool
 
-  init(_ address: String, isGiven: Bool, isOverride: Bool) {
+  init(_ address: String, isConfigured: Bool, isOverride: Bool) {
     all = [address]
-    self.isGiven = isGiven
+    self.isConfigured = isConfigured
     self.isOverride = isOverride
   }
 
@@ -29,7 +29,7 @@ struct PeerAddresses: Sendable {
   /// Adds the node's address from the cluster map, unless the configured endpoint overrides it.
   mutating func adopt(fromMap address: String) {
     guard !isOverride, !all.contains(address) else { return }
-    all = isGiven ? [all[0], address] : [address]
+    all = isConfigured ? [all[0], address] : [address]
   }
 
   /// Adds the addresses of another peer that turned out to be the same node, up to four in total.
@@ -59,7 +59,7 @@ struct Peer: Sendable {
   var suspectedUntil: Instant = .zero
   var suspicion: Backoff
   /// The time of the peer's last response or HELLO.
-  var answeredAt: Instant = .zero
+  var lastResponseAt: Instant = .zero
 
   var name: String { node.map { "\($0)" } ?? addresses.current }
 

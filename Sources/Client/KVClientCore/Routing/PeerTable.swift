@@ -27,7 +27,7 @@ struct PeerTable: Sendable {
   }
 
   /// Whether a peer can take a request now.
-  enum Standing {
+  enum Availability {
     case ready
     /// The peer is connected, but the connection's limit on in-flight requests is reached.
     case busy
@@ -63,7 +63,9 @@ struct PeerTable: Sendable {
   func index(of node: NodeID) -> Int? { indexOfNode[node] }
   /// Returns the peer for a configured endpoint address, following an alias.
   func index(ofEndpoint address: String) -> Int? {
-    guard let index = peers.firstIndex(where: { $0.addresses.isGiven && $0.addresses.has(address) })
+    guard
+      let index = peers.firstIndex(where: { $0.addresses.isConfigured && $0.addresses.has(address) }
+      )
     else { return nil }
     guard peers[index].isAlias, let node = peers[index].node else { return index }
     return indexOfNode[node]
@@ -78,7 +80,7 @@ struct PeerTable: Sendable {
     if let node = endpoint.node { indexOfNode[node] = peers.count }
     append(
       endpoint.node,
-      PeerAddresses(endpoint.address, isGiven: true, isOverride: endpoint.node != nil))
+      PeerAddresses(endpoint.address, isConfigured: true, isOverride: endpoint.node != nil))
   }
 
   private mutating func append(_ node: NodeID?, _ addresses: PeerAddresses) {
@@ -105,12 +107,12 @@ struct PeerTable: Sendable {
       }
     }
     indexOfNode[node] = peers.count
-    append(node, PeerAddresses(address, isGiven: false, isOverride: false))
+    append(node, PeerAddresses(address, isConfigured: false, isOverride: false))
   }
 
   // MARK: Calls
 
-  func standing(of peer: Int, _ now: Instant) -> Standing {
+  func availability(of peer: Int, _ now: Instant) -> Availability {
     if peers[peer].isAlias || now < peers[peer].suspectedUntil { return .unavailable }
     switch peers[peer].link.state {
     case .ready: return peers[peer].streams.isFull ? .busy : .ready
@@ -129,7 +131,7 @@ struct PeerTable: Sendable {
     _ peer: Int, for call: CallRef, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
     peers[peer].waiting.append(call)
-    carryOut(peers[peer].link.dial(now: now), peer, now, &outputs)
+    execute(peers[peer].link.dial(now: now), peer, now, &outputs)
   }
 
   /// Whether a connection attempt or a request to `peer` has timed out, so that waiting for a new
@@ -143,7 +145,7 @@ struct PeerTable: Sendable {
 
   /// Dials `peer` in the background to find out whether it has recovered.
   mutating func probe(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
-    carryOut(peers[peer].link.dial(now: now), peer, now, &outputs)
+    execute(peers[peer].link.dial(now: now), peer, now, &outputs)
   }
 
   /// Allocates a stream for a request of `call`. The connection must be ready.
@@ -152,7 +154,7 @@ struct PeerTable: Sendable {
       // This request probes the suspected peer. Other calls avoid the peer meanwhile.
       peers[peer].suspectedUntil = now + settings.attemptTimeout
     }
-    peers[peer].link.watch(now: now)
+    peers[peer].link.startMonitoring(now: now)
     return peers[peer].streams.open(call)
   }
 
@@ -161,21 +163,21 @@ struct PeerTable: Sendable {
     guard peers[peer].link.hasTransport, let call = peers[peer].streams.close(stream) else {
       return nil
     }
-    if peers[peer].streams.count == 0 { peers[peer].link.unwatch() }
-    peers[peer].answeredAt = now
+    if peers[peer].streams.count == 0 { peers[peer].link.stopMonitoring() }
+    peers[peer].lastResponseAt = now
     if peers[peer].problem != nil, peers[peer].link.isReady { peers[peer].clearProblem() }
     return call
   }
 
   /// Called after each response, so that a draining connection closes after its last response.
-  mutating func answerHandled(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
+  mutating func responseHandled(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
     guard peers[peer].streams.count == 0 else { return }
-    carryOut(peers[peer].link.drained(now: now), peer, now, &outputs)
+    execute(peers[peer].link.drained(now: now), peer, now, &outputs)
   }
 
   /// Suspects `peer` after a request timeout, unless the peer has responded since `sentAt`.
-  mutating func answerOverdue(_ peer: Int, sentAt: Instant, _ now: Instant) {
-    guard peers[peer].answeredAt < sentAt, peers[peer].link.isReady,
+  mutating func responseOverdue(_ peer: Int, sentAt: Instant, _ now: Instant) {
+    guard peers[peer].lastResponseAt < sentAt, peers[peer].link.isReady,
       now >= peers[peer].suspectedUntil
     else { return }
     peers[peer].note(.timedOut, now)
@@ -190,7 +192,7 @@ struct PeerTable: Sendable {
     _ outputs: inout ClientOutputs
   ) {
     let action = peers[peer].link.protocolViolation(error, now: now)
-    carryOut(action, peer, now, &outputs, problem.map { .other($0) })
+    execute(action, peer, now, &outputs, problem.map { .other($0) })
   }
 
   // MARK: Connections
@@ -219,7 +221,7 @@ struct PeerTable: Sendable {
       let start = outputs.sendBytes.count
       outputs.sendBytes.append(raw: payload)
       outputs.send(.pong, to: peer, stream: stream, from: start)
-    default: carryOut(action, peer, now, &outputs)
+    default: execute(action, peer, now, &outputs)
     }
     return false
   }
@@ -228,9 +230,9 @@ struct PeerTable: Sendable {
   mutating func accept(
     _ peer: Int, _ hello: Hello, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
-    guard peers[peer].link.accept(isWatched: false, now: now) == .none, peers[peer].link.isReady
+    guard peers[peer].link.accept(isMonitored: false, now: now) == .none, peers[peer].link.isReady
     else { return }
-    peers[peer].answeredAt = now
+    peers[peer].lastResponseAt = now
     peers[peer].clearProblem()
     let waiting = peers[peer].waiting
     peers[peer].waiting = []
@@ -243,7 +245,7 @@ struct PeerTable: Sendable {
     _ peer: Int, _ goaway: Goaway, _ problem: String, _ now: Instant,
     _ outputs: inout ClientOutputs
   ) {
-    carryOut(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, .address(problem))
+    execute(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, .address(problem))
   }
 
   /// Handles a closed transport or a failed dial. `because` is recorded for error messages.
@@ -252,7 +254,7 @@ struct PeerTable: Sendable {
     _ outputs: inout ClientOutputs
   ) {
     let action = peers[peer].link.closed(isRefused: isRefused, now: now)
-    carryOut(action, peer, now, &outputs, because.map { .address($0) })
+    execute(action, peer, now, &outputs, because.map { .address($0) })
   }
 
   /// Binds an endpoint to the node ID from its HELLO. If another peer already represents that node,
@@ -287,13 +289,13 @@ struct PeerTable: Sendable {
   }
 
   mutating func tick(_ now: Instant, _ outputs: inout ClientOutputs) {
-    for index in peers.indices { carryOut(peers[index].link.tick(now: now), index, now, &outputs) }
+    for index in peers.indices { execute(peers[index].link.tick(now: now), index, now, &outputs) }
   }
 
   /// Closes all connections and discards the pending events.
   mutating func shutDown(_ now: Instant, _ outputs: inout ClientOutputs) {
     for index in peers.indices {
-      carryOut(peers[index].link.hangUp(now: now), index, now, &outputs)
+      execute(peers[index].link.hangUp(now: now), index, now, &outputs)
     }
     events = []
     nextEvent = 0
@@ -314,18 +316,18 @@ struct PeerTable: Sendable {
   }
 
   /// Executes an action that the peer's link has requested.
-  private mutating func carryOut(
+  private mutating func execute(
     _ action: LinkAction, _ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs,
     _ problem: PeerProblem.Kind? = nil
   ) {
     switch action {
     case .none: break
     case .open: outputs.steps.append(.connect(PeerID(peer)))
-    case .judge(let hello): events.append(.hello(peer: peer, hello))
+    case .validate(let hello): events.append(.hello(peer: peer, hello))
     case .sendPing: outputs.send(.ping, to: peer, from: outputs.sendBytes.count)
     case .drain(let goaway):
       peers[peer].note(.other(goaway.message), now)
-      answerHandled(peer, now, &outputs)
+      responseHandled(peer, now, &outputs)
     case .end(let end): self.end(peer, end, now, &outputs, problem)
     case .deliver, .sendHello, .sendPong, .sendGoaway:
       preconditionFailure("unexpected action \(action) from the link to \(peers[peer].name)")

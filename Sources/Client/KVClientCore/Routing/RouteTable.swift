@@ -26,7 +26,7 @@ struct RouteTable: Sendable {
     /// The epoch of the replica set.
     var epoch: Epoch
     /// The peer index of the presumed leader, or -1 if unknown.
-    var hint: Int32 = -1
+    var leaderHint: Int32 = -1
   }
 
   private(set) var view: ClusterView?
@@ -72,7 +72,7 @@ struct RouteTable: Sendable {
     if new.map.clusterID != 0, clusterID != 0, new.map.clusterID != clusterID {
       return "the node belongs to a different cluster; check the endpoints"
     }
-    guard new.map.isFormed else { return "the node's cluster has not been bootstrapped" }
+    guard new.map.isBootstrapped else { return "the node's cluster has not been bootstrapped" }
     if let view, view.map.partitions != new.map.partitions {
       return "the cluster map has \(new.map.partitions) partitions, expected \(view.map.partitions)"
     }
@@ -106,11 +106,11 @@ struct RouteTable: Sendable {
           peers: indexes(groups[group].peers.compactMap { peers.node(of: Int($0)) }),
           epoch: groups[group].epoch)
       }
-      let hint = groups[group].hint
+      let hint = groups[group].leaderHint
       guard hint >= 0, let node = peers.node(of: Int(hint)), let peer = peers.index(of: node) else {
         continue
       }
-      fresh[group].hint = Int32(peer)
+      fresh[group].leaderHint = Int32(peer)
       Self.admit(Int32(peer), to: &fresh[group])
     }
     groups = fresh
@@ -144,26 +144,26 @@ struct RouteTable: Sendable {
   /// know a leader.
   mutating func learnLeaders(_ leaders: [NodeID], _ peers: PeerTable) {
     for (group, leader) in leaders.enumerated() where leader.rawValue != 0 && group < groups.count {
-      if groups[group].hint < 0, let peer = peers.index(of: leader) {
-        groups[group].hint = Int32(peer)
+      if groups[group].leaderHint < 0, let peer = peers.index(of: leader) {
+        groups[group].leaderHint = Int32(peer)
       }
     }
   }
 
   /// Records `peer` as the leader because it sent a response that only the leader can send.
   mutating func confirmLeader(_ peer: Int, of route: Route) {
-    if case .group(let group) = route { groups[group].hint = Int32(peer) }
+    if case .group(let group) = route { groups[group].leaderHint = Int32(peer) }
   }
 
   /// Clears the leader hint if it points to `peer`, which has reported that it is not the leader.
   mutating func denyLeader(_ peer: Int, of group: Int) {
-    if groups[group].hint == Int32(peer) { groups[group].hint = -1 }
+    if groups[group].leaderHint == Int32(peer) { groups[group].leaderHint = -1 }
   }
 
   /// Records `peer` as the presumed leader because another node named it.
   mutating func suggestLeader(_ peer: Int, of group: Int) {
     Self.admit(Int32(peer), to: &groups[group])
-    groups[group].hint = Int32(peer)
+    groups[group].leaderHint = Int32(peer)
   }
 
   // MARK: Candidates
@@ -179,7 +179,7 @@ struct RouteTable: Sendable {
 
   /// Returns the bit for `peer` in the masks of `round`. Returns 0 if `peer` is not a candidate or
   /// the routes have changed since the masks were built.
-  func mask(of peer: Int, _ route: Route, _ round: Round) -> UInt64 {
+  func mask(of peer: Int, _ route: Route, _ round: RetryRound) -> UInt64 {
     guard round.routesVersion == version else { return 0 }
     guard let position = candidates(of: route).firstIndex(of: Int32(peer)) else { return 0 }
     return 1 << UInt64(position)
@@ -194,7 +194,7 @@ struct RouteTable: Sendable {
     switch route {
     case .group(let group) where preference != .any:
       if preference == .leader,
-        let position = position(of: groups[group].hint, candidates, tried)
+        let position = position(of: groups[group].leaderHint, candidates, tried)
       {
         return position
       }
@@ -202,7 +202,7 @@ struct RouteTable: Sendable {
         ?? Self.firstUntried(candidates, tried, from: 0) { _ in true }
     case .anyone:
       // Try the meta group's leader first because it has the newest cluster map.
-      if let hint = groups.first?.hint, let position = position(of: hint, candidates, tried) {
+      if let hint = groups.first?.leaderHint, let position = position(of: hint, candidates, tried) {
         return position
       }
     case .group, .peer, .unresolved: break
@@ -224,7 +224,7 @@ struct RouteTable: Sendable {
   }
 
   private static func isAvailable(_ peer: Int, _ peers: PeerTable, _ now: Instant) -> Bool {
-    switch peers.standing(of: peer, now) {
+    switch peers.availability(of: peer, now) {
     case .ready, .busy, .unconnected: true
     case .unavailable: false
     }

@@ -1,6 +1,6 @@
 internal import KVBase
 internal import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// A scan's result for one key.
@@ -46,7 +46,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   /// The partitions that have buffered records, as a heap ordered by their next key.
   private var heap: [Int] = []
   /// A stack of the partitions for which a request must be sent.
-  private var wanting: [Int]
+  private var needingRequest: [Int]
   /// The number of partitions whose buffer is empty but that may have more records. Merging pauses
   /// until this is 0, because one of them may hold the next key.
   private var drained: Int
@@ -58,7 +58,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     self.keyspace = keyspace
     self.query = query
     cursors = Array(repeating: Cursor(), count: partitions)
-    wanting = Array((0..<partitions).reversed())
+    needingRequest = Array((0..<partitions).reversed())
     drained = partitions
     var from = query.from
     var to = query.to
@@ -76,7 +76,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     self.to = to
     if isPast || to.map({ $0 <= from }) ?? false {
       for partition in cursors.indices { cursors[partition].hasMore = false }
-      wanting = []
+      needingRequest = []
       drained = 0
     }
   }
@@ -90,7 +90,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
 
   /// Returns the next request to send, or `nil` if none is needed now.
   mutating func nextRequest() -> (partition: Int, command: ScanCommand)? {
-    guard let partition = wanting.popLast() else { return nil }
+    guard let partition = needingRequest.popLast() else { return nil }
     cursors[partition].isInFlight = true
     let bound = cursors[partition].bound
     let command = ScanCommand(
@@ -159,7 +159,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
         cursors[partition].position = 0
         if cursors[partition].hasMore {
           drained += 1
-          wanting.append(partition)
+          needingRequest.append(partition)
         }
       } else {
         siftDown(0)

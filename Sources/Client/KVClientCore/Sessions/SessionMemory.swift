@@ -42,7 +42,7 @@ package struct SessionMemory: Hashable, Sendable {
   }
 
   /// Records a response about `key` from an ap keyspace.
-  package mutating func add(_ receipt: QuorumReceipt, keyspace: String, key: Bytes) {
+  package mutating func add(_ receipt: APReceipt, keyspace: String, key: Bytes) {
     clock = max(clock, receipt.clock)
     // For an absent key, the receipt holds the replica's stable time with replica ID 0. That is not
     // the version of a write, so it is not recorded for the key.

@@ -24,7 +24,7 @@ struct QuorumSet: Sendable {
   /// message carries this epoch.
   let epoch: Epoch
   /// The epoch since which the quorum requirements have been unchanged.
-  let era: Epoch
+  let quorumEpoch: Epoch
   /// The stage of the current replica move, or `nil` if there is none.
   let stage: MoveStage?
   private var sides: [Side]
@@ -44,7 +44,7 @@ struct QuorumSet: Sendable {
       present.live + sides.dropFirst().flatMap(\.live).filter { !present.live.contains($0) }
     others = replicas.filter { $0 != own }
     epoch = max(set.epoch, set.move?.epoch ?? set.epoch)
-    era = isJoint ? epoch : set.epoch
+    quorumEpoch = isJoint ? epoch : set.epoch
   }
 
   /// Creates a set with only the local replica, for a replica that has left its partition.
@@ -53,7 +53,7 @@ struct QuorumSet: Sendable {
     replicas = [own]
     others = []
     epoch = Epoch(.max)
-    era = epoch
+    quorumEpoch = epoch
     stage = nil
     sides = [Side(live: replicas, size: 1)]
   }
@@ -61,12 +61,12 @@ struct QuorumSet: Sendable {
   var count: Int { replicas.count }
   /// Whether operations need quorums of both the old and the new replicas.
   var isJoint: Bool { sides.count > 1 }
-  var drives: Bool { replicas.first == own }
+  var drivesAntiEntropy: Bool { replicas.first == own }
   /// Whether this replica is new and must first copy the partition's data from the others.
-  var isFilling: Bool { !replicas.contains(own) }
+  var isCopying: Bool { !replicas.contains(own) }
   /// Whether the stable time may advance. It is frozen while new replicas copy the data, so that
   /// pages read at different moments are all complete up to the same stable time.
-  var raisesStable: Bool { stage != .announced && stage != .copying }
+  var canAdvanceStable: Bool { stage != .announced && stage != .copying }
 
   /// Whether responses from `replicas` satisfy the consistency level.
   func isMet(_ level: Consistency, by replicas: [ReplicaID]) -> Bool {
@@ -79,7 +79,7 @@ struct QuorumSet: Sendable {
   }
 
   /// Whether the consistency level can be met without the `missing` replicas.
-  func canDoWithout(_ missing: [ReplicaID], at level: Consistency) -> Bool {
+  func canBeMetWithout(_ missing: [ReplicaID], at level: Consistency) -> Bool {
     missing.isEmpty || isMet(level, by: replicas.filter { !missing.contains($0) })
   }
 

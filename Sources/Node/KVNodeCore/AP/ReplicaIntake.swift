@@ -1,32 +1,32 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// Admission control for the writes that a replica receives. Each write is appended to the log,
 /// rejected, or dropped for the sender to retry.
 enum ReplicaIntake {
   /// Whether the apply backlog exceeds its memory limit. If so, the replica accepts no more writes.
-  static func isBehind(
-    _ log: borrowing QuorumLog, _ node: borrowing QuorumNode, _ context: borrowing ShardContext
+  static func isBacklogFull(
+    _ log: borrowing APLog, _ node: borrowing APSharedState, _ context: borrowing ShardContext
   ) -> Bool {
-    log.backlogBytes > node.backlogLimit(ofOne: context.backlogLimit)
+    log.backlogBytes > node.backlogLimit(reasonLimits: context.backlogLimit)
   }
 
   /// Validates an update from a coordinator and appends it to the log. Returns the response if it
   /// can be sent immediately, or `nil` if it will be sent once the update is durable and applied.
   static func store(
     _ record: KeyedRecord, _ floor: HybridTime, _ operation: UInt64, _ from: ReplicaID,
-    isPeriodic: Bool, now: Now, _ log: inout QuorumLog, _ hints: inout HintDelivery,
-    _ node: inout QuorumNode, _ context: borrowing ShardContext
-  ) -> QuorumMessage.UpdateAnswer? {
+    isPeriodic: Bool, now: Now, _ log: inout APLog, _ hints: inout HintDelivery,
+    _ node: inout APSharedState, _ context: borrowing ShardContext
+  ) -> APMessage.UpdateResult? {
     let latest = record.record.latest
-    guard latest > node.heeded(log.fence),
+    guard latest > node.enforced(log.fence),
       node.clock.observe(latest, physical: now.wallMilliseconds)
     else { return .refused }
-    guard !context.isLogFull, !context.isUnderPressure, !isBehind(log, node, context) else {
+    guard !context.isLogFull, !context.isUnderPressure, !isBacklogFull(log, node, context) else {
       return .overloaded
     }
     hints.changed(record)
-    let answer = QuorumMessage.Body.updateAnswer(operation: operation, .stored)
+    let answer = APMessage.Body.updateAnswer(operation: operation, .stored)
     log.append(
       .update(record, floor: floor, hints: []), then: isPeriodic ? nil : .send(answer, to: from),
       isEarly: isPeriodic)
@@ -35,12 +35,12 @@ enum ReplicaIntake {
 
   static func merge(
     _ records: [KeyedRecord], floor: HybridTime, _ transfer: UInt64, _ from: ReplicaID, now: Now,
-    _ log: inout QuorumLog, _ hints: inout HintDelivery, _ node: inout QuorumNode,
+    _ log: inout APLog, _ hints: inout HintDelivery, _ node: inout APSharedState,
     _ context: borrowing ShardContext
   ) {
     // Drop the merge instead of failing it. The sender retries until the backlog has shrunk and the
     // clocks agree.
-    guard !isBehind(log, node, context) else { return }
+    guard !isBacklogFull(log, node, context) else { return }
     for record in records {
       guard node.clock.observe(record.record.latest, physical: now.wallMilliseconds) else { return }
     }
@@ -52,25 +52,25 @@ enum ReplicaIntake {
   /// Adopts the sender's stable time if it is higher than the local one. This must happen before
   /// the message's contents are validated or merged. Returns false if the message must be ignored
   /// because its stable time cannot be adopted.
-  static func follow(
-    _ message: QuorumMessage, _ place: ReplicaPlace, now: Now, _ alarms: inout UInt64,
-    _ log: inout QuorumLog, _ node: inout QuorumNode, _ outputs: inout NodeOutputs
+  static func adoptStableTime(
+    _ message: APMessage, _ membership: ReplicaMembership, now: Now, _ alarms: inout UInt64,
+    _ log: inout APLog, _ node: inout APSharedState, _ outputs: inout NodeOutputs
   ) -> Bool {
     // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
     _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
-    guard message.stable > log.stable, node.takesCommitsFirst else { return true }
+    guard message.stable > log.stable, node.adoptsStableTimeFirst else { return true }
     // The sender has a newer epoch, so the move may have ended, and an anti-entropy round may have
     // run without this replica. The local write fence proves nothing in that case, because it may
     // belong to a round that never completed. Only update acknowledgements are accepted, because
     // they do not depend on a stable time.
-    if place.set.isJoint, message.epoch > place.set.epoch {
+    if membership.set.isJoint, message.epoch > membership.set.epoch {
       return if case .updateAnswer = message.body { true } else { false }
     }
     if log.fence >= message.stable {
       log.append(.commit(message.stable))
       return true
     }
-    guard !place.isExplained(message) else { return false }
+    guard !membership.isExplainedByMove(message) else { return false }
     alarms += 1
     outputs.events.append(
       .note(

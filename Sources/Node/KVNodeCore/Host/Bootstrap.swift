@@ -10,15 +10,15 @@ enum Bootstrap {
   /// Returns the initial cluster map. `directoryID` returns a member's data directory ID, or 0 if
   /// that member has not been contacted yet.
   static func map(
-    _ configuration: NodeConfiguration, clusterID: UInt64, incarnation: (NodeID) -> UInt64
+    _ configuration: NodeConfiguration, clusterID: UInt64, directoryID: (NodeID) -> UInt64
   ) -> ClusterMap {
     ClusterMap(
       forming: clusterID,
       members: configuration.members.map {
         MemberRecord(
-          node: $0.node, incarnation: incarnation($0.node), address: $0.address, zone: $0.zone)
+          node: $0.node, directoryID: directoryID($0.node), address: $0.address, zone: $0.zone)
       }, replicaSets: replicaSets(configuration), defaultMode: configuration.defaultMode,
-      quorum: configuration.defaultQuorum, replication: configuration.replication)
+      quorum: configuration.defaultAPSettings, replication: configuration.replication)
   }
 
   /// Returns the initial replica sets, indexed by group ID.

@@ -15,20 +15,20 @@ internal import KVWire
 struct Host: Sendable {
   /// During shutdown, clients are disconnected after this time even if the replicas still have
   /// work, because other nodes can keep this node busy indefinitely.
-  private static let handOverTimeout = TimeAmount.seconds(5)
+  private static let drainTimeout = TimeAmount.seconds(5)
   private static let maintenanceInterval = TimeAmount.milliseconds(100)
   /// Maximum number of leaderships transferred to their preferred nodes per maintenance pass.
-  private static let transfersPerRound = 4
+  private static let transfersPerPass = 4
 
   private let configuration: NodeConfiguration
   private var membership: Membership
-  private var formation: Formation
+  private var bootstrap: BootstrapProtocol
   private var peers: PeerDirectory
   private var inbound: InboundLinks
-  private var members: MemberWatch
+  private var members: MemberMonitor
   private var duties: MetaDuties
   private var log: NodeLog
-  private var pressure = PressureWatch()
+  private var pressure = PressureMonitor()
   private(set) var transferRate = TransferRate()
   private(set) var gauges = NodeGauges()
   private var nextMaintenance: Instant
@@ -36,9 +36,9 @@ struct Host: Sendable {
   private var shutdownAt: Instant?
   private var hasStarted = false
   private var participation: Participation
-  private var copies: CopyWatch
+  private var rollbacks: RollbackDetector
   private var positions = PositionReports()
-  private var startWatch = StartWatch()
+  private var startup = StartupMonitor()
 
   init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,
@@ -47,28 +47,28 @@ struct Host: Sendable {
     var random = random
     self.configuration = configuration
     membership = Membership(configuration, isBlank: recovery.isBlank, map: map)
-    formation = Formation(configuration, holds: recovery.groups.map(\.group))
+    bootstrap = BootstrapProtocol(configuration, holds: recovery.groups.map(\.group))
     peers = PeerDirectory(random: random.fork())
     inbound = InboundLinks(node: configuration.node, clientLimit: configuration.clientLimit)
     duties = MetaDuties(random: random.fork())
-    members = MemberWatch(configuration, random: random)
+    members = MemberMonitor(configuration, random: random)
     log = NodeLog(configuration)
-    copies = CopyWatch(configuration.history)
+    rollbacks = RollbackDetector(configuration.history)
     participation = Participation(
       waitsForPeers: !recovery.isBlank && configuration.history.starts.count > 0)
     nextMaintenance = now
     startedAt = now
   }
 
-  var isAdmitted: Bool { formation.isAdmitted && participation.runsReplicas }
+  var isAdmitted: Bool { bootstrap.isAdmitted && participation.runsReplicas }
   var isShuttingDown: Bool { shutdownAt != nil }
   var haveClientsLeft: Bool { inbound.haveClientsLeft }
   var hasLeft: Bool { participation.hasLeft }
-  var history: DirectoryHistory { copies.history }
-  var holdsPartitions: Bool { formation.holdsPartitions }
+  var history: DirectoryHistory { rollbacks.history }
+  var holdsPartitions: Bool { bootstrap.holdsPartitions }
   /// The node's bootstrap state. It never changes after it becomes `active`.
-  var standing: Hello.Standing { membership.standing }
-  mutating func update(_ standing: Hello.Standing) { membership.update(standing) }
+  var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
+  mutating func update(_ bootstrapState: Hello.BootstrapState) { membership.update(bootstrapState) }
   var map: ClusterMap { membership.map }
   var clusterID: UInt64 { membership.clusterID }
   var clientCount: Int { inbound.clientCount }
@@ -82,7 +82,7 @@ struct Host: Sendable {
     }
   }
   /// Describes why the node cannot serve requests yet. Empty if it is not waiting for anything.
-  var waitsFor: String { startWatch.text }
+  var waitsFor: String { startup.text }
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     peers.brokenInvariant(now: now, isAfterTick: isAfterTick)
       ?? inbound.brokenInvariant(now: now, isAfterTick: isAfterTick)
@@ -91,76 +91,78 @@ struct Host: Sendable {
   // MARK: Timers
 
   mutating func tick(
-    _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ orders: inout [ShardInput],
+    _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) {
-    if !hasStarted { start(now: now.instant, &orders, &outputs) }
-    if let reason = participation.end(now: now.instant) { outputs.fatal = reason }
-    if participation.begins(peers, now: now.instant) { orders.append(.admitted) }
-    copies.saveIfDue(now: now.instant, &outputs)
+    if !hasStarted { start(now: now.instant, &shardInputs, &outputs) }
+    if let reason = participation.exitReason(now: now.instant) { outputs.fatal = reason }
+    if participation.startIfReady(peers, now: now.instant) { shardInputs.append(.admitted) }
+    rollbacks.saveIfDue(now: now.instant, &outputs)
     positions.send(to: peers, atOnce: false, now: now.instant, &outputs)
     if gauges.isUnderPressure != self.gauges.isUnderPressure {
-      orders.append(.pressure(gauges.isUnderPressure))
+      shardInputs.append(.pressure(gauges.isUnderPressure))
     }
     self.gauges = gauges
     pressure.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant)
     inbound.tick(now: now.instant, &outputs)
     for change in peers.tick(hello: membership.hello, now: now.instant, &outputs) {
-      apply(change, now: now.instant, &orders, &outputs)
+      apply(change, now: now.instant, &shardInputs, &outputs)
     }
-    if let judged = membership.guests.takeChange(mapAsOf: meta.currentAsOf) {
-      inbound.hangUp(on: judged, now: now.instant, &outputs)
-      setPeers(now: now.instant, &orders, &outputs)
+    if let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: meta.currentAsOf) {
+      inbound.hangUp(on: verifiable, now: now.instant, &outputs)
+      setPeers(now: now.instant, &shardInputs, &outputs)
     }
     guard participation.runsReplicas else { return }
     let news = members.tick(load: gauges.load, now: now, peers, &outputs)
-    apply(news, now: now.instant, &orders, &outputs)
-    if formation.begins(&orders) { startWatch.mayHaveChanged() }
-    if startWatch.isStale { watchStart(now: now.instant, &orders) }
-    startWatch.tick(now: now.instant, &outputs)
-    guard formation.isAdmitted else { return ask(now: now.instant, &orders, &outputs) }
-    if !peers.nodes.isEmpty,
-      let isStalled = log.watchDisk(now: now.instant, &outputs)
-    {
-      orders.append(.diskStalled(isStalled))
+    apply(news, now: now.instant, &shardInputs, &outputs)
+    if bootstrap.admitIfReady(&shardInputs) { startup.mayHaveChanged() }
+    if startup.isStale { updateWaitReason(now: now.instant, &shardInputs) }
+    startup.tick(now: now.instant, &outputs)
+    guard bootstrap.isAdmitted else {
+      return retryAdmission(now: now.instant, &shardInputs, &outputs)
     }
-    log.coverIfDue(now: now.instant, &outputs)
+    if !peers.nodes.isEmpty,
+      let isStalled = log.checkDisk(now: now.instant, &outputs)
+    {
+      shardInputs.append(.diskStalled(isStalled))
+    }
+    log.sealIfDue(now: now.instant, &outputs)
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
       fastestWrite: log.fastestWrite ?? .zero,
       isUnderPressure: gauges.isUnderPressure, now: now.instant)
-    orders.append(.budget(budget))
+    shardInputs.append(.budget(budget))
     if now.instant >= nextMaintenance {
       nextMaintenance = now.instant + Self.maintenanceInterval
-      maintain(meta, now: now.instant, &orders, &outputs)
+      maintain(meta, now: now.instant, &shardInputs, &outputs)
     }
   }
 
   /// Runs while the node is not yet admitted. A peer's bootstrap state may have changed since its
   /// last response, so the node periodically reconnects to exchange HELLO again.
-  private mutating func ask(
-    now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+  private mutating func retryAdmission(
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
-    formation.tick(now: now, &outputs)
-    guard let peer = formation.nextToAskAgain(now: now) else { return }
+    bootstrap.tick(now: now, &outputs)
+    guard let peer = bootstrap.nextPeerToQuery(now: now) else { return }
     let change = peers.dialAgain(peer, hello: membership.hello, now: now, &outputs)
     // The peer is still reachable, so no disconnect event is logged.
-    if case .down = change { orders.append(.peer(peer, nil, isRefusing: false)) }
+    if case .down = change { shardInputs.append(.peer(peer, nil, isRefusing: false)) }
   }
 
   private mutating func start(
-    now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     hasStarted = true
-    setPeers(now: now, &orders, &outputs)
+    setPeers(now: now, &shardInputs, &outputs)
     guard isAdmitted else { return }
-    orders.append(.admitted)
+    shardInputs.append(.admitted)
   }
 
   /// Updates the set of peers from the cluster map, or from the startup configuration if there is
   /// no map yet.
   private mutating func setPeers(
-    now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     let before = peers.nodes
     members.set(membership, now: now)
@@ -169,45 +171,47 @@ struct Host: Sendable {
     // A removed node that reconnects is rejected as a non-member.
     inbound.hangUp(on: gone, now: now, &outputs)
     for node in gone {
-      orders.append(.peerRemoved(node))
-      startWatch.clear(node)
+      shardInputs.append(.peerRemoved(node))
+      startup.clear(node)
     }
     for node in peers.nodes where !before.contains(node) {
-      orders.append(.peer(node, nil, isRefusing: false))
+      shardInputs.append(.peer(node, nil, isRefusing: false))
     }
   }
 
   /// Recomputes why the node cannot serve yet, and notifies the shard if the reason changed.
-  private mutating func watchStart(now: Instant, _ orders: inout [ShardInput]) {
-    let hasChanged = startWatch.update(
-      isAdmitted: formation.isAdmitted, isFormed: map.isFormed, unreachable: peers.unreachable,
+  private mutating func updateWaitReason(now: Instant, _ shardInputs: inout [ShardInput]) {
+    let hasChanged = startup.update(
+      isAdmitted: bootstrap.isAdmitted, isBootstrapped: map.isBootstrapped,
+      unreachable: peers.unreachable,
       others: peers.nodes.count, now: now)
-    if hasChanged { orders.append(.waits(for: startWatch.text)) }
+    if hasChanged { shardInputs.append(.waiting(for: startup.text)) }
   }
 
   private mutating func maintain(
-    _ meta: MetaStatus, now: Instant, _ orders: inout [ShardInput],
+    _ meta: MetaStatus, now: Instant, _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) {
-    orders.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
+    shardInputs.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
     // Skip the remaining maintenance, because the contents of a fenced data directory must not
     // change.
-    guard !participation.isFenced else { return orders.append(.handOver) }
-    orders.append(isShuttingDown ? .handOver : .balance(transfers: Self.transfersPerRound))
-    orders.append(.watchProgress)
-    if pressure.lasts(now: now), !isShuttingDown { orders.append(.yield) }
-    membership.tellClusterID(&outputs)
+    guard !participation.isFenced else { return shardInputs.append(.transferAllLeadership) }
+    shardInputs.append(
+      isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
+    shardInputs.append(.checkProgress)
+    if pressure.isSustained(now: now), !isShuttingDown { shardInputs.append(.shedLeadership) }
+    membership.saveClusterID(&outputs)
     if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {
       let command = duties.next(map, peers, own: configuration, now: now)
-      if let command { orders.append(.propose(command)) }
+      if let command { shardInputs.append(.propose(command)) }
     }
     // After a crash, the recovered cluster map may still list replicas that have since left this
     // node.
     let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
-    if isCurrent { formation.makeReplicas(map, &orders) }
-    orders.append(.followMap(isCurrent: isCurrent))
-    orders.append(.dropRecords)
+    if isCurrent { bootstrap.makeReplicas(map, &shardInputs) }
+    shardInputs.append(.reconcileWithMap(isCurrent: isCurrent))
+    shardInputs.append(.dropRecords)
     log.flushIfDue(gauges, now: now, &outputs)
   }
 
@@ -228,36 +232,36 @@ struct Host: Sendable {
     positions.send(to: peers, atOnce: isShuttingDown, now: now, &outputs)
   }
 
-  mutating func historySaved() { copies.saved() }
+  mutating func historySaved() { rollbacks.saved() }
 
-  mutating func stateFlushed(_ groups: [FlushedGroup], _ orders: inout [ShardInput]) {
-    log.stateFlushed(groups, gauges, &orders)
+  mutating func stateFlushed(_ groups: [FlushedGroup], _ shardInputs: inout [ShardInput]) {
+    log.stateFlushed(groups, gauges, &shardInputs)
   }
 
   // MARK: Cluster map
 
   /// Called when the local meta group replica has applied a new version of the cluster map.
   mutating func mapApplied(
-    _ map: ClusterMap, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ map: ClusterMap, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     let own = configuration.node
-    if map.member(own)?.replaced.contains(configuration.incarnation) ?? false {
-      fence(because: Membership.replaced(own).message, .givenUp, now: now, &orders)
+    if map.member(own)?.lostDirectoryIDs.contains(configuration.directoryID) ?? false {
+      fence(because: Membership.replaced(own).message, .declaredLost, now: now, &shardInputs)
     }
     guard !participation.isFenced else { return }
     log.mapChanged(from: membership.map, to: map, now: now)
     membership.update(map)
-    membership.tellClusterID(&outputs)
-    startWatch.mayHaveChanged()
-    orders.append(.map(map))
-    setPeers(now: now, &orders, &outputs)
+    membership.saveClusterID(&outputs)
+    startup.mayHaveChanged()
+    shardInputs.append(.map(map))
+    setPeers(now: now, &shardInputs, &outputs)
     // Disconnect nodes that still run on a data directory that was declared lost. They learn of it
     // when they reconnect and are rejected.
     for member in map.members {
-      let isLinked = member.replaced.contains {
-        !inbound.connections(of: member.node, incarnation: $0).isEmpty
+      let isLinked = member.lostDirectoryIDs.contains {
+        !inbound.connections(of: member.node, directoryID: $0).isEmpty
       }
-      if isLinked { closeLinks(of: member.node, now: now, &orders, &outputs) }
+      if isLinked { closeLinks(of: member.node, now: now, &shardInputs, &outputs) }
     }
   }
 
@@ -266,30 +270,32 @@ struct Host: Sendable {
   /// Handles a gossip datagram. One that cannot be decoded is ignored, because it is foreign or was
   /// corrupted in transit.
   mutating func receive(
-    datagram: Bytes, now: Now, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    datagram: Bytes, now: Now, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
-    try? receive(gossip: datagram, by: .datagram, now: now, &orders, &outputs)
+    try? receive(gossip: datagram, by: .datagram, now: now, &shardInputs, &outputs)
   }
 
   mutating func receive(
-    gossip: Bytes, by transport: GossipOutputs.Transport, now: Now, _ orders: inout [ShardInput],
+    gossip: Bytes, by transport: GossipOutputs.Transport, now: Now,
+    _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
     // Do not gossip before peers have accepted this node, because a copy of a data directory must
     // not advertise its address.
     guard participation.runsReplicas else { return }
     let news = try members.receive(gossip, by: transport, now: now, peers, &outputs)
-    apply(news, now: now.instant, &orders, &outputs)
+    apply(news, now: now.instant, &shardInputs, &outputs)
   }
 
-  mutating func announced(_ number: UInt64) { members.announced(number) }
+  mutating func gossipNumberSaved(_ number: UInt64) { members.gossipNumberSaved(number) }
 
   /// Acts on gossip changes: updates the addresses of peers that moved, and immediately dials peers
   /// that came back up.
   private mutating func apply(
-    _ news: GossipNews, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ news: GossipChanges, now: Instant, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
   ) {
-    if !news.moved.isEmpty { setPeers(now: now, &orders, &outputs) }
+    if !news.moved.isEmpty { setPeers(now: now, &shardInputs, &outputs) }
     for node in news.appeared {
       peers.appeared(node, hello: membership.hello, now: now, &outputs)
     }
@@ -314,21 +320,21 @@ struct Host: Sendable {
   /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the
   /// delivery target.
   mutating func receive(
-    _ frame: Frame, on connection: ConnectionID, now: Instant, _ orders: inout [ShardInput],
+    _ frame: Frame, on connection: ConnectionID, now: Instant, _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) -> InboundLinks.Delivery {
     guard peers.owns(connection) else {
       let delivery = inbound.receive(frame, on: connection, now: now, &outputs)
-      if case .report(let node, let incarnation) = delivery {
-        copies.receive(frame, from: node, incarnation: incarnation, now: now)
-        orders.append(.heard(node))
+      if case .report(let node, let directoryID) = delivery {
+        rollbacks.receive(frame, from: node, directoryID: directoryID, now: now)
+        shardInputs.append(.peerContact(node))
       }
       return delivery
     }
-    if let node = peers.node(at: connection) { orders.append(.heard(node)) }
+    if let node = peers.node(at: connection) { shardInputs.append(.peerContact(node)) }
     let change = peers.receive(
       frame, on: connection, hello: membership.hello, now: now, &outputs)
-    apply(change, now: now, &orders, &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
     return .none
   }
 
@@ -336,16 +342,16 @@ struct Host: Sendable {
   ///
   /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
   ///   time; `nil` if unknown.
-  mutating func judge(
+  mutating func validate(
     _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
-    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     var problem =
       switch hello.role {
       case .client: membership.problem(withClient: hello)
       case .node:
         membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
-          ?? compare(hello, now: now, &orders, &outputs)
+          ?? checkForRollback(hello, now: now, &shardInputs, &outputs)
       }
     MutualRefusal.identifySender(of: &problem, membership, peers, participation)
     let isLetIn = inbound.decide(
@@ -357,13 +363,13 @@ struct Host: Sendable {
 
   /// Checks a member's data directory for a rollback or a duplicate. Returns the GOAWAY that
   /// rejects the member, or `nil` to accept it.
-  private mutating func compare(
-    _ hello: Hello, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+  private mutating func checkForRollback(
+    _ hello: Hello, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) -> Goaway? {
-    let open = inbound.connections(of: hello.node, incarnation: hello.incarnation)
-    switch copies.judge(hello, open: open, now: now, &outputs) {
+    let open = inbound.connections(of: hello.node, directoryID: hello.directoryID)
+    switch rollbacks.validate(hello, open: open, now: now, &outputs) {
     case .refused(let problem): return problem
-    case .restarted: closeLinks(of: hello.node, now: now, &orders, &outputs)
+    case .restarted: closeLinks(of: hello.node, now: now, &shardInputs, &outputs)
     case .known: break
     }
     return nil
@@ -371,15 +377,15 @@ struct Host: Sendable {
 
   /// Closes the established links to and from `node`, and dials it again.
   private mutating func closeLinks(
-    of node: NodeID, now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    of node: NodeID, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     inbound.hangUp(on: [node], now: now, &outputs)
     let change = peers.dialAgain(node, hello: membership.hello, now: now, &outputs)
-    apply(change, now: now, &orders, &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
   }
 
   mutating func unreadable(
-    _ connection: ConnectionID, _ error: WireError, now: Instant, _ orders: inout [ShardInput],
+    _ connection: ConnectionID, _ error: WireError, now: Instant, _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) {
     guard peers.owns(connection) else {
@@ -387,19 +393,19 @@ struct Host: Sendable {
     }
     let change = peers.unreadable(
       connection, error, hello: membership.hello, now: now, &outputs)
-    apply(change, now: now, &orders, &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
   }
 
   mutating func closed(
     _ connection: ConnectionID, isRefused: Bool, because: String?, now: Instant,
-    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     guard peers.owns(connection) else {
       return inbound.closed(connection, now: now, &outputs)
     }
     let change = peers.closed(
       connection, isRefused: isRefused, hello: membership.hello, now: now, &outputs)
-    apply(change, because: because, now: now, &orders, &outputs)
+    apply(change, because: because, now: now, &shardInputs, &outputs)
   }
 
   mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
@@ -407,59 +413,62 @@ struct Host: Sendable {
   }
 
   private mutating func apply(
-    _ change: PeerDirectory.Change, because: String? = nil, isNews: Bool = true, now: Instant,
-    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ change: PeerDirectory.Change, because: String? = nil, needsPublishing: Bool = true,
+    now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     if case .none = change { return }
-    startWatch.mayHaveChanged()
+    startup.mayHaveChanged()
     switch change {
     case .none: return
-    case .judge(let node, let hello):
+    case .validate(let node, let hello):
       let problem =
         membership.problem(withDialed: hello, expected: node)
-        ?? compare(hello, now: now, &orders, &outputs)
+        ?? checkForRollback(hello, now: now, &shardInputs, &outputs)
       let decision = peers.decide(node, hello, problem, own: membership.hello, now: now, &outputs)
-      let isNews = !formation.isUnaware(node)
-      if case .up = decision { formation.met(node, hello.standing, now: now, &outputs) }
-      apply(decision, isNews: isNews, now: now, &orders, &outputs)
+      let needsPublishing = !bootstrap.isUnaware(node)
+      if case .up = decision {
+        bootstrap.peerAccepted(node, hello.bootstrapState, now: now, &outputs)
+      }
+      apply(decision, needsPublishing: needsPublishing, now: now, &shardInputs, &outputs)
     case .up(let node, let connection):
-      orders.append(.peer(node, connection, isRefusing: false))
-      if isNews { outputs.events.append(.peer(node, connected: true)) }
-      startWatch.clear(node)
+      shardInputs.append(.peer(node, connection, isRefusing: false))
+      if needsPublishing { outputs.events.append(.peer(node, connected: true)) }
+      startup.clear(node)
       positions.linkOpened(peers, now: now, &outputs)
-      participation.answered(node)
+      participation.peerChecked(node)
     case .down(let node, let end):
-      orders.append(.peer(node, nil, isRefusing: end.cause == .refused))
+      shardInputs.append(.peer(node, nil, isRefusing: end.cause == .refused))
       if end.wasReady { outputs.events.append(.peer(node, connected: false)) }
-      let end = MutualRefusal.resolve(end, from: node, membership, copies)
-      note(end, of: node, because: because, now: now, &orders, &outputs)
+      let end = MutualRefusal.resolve(end, from: node, membership, rollbacks)
+      handleLinkEnd(end, of: node, because: because, now: now, &shardInputs, &outputs)
     }
-    if participation.begins(peers, now: now) { orders.append(.admitted) }
+    if participation.startIfReady(peers, now: now) { shardInputs.append(.admitted) }
   }
 
-  private mutating func note(
+  private mutating func handleLinkEnd(
     _ end: LinkEnd, of node: NodeID, because: String?, now: Instant,
-    _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     var severity = NodeEvent.Severity.warning
-    if case .goaway(let goaway) = end.cause, goaway.reason == .cannotJudgeYet {
-      formation.refused(by: node)
+    if case .goaway(let goaway) = end.cause, goaway.reason == .cannotValidateYet {
+      bootstrap.refused(by: node)
       // Log at info level only, because the peer is asked again and usually accepts shortly.
       severity = .info
     } else {
-      participation.answered(node)
+      participation.peerChecked(node)
     }
-    let warning = startWatch.ended(end, node, at: peers.address(of: node), because: because)
+    let warning = startup.ended(end, node, at: peers.address(of: node), because: because)
     guard let warning else { return }
     if case .goaway(let goaway) = end.cause, goaway.reason.isFinal {
-      guard membership.standing == .begun else { return outputs.fatal = warning }
+      guard membership.bootstrapState == .active else { return outputs.fatal = warning }
       let cause: Participation.FenceCause =
         switch goaway.reason {
-        case .wentBack: .wentBack
+        case .rolledBack: .rolledBack
         case .notAMember where membership.hasHandedOver: .left
-        default: .givenUp
+        default: .declaredLost
         }
-      fence(because: warning, cause, now: now, &orders)
+      fence(because: warning, cause, now: now, &shardInputs)
     } else {
       outputs.events.append(.note(severity, warning))
     }
@@ -468,7 +477,7 @@ struct Host: Sendable {
   /// Fences the node: it serves no further requests and then exits.
   private mutating func fence(
     because reason: String, _ cause: Participation.FenceCause, now: Instant,
-    _ orders: inout [ShardInput]
+    _ shardInputs: inout [ShardInput]
   ) {
     guard !participation.isFenced else { return }
     let reason =
@@ -476,8 +485,8 @@ struct Host: Sendable {
     participation.fence(because: reason, cause, now: now)
     // Do not persist the fence if the node knows no cluster. It may only have been started with the
     // wrong `--peers`.
-    if clusterID != 0 { copies.fence(because: reason, now: now) }
-    orders.append(.fenced)
+    if clusterID != 0 { rollbacks.fence(because: reason, now: now) }
+    shardInputs.append(.fenced)
   }
 
   /// Asks clients to disconnect if the node is fenced, has drained, or has exceeded the shutdown
@@ -486,29 +495,29 @@ struct Host: Sendable {
   /// - Parameter hasHandedOver: The node is shutting down and its replicas have no work left.
   mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)
   {
-    let isOverdue = shutdownAt.map { now - $0 >= Self.handOverTimeout } ?? false
+    let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false
     guard participation.isFenced || hasHandedOver || isOverdue else { return }
     inbound.dismissClients(now: now, &outputs)
   }
 
   mutating func beginShutdown(
-    now: Instant, _ orders: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     guard !isShuttingDown else { return }
     members.stop(peers, &outputs)
     positions.send(to: peers, atOnce: true, now: now, &outputs)
     shutdownAt = now
-    orders.append(.shutdown)
-    orders.append(.handOver)
+    shardInputs.append(.shutdown)
+    shardInputs.append(.transferAllLeadership)
   }
 
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) {
       peers.plant(fault)
-      copies.plantedFault = fault
+      rollbacks.plantedFault = fault
       membership.plantedFault = fault
-      formation.plantedFault = fault
-      if fault == .formsWithoutAsking { formation.skipAsking() }
+      bootstrap.plantedFault = fault
+      if fault == .formsWithoutAsking { bootstrap.skipQueries() }
     }
   #endif
 }

@@ -7,7 +7,7 @@ struct InboundLinks: Sendable {
   private enum Party: Sendable, Hashable {
     case unknown
     case client
-    case node(NodeID, incarnation: UInt64)
+    case node(NodeID, directoryID: UInt64)
   }
 
   private struct Inbound: Sendable {
@@ -33,12 +33,12 @@ struct InboundLinks: Sendable {
   /// Where a received frame has to be delivered.
   enum Delivery: Sendable {
     case none
-    case judge(Hello)
+    case validate(Hello)
     case request
     case peer(NodeID)
     case gossip
     /// A PONG or POSITION frame for the `RollbackDetector`.
-    case report(NodeID, incarnation: UInt64)
+    case report(NodeID, directoryID: UInt64)
   }
 
   private static let dismissalTimeout = TimeAmount.seconds(1)
@@ -73,8 +73,8 @@ struct InboundLinks: Sendable {
   }
 
   /// Returns the connections opened by the process that runs on the given data directory.
-  func connections(of node: NodeID, incarnation: UInt64) -> [ConnectionID] {
-    timed.filter { links[$0]?.party == .node(node, incarnation: incarnation) }
+  func connections(of node: NodeID, directoryID: UInt64) -> [ConnectionID] {
+    timed.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
   }
 
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
@@ -103,9 +103,9 @@ struct InboundLinks: Sendable {
     // Mutate the link in place by index, because access by key would copy it to the heap.
     guard let at = links.index(forKey: connection) else { return .none }
     let (action, party) = links.values[at].receive(frame, now: now)
-    if frame.type == .pong || frame.type == .position, case .node(let node, let incarnation) = party
+    if frame.type == .pong || frame.type == .position, case .node(let node, let directoryID) = party
     {
-      return .report(node, incarnation: incarnation)
+      return .report(node, directoryID: directoryID)
     }
     switch action {
     case .deliver:
@@ -114,10 +114,10 @@ struct InboundLinks: Sendable {
       case .node(let node, _): return frame.type == .gossip ? .gossip : .peer(node)
       case .client, .unknown: return .none
       }
-    case .judge(let hello): return .judge(hello)
+    case .validate(let hello): return .validate(hello)
     case .sendPong:
       outputs.sendPong(to: frame, on: connection)
-    default: carryOut(action, connection, now: now, &outputs)
+    default: execute(action, connection, now: now, &outputs)
     }
     return .none
   }
@@ -131,14 +131,14 @@ struct InboundLinks: Sendable {
     let problem = problem ?? (hello.role == .client ? refusalOfClient : nil)
     if let problem {
       let action = links[connection]?.link.refuse(problem, now: now) ?? .none
-      carryOut(action, connection, now: now, &outputs)
+      execute(action, connection, now: now, &outputs)
       return false
     }
     let isNode = hello.role == .node
-    guard case .sendHello? = links[connection]?.link.accept(isWatched: isNode, now: now) else {
+    guard case .sendHello? = links[connection]?.link.accept(isMonitored: isNode, now: now) else {
       return false
     }
-    links[connection]?.party = isNode ? .node(hello.node, incarnation: hello.incarnation) : .client
+    links[connection]?.party = isNode ? .node(hello.node, directoryID: hello.directoryID) : .client
     if !isNode {
       clientCount += 1
       timed.removeAll { $0 == connection }
@@ -163,12 +163,12 @@ struct InboundLinks: Sendable {
     _ connection: ConnectionID, _ error: WireError, now: Instant, _ outputs: inout NodeOutputs
   ) {
     let action = links[connection]?.link.protocolViolation(error, now: now) ?? .none
-    carryOut(action, connection, now: now, &outputs)
+    execute(action, connection, now: now, &outputs)
   }
 
   mutating func closed(_ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs) {
     let action = links[connection]?.link.closed(isRefused: false, now: now) ?? .none
-    carryOut(action, connection, now: now, &outputs)
+    execute(action, connection, now: now, &outputs)
   }
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
@@ -180,7 +180,7 @@ struct InboundLinks: Sendable {
       guard let at = links.index(forKey: connection),
         let action = links.values[at].tickIfDue(now: now)
       else { continue }
-      carryOut(action, connection, now: now, &outputs)
+      execute(action, connection, now: now, &outputs)
     }
   }
 
@@ -215,7 +215,7 @@ struct InboundLinks: Sendable {
     let goaway = shuttingDown
     for client in clients {
       let action = links[client]?.link.leave(goaway, now: now) ?? .none
-      carryOut(action, client, now: now, &outputs)
+      execute(action, client, now: now, &outputs)
     }
   }
 
@@ -223,10 +223,10 @@ struct InboundLinks: Sendable {
     _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
   ) {
     let action = links[connection]?.link.hangUp(now: now) ?? .none
-    carryOut(action, connection, now: now, &outputs)
+    execute(action, connection, now: now, &outputs)
   }
 
-  private mutating func carryOut(
+  private mutating func execute(
     _ action: LinkAction, _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
   ) {
     switch action {
@@ -236,8 +236,8 @@ struct InboundLinks: Sendable {
     case .drain:
       // Do not wait for unanswered requests, because the other side is disconnecting.
       let action = links[connection]?.link.drained(now: now) ?? .none
-      carryOut(action, connection, now: now, &outputs)
-    case .none, .open, .sendHello, .judge, .deliver, .sendPong: break
+      execute(action, connection, now: now, &outputs)
+    case .none, .open, .sendHello, .validate, .deliver, .sendPong: break
     }
   }
 

@@ -17,22 +17,22 @@ struct LogWrites: Sendable {
   }
 
   private var number: UInt64 = 0
-  private var open = RingQueue<Write>(limit: Limits.persistsInFlight)
+  private var inFlight = RingQueue<Write>(limit: Limits.persistsInFlight)
 
-  var isFull: Bool { open.isFull }
-  var oldest: (number: UInt64, since: Instant)? { open.first.map { ($0.number, $0.since) } }
+  var isFull: Bool { inFlight.isFull }
+  var oldest: (number: UInt64, since: Instant)? { inFlight.first.map { ($0.number, $0.since) } }
 
   mutating func begin(_ batch: LogBatch, now: Instant) -> UInt64 {
     number += 1
     let done = Finished(completions: batch.completions, bytes: batch.bytes)
-    open.append(Write(number: number, since: now, done: done))
+    inFlight.append(Write(number: number, since: now, done: done))
     return number
   }
 
   /// Removes the oldest write if its number is at most `number`, which means that it is durable.
   /// Returns its start time and its completions.
   mutating func popFinished(through number: UInt64) -> (since: Instant, done: Finished)? {
-    guard let first = open.first, first.number <= number else { return nil }
-    return open.popFirst().map { ($0.since, $0.done) }
+    guard let first = inFlight.first, first.number <= number else { return nil }
+    return inFlight.popFirst().map { ($0.since, $0.done) }
   }
 }

@@ -7,23 +7,23 @@ internal import KVWire
 /// HELLO of other nodes and clients against that view.
 struct Membership: Sendable {
   private let configuration: NodeConfiguration
-  private(set) var standing: Hello.Standing
+  private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
-  private var hasToldClusterID = false
+  private var hasSavedClusterID = false
   /// Data directories that have asked for admission, at most one per node, and when each first
   /// asked.
-  private var asking: [(node: NodeID, incarnation: UInt64, since: Instant)] = []
+  private var applicants: [(node: NodeID, directoryID: UInt64, since: Instant)] = []
   /// Members whose last HELLO was rejected because their data directory differs from the one in the
   /// cluster map.
   private(set) var wiped: [NodeID] = []
-  var guests = Guests()
+  var unverifiedPeers = UnverifiedPeers()
   /// Whether, in the last cluster map that listed this node, the node is leaving and other nodes
   /// have all of its data.
   private(set) var hasHandedOver = false
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
     self.configuration = configuration
-    standing = isBlank ? .blank : .begun
+    bootstrapState = isBlank ? .empty : .active
     self.map = map
   }
 
@@ -37,11 +37,11 @@ struct Membership: Sendable {
   /// and from the startup configuration before that.
   var others: [(node: NodeID, address: String)] {
     var all =
-      map.isFormed
+      map.isBootstrapped
       ? map.members.map { (node: $0.node, address: $0.address) }
       : configuration.members.map { (node: $0.node, address: $0.address) }
-    for guest in guests.all where !all.contains(where: { $0.node == guest.node }) {
-      all.append((node: guest.node, address: guest.address))
+    for peer in unverifiedPeers.all where !all.contains(where: { $0.node == peer.node }) {
+      all.append((node: peer.node, address: peer.address))
     }
     return all.filter { $0.node != configuration.node }.map { member in
       let given = configuration.peerAddresses.first { $0.node == member.node }
@@ -50,14 +50,14 @@ struct Membership: Sendable {
   }
 
   /// The cluster ID that the failure detector uses, or 0 until the cluster is bootstrapped.
-  var gossipID: UInt64 { map.isFormed ? map.clusterID : 0 }
+  var gossipID: UInt64 { map.isBootstrapped ? map.clusterID : 0 }
   /// The other members, in the form that the failure detector needs.
   var gossipMembers: [GossipMember] {
     map.members.filter { $0.node != configuration.node }.map { member in
       let given = configuration.peerAddresses.first { $0.node == member.node }
       let seed = configuration.members.first { $0.node == member.node }
       return GossipMember(
-        node: member.node, incarnation: member.incarnation,
+        node: member.node, directoryID: member.directoryID,
         address: given?.address ?? member.address, isAddressFixed: given != nil,
         seed: seed?.address ?? "")
     }
@@ -67,9 +67,9 @@ struct Membership: Sendable {
   var hello: Hello {
     var hello = Hello(
       role: .node, clusterID: clusterID, creationDigest: configuration.creationDigest,
-      node: configuration.node, incarnation: configuration.incarnation, isBlank: false,
+      node: configuration.node, directoryID: configuration.directoryID, isEmptyNode: false,
       software: configuration.software, address: configuration.address)
-    hello.standing = standing
+    hello.bootstrapState = bootstrapState
     if configuration.joining != nil { hello.features |= Hello.joins }
     hello.starts = configuration.history.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
@@ -87,13 +87,13 @@ struct Membership: Sendable {
       }
   }
 
-  mutating func update(_ new: Hello.Standing) { standing = new }
+  mutating func update(_ new: Hello.BootstrapState) { bootstrapState = new }
 
   /// Requests that the cluster ID from the cluster map be written to the identity file. Does so at
   /// most once per process.
-  mutating func tellClusterID(_ outputs: inout NodeOutputs) {
-    guard !hasToldClusterID, map.clusterID != 0, configuration.clusterID == 0 else { return }
-    hasToldClusterID = true
+  mutating func saveClusterID(_ outputs: inout NodeOutputs) {
+    guard !hasSavedClusterID, map.clusterID != 0, configuration.clusterID == 0 else { return }
+    hasSavedClusterID = true
     outputs.clusterID = map.clusterID
   }
 
@@ -119,7 +119,7 @@ struct Membership: Sendable {
           + "\(hello.node.rawValue) responded: check the addresses in --peers")
     }
     let problem = problem(withNode: hello)
-    return problem?.reason == .notAMember && guests.contains(hello) ? nil : problem
+    return problem?.reason == .notAMember && unverifiedPeers.contains(hello) ? nil : problem
   }
 
   /// Validates the HELLO of a node that dialed this node. Returns the GOAWAY that rejects it, or
@@ -134,36 +134,36 @@ struct Membership: Sendable {
     let mayHaveJoined =
       problem?.reason == .notAMember && !isReplaced(hello)
       || problem?.reason == .wipedDisk && hello.features & Hello.joins != 0
-    if mayHaveJoined || problem == nil && isUnprepared(hello) {
-      let since = noteAsking(hello, now: now)
+    if mayHaveJoined || problem == nil && isMissingJoin(hello) {
+      let since = recordApplicant(hello, now: now)
       if let mapAsOf, mapAsOf >= since {
-        if problem == nil { problem = unprepared(hello) }
-      } else if hello.standing == .begun, hello.clusterID != 0, !guests.isFull {
-        guests.admit(hello, now: now)
+        if problem == nil { problem = mustJoin(hello) }
+      } else if hello.bootstrapState == .active, hello.clusterID != 0, !unverifiedPeers.isFull {
+        unverifiedPeers.admit(hello, now: now)
         problem = nil
       } else {
-        problem = undecided(hello, "is a member")
+        problem = retryLater(hello, "is a member")
       }
     }
     wiped.removeAll { $0 == hello.node }
     if problem?.reason == .wipedDisk { wiped.append(hello.node) }
     if let problem { return problem }
-    guard hello.isBlank, standing == .begun else { return nil }
+    guard hello.isEmptyNode, bootstrapState == .active else { return nil }
     // A registered data directory stays registered, so the age of the local map does not matter.
-    if map.member(hello.node)?.incarnation == hello.incarnation { return nil }
-    let since = noteAsking(hello, now: now)
-    if map.isFormed, let mapAsOf, mapAsOf >= since { return nil }
-    return undecided(hello, "was a member before")
+    if map.member(hello.node)?.directoryID == hello.directoryID { return nil }
+    let since = recordApplicant(hello, now: now)
+    if map.isBootstrapped, let mapAsOf, mapAsOf >= since { return nil }
+    return retryLater(hello, "was a member before")
   }
 
-  private func undecided(_ hello: Hello, _ question: String) -> Goaway {
+  private func retryLater(_ hello: Hello, _ subject: String) -> Goaway {
     Goaway(
-      .cannotJudgeYet,
+      .cannotValidateYet,
       "node \(configuration.node.rawValue) can't yet verify whether node "
-        + "\(hello.node.rawValue) \(question): waiting for the leader of the meta group")
+        + "\(hello.node.rawValue) \(subject): waiting for the leader of the meta group")
   }
 
-  private func unprepared(_ hello: Hello) -> Goaway {
+  private func mustJoin(_ hello: Hello) -> Goaway {
     Goaway(
       .wipedDisk,
       "node \(hello.node.rawValue) has a new data directory, but the cluster already exists: "
@@ -172,27 +172,27 @@ struct Membership: Sendable {
 
   /// Whether the node has a new disk but was started without `--join`, so that it does not know its
   /// initial state from the cluster map.
-  private func isUnprepared(_ hello: Hello) -> Bool {
-    guard hello.isBlank, let member = map.member(hello.node) else { return false }
-    return member.firstMove > 0 && member.incarnation != hello.incarnation
+  private func isMissingJoin(_ hello: Hello) -> Bool {
+    guard hello.isEmptyNode, let member = map.member(hello.node) else { return false }
+    return member.firstMove > 0 && member.directoryID != hello.directoryID
       && hello.features & Hello.joins == 0
   }
 
   /// Whether the node's data directory was declared lost. No later cluster map can reverse that.
   private func isReplaced(_ hello: Hello) -> Bool {
-    map.member(hello.node)?.replaced.contains(hello.incarnation) ?? false
+    map.member(hello.node)?.lostDirectoryIDs.contains(hello.directoryID) ?? false
   }
 
   /// Records the admission request and returns when this node first saw that data directory.
-  private mutating func noteAsking(_ hello: Hello, now: Instant) -> Instant {
-    if let known = asking.first(where: { $0.node == hello.node }),
-      known.incarnation == hello.incarnation
+  private mutating func recordApplicant(_ hello: Hello, now: Instant) -> Instant {
+    if let known = applicants.first(where: { $0.node == hello.node }),
+      known.directoryID == hello.directoryID
     {
       return known.since
     }
-    asking.removeAll { $0.node == hello.node }
-    if asking.count >= Limits.nodes { asking.removeFirst() }
-    asking.append((hello.node, hello.incarnation, now))
+    applicants.removeAll { $0.node == hello.node }
+    if applicants.count >= Limits.nodes { applicants.removeFirst() }
+    applicants.append((hello.node, hello.directoryID, now))
     return now
   }
 
@@ -208,7 +208,7 @@ struct Membership: Sendable {
           + "clusters: \(DirectoryAdvice.otherCluster)")
     }
     let isMember =
-      map.isFormed
+      map.isBootstrapped
       ? map.member(hello.node) != nil
       : configuration.members.contains { $0.node == hello.node }
     guard isMember else { return notAMember(hello) }
@@ -226,8 +226,9 @@ struct Membership: Sendable {
     if isReplaced(hello) { return Self.replaced(hello.node) }
     // Skip this check for an active node. It was already admitted with its current disk, and the
     // local map may predate that.
-    if hello.standing != .begun, let member = map.member(hello.node), member.incarnation != 0,
-      member.incarnation != hello.incarnation, !letsLostDisksIn
+    if hello.bootstrapState != .active, let member = map.member(hello.node),
+      member.directoryID != 0,
+      member.directoryID != hello.directoryID, !admitsLostDisks
     {
       return Goaway(
         .wipedDisk,
@@ -246,7 +247,7 @@ struct Membership: Sendable {
 
   private func notAMember(_ hello: Hello) -> Goaway {
     let node = hello.node
-    guard map.isFormed else {
+    guard map.isBootstrapped else {
       return Goaway(
         .creationDiffers,
         "node \(node.rawValue) is not in the --peers of node \(configuration.node.rawValue): "
@@ -254,7 +255,7 @@ struct Membership: Sendable {
     }
     let members = map.members.map { "\($0.node.rawValue)" }.joined(separator: ", ")
     // An active node of this cluster is a former member whose data has moved to other nodes.
-    let hasLeft = hello.standing == .begun && hello.clusterID == clusterID
+    let hasLeft = hello.bootstrapState == .active && hello.clusterID == clusterID
     return Goaway(
       .notAMember,
       "node \(node.rawValue) \(hasLeft ? "has left" : "is not a member of") the cluster of node "
@@ -269,7 +270,7 @@ struct Membership: Sendable {
     return hello.clusterID != 0 && clusterID != 0 && hello.clusterID != clusterID
   }
 
-  private var letsLostDisksIn: Bool {
+  private var admitsLostDisks: Bool {
     #if PlantedFaults
       return plantedFault == .lostDiskAdmitted
     #else

@@ -21,20 +21,20 @@ struct MetaDuties: Sendable {
     _ map: ClusterMap, _ peers: borrowing PeerDirectory, own: NodeConfiguration, now: Instant
   ) -> MetaCommand? {
     func met(_ node: NodeID) -> MemberRecord {
-      guard node == own.node else { return peers.announced(by: node) }
-      return MemberRecord(node: node, incarnation: own.incarnation, address: own.address)
+      guard node == own.node else { return peers.advertised(by: node) }
+      return MemberRecord(node: node, directoryID: own.directoryID, address: own.address)
     }
-    guard map.isFormed else {
-      let first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).incarnation }
-      return .form(first)
+    guard map.isBootstrapped else {
+      let first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
+      return .bootstrap(first)
     }
     for member in map.members {
       let met = met(member.node)
-      let isNew = member.incarnation == 0 && met.incarnation != 0
+      let isNew = member.directoryID == 0 && met.directoryID != 0
       let hasMoved =
-        member.incarnation == met.incarnation && !met.address.isEmpty
+        member.directoryID == met.directoryID && !met.address.isEmpty
         && member.address != met.address
-      let isReplaced = member.replaced.contains(met.incarnation)
+      let isReplaced = member.lostDirectoryIDs.contains(met.directoryID)
       if !isReplaced, isNew || hasMoved { return .registerMember(met) }
     }
     let unreachable = peers.unreachable(for: Limits.moveTargetTimeout, now: now)

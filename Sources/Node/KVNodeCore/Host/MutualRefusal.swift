@@ -32,10 +32,10 @@ enum MutualRefusal {
   /// Replaces a final refusal by one that can be retried if this node would refuse its sender too.
   static func resolve(
     _ end: LinkEnd, from node: NodeID, _ membership: borrowing Membership,
-    _ copies: borrowing CopyWatch
+    _ detector: borrowing RollbackDetector
   ) -> LinkEnd {
     guard case .goaway(let refusal) = end.cause, let sender = refusal.unconfirmedSender,
-      membership.problem(withNode: sender)?.reason.isFinal == true || copies.isRolledBack(sender)
+      membership.problem(withNode: sender)?.reason.isFinal == true || detector.isRolledBack(sender)
     else { return end }
     var end = end
     end.cause = .goaway(

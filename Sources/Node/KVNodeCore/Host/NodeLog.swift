@@ -13,13 +13,13 @@ struct NodeLog: Sendable {
   /// first write completes.
   private(set) var fastestWrite: TimeAmount?
   private var writes = LogWrites()
-  private var disk: DiskWatch
+  private var disk: DiskMonitor
   private var flushes: FlushSchedule
   private var moveFlushAt = Instant.distantFuture
-  private var cover = CoverSchedule()
+  private var sealing = SealSchedule()
 
   init(_ configuration: NodeConfiguration) {
-    disk = DiskWatch(configuration.raft)
+    disk = DiskMonitor(configuration.raft)
     flushes = FlushSchedule(configuration)
   }
 
@@ -28,7 +28,7 @@ struct NodeLog: Sendable {
 
   mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
     let number = writes.begin(batch, now: now)
-    cover.written(now: now)
+    sealing.written(now: now)
     outputs.persists.append(
       NodeOutputs.Persist(number: number, records: batch.records, bytes: batch.bytes))
   }
@@ -47,12 +47,12 @@ struct NodeLog: Sendable {
 
   /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
   /// nothing changed.
-  mutating func watchDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
+  mutating func checkDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
     disk.tick(oldest: writes.oldest, now: now, &outputs)
   }
 
-  mutating func coverIfDue(now: Instant, _ outputs: inout NodeOutputs) {
-    if writes.oldest == nil, cover.isDue(now: now) { outputs.coversLog = true }
+  mutating func sealIfDue(now: Instant, _ outputs: inout NodeOutputs) {
+    if writes.oldest == nil, sealing.isDue(now: now) { outputs.sealsLog = true }
   }
 
   /// Schedules a flush for cluster map changes that should survive a restart. A node restarts with
@@ -62,8 +62,10 @@ struct NodeLog: Sendable {
   /// current address. A finished move is flushed soon, because an ap replica does not serve with a
   /// map older than the epoch that it has joined.
   mutating func mapChanged(from old: ClusterMap, to new: ClusterMap, now: Instant) {
-    if old.isFormed, old.members.map(\.address) != new.members.map(\.address) { flushes.request() }
-    if new.hasHadQuorums,
+    if old.isBootstrapped, old.members.map(\.address) != new.members.map(\.address) {
+      flushes.request()
+    }
+    if new.hasHadAPKeyspace,
       zip(old.replicaSets, new.replicaSets).contains(where: { $0.epoch != $1.epoch })
     {
       moveFlushAt = min(moveFlushAt, now + Self.moveFlushDelay)
@@ -79,26 +81,26 @@ struct NodeLog: Sendable {
   }
 
   mutating func stateFlushed(
-    _ groups: [FlushedGroup], _ gauges: NodeGauges, _ orders: inout [ShardInput]
+    _ groups: [FlushedGroup], _ gauges: NodeGauges, _ shardInputs: inout [ShardInput]
   ) {
-    if flushes.ended(gauges) { orders.append(.flushed(groups)) }
+    if flushes.ended(gauges) { shardInputs.append(.flushed(groups)) }
   }
 }
 
 /// Decides when to seal the log (see `LogFormat`). The log is sealed once after its last write, no
 /// matter how long it then stays idle. A newly opened log may be unsealed.
-struct CoverSchedule: Sendable {
-  private var isCovered = false
+struct SealSchedule: Sendable {
+  private var isSealed = false
   private var lastWriteAt = Instant.zero
 
   mutating func written(now: Instant) {
-    isCovered = false
+    isSealed = false
     lastWriteAt = now
   }
 
   mutating func isDue(now: Instant) -> Bool {
-    guard !isCovered, now - lastWriteAt >= Limits.logCoverDelay else { return false }
-    isCovered = true
+    guard !isSealed, now - lastWriteAt >= Limits.logSealDelay else { return false }
+    isSealed = true
     return true
   }
 }
@@ -111,7 +113,7 @@ struct FlushSchedule: Sendable {
   /// Log bytes inherited from earlier processes that no flush of this process has covered yet. They
   /// count toward the flush threshold; otherwise a node that restarts often would never compact its
   /// log.
-  private var leftBytes: UInt64?
+  private var inheritedBytes: UInt64?
   private var flushedAtLogBytes: UInt64 = 0
   private var isFlushing = false
   private var isRequested = false
@@ -127,13 +129,13 @@ struct FlushSchedule: Sendable {
   /// Returns true if a flush should start now, and records it as started.
   mutating func isDue(_ gauges: NodeGauges) -> Bool {
     let written = gauges.logWrittenBytes
-    let left = leftBytes ?? UInt64(max(0, gauges.logRetainedBytes))
-    leftBytes = left
+    let left = inheritedBytes ?? UInt64(max(0, gauges.logRetainedBytes))
+    inheritedBytes = left
     let since = left + written - min(flushedAtLogBytes, written)
     guard !isFlushing, isRequested || since >= flushBytes else { return false }
     isRequested = false
     isFlushing = true
-    leftBytes = 0
+    inheritedBytes = 0
     flushedAtLogBytes = written
     return true
   }

@@ -11,9 +11,9 @@ struct Participation: Sendable {
     /// The node was removed from the cluster, and its replicas have moved to other nodes.
     case left
     /// The node's disk was declared lost.
-    case givenUp
+    case declaredLost
     /// The data directory is a copy, so its replicas cannot be trusted to finish any request.
-    case wentBack
+    case rolledBack
   }
 
   private enum State: Sendable {
@@ -25,7 +25,7 @@ struct Participation: Sendable {
 
   private static let startTimeout = TimeAmount.seconds(1)
   /// Grace period in which requests that started before the node was fenced can finish.
-  private static let farewell = TimeAmount.seconds(1)
+  private static let gracePeriod = TimeAmount.seconds(1)
 
   private var state: State
 
@@ -51,7 +51,7 @@ struct Participation: Sendable {
   }
 
   /// Records that `peer` has accepted this node or is unreachable.
-  mutating func answered(_ peer: NodeID) {
+  mutating func peerChecked(_ peer: NodeID) {
     guard case .starting(let answered, let deadline) = state, !answered.contains(peer) else {
       return
     }
@@ -60,7 +60,7 @@ struct Participation: Sendable {
 
   /// Ends the startup wait if all peers are accounted for or the deadline has passed. Returns true
   /// exactly once, when the wait ends.
-  mutating func begins(_ peers: borrowing PeerDirectory, now: Instant) -> Bool {
+  mutating func startIfReady(_ peers: borrowing PeerDirectory, now: Instant) -> Bool {
     guard case .starting(let answered, let deadline) = state else { return false }
     let end = deadline ?? now + Self.startTimeout
     let isOver = now >= end || peers.nodes.allSatisfy(answered.contains)
@@ -69,13 +69,14 @@ struct Participation: Sendable {
   }
 
   mutating func fence(because reason: String, _ cause: FenceCause, now: Instant) {
-    let goesOn = cause != .wentBack && runsReplicas
+    let continues = cause != .rolledBack && runsReplicas
     state = .fenced(
-      cause, reason: reason, endsAt: goesOn ? now + Self.farewell : now, isDraining: goesOn)
+      cause, reason: reason, endsAt: continues ? now + Self.gracePeriod : now, isDraining: continues
+    )
   }
 
   /// Returns the reason if the process must exit now, otherwise `nil`.
-  func end(now: Instant) -> String? {
+  func exitReason(now: Instant) -> String? {
     guard case .fenced(_, let reason, let endsAt, _) = state, now >= endsAt else { return nil }
     return reason
   }

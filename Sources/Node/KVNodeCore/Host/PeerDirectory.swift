@@ -16,16 +16,16 @@ struct PeerDirectory: Sendable {
     /// When the link last became ready or stopped being ready.
     var since: Instant
     /// When the peer was last dialed in response to a sign of life.
-    var calledBack: Instant?
-    var refused: Instant?
+    var calledBackAt: Instant?
+    var refusedAt: Instant?
     /// The peer's identity from its HELLO. The data directory ID is 0 until the peer has been
     /// contacted.
-    var announced: MemberRecord
+    var advertised: MemberRecord
     var comparesStarts = false
 
-    mutating func announce(_ hello: Hello) {
-      announced.incarnation = hello.incarnation
-      announced.address = hello.address
+    mutating func record(_ hello: Hello) {
+      advertised.directoryID = hello.directoryID
+      advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
     }
   }
@@ -33,7 +33,7 @@ struct PeerDirectory: Sendable {
   /// A change in a link's state that the host has to act on.
   enum Change: Sendable {
     case none
-    case judge(NodeID, Hello)
+    case validate(NodeID, Hello)
     case up(NodeID, ConnectionID)
     case down(NodeID, LinkEnd)
   }
@@ -60,9 +60,9 @@ struct PeerDirectory: Sendable {
   var nodes: [NodeID] { peers.map(\.node) }
   func owns(_ connection: ConnectionID) -> Bool { connection.rawValue >= 1 << 63 }
   func node(at connection: ConnectionID) -> NodeID? { find(connection).map { peers[$0].node } }
-  func announced(by node: NodeID) -> MemberRecord {
-    peers.first { $0.node == node }?.announced
-      ?? MemberRecord(node: node, incarnation: 0, address: "")
+  func advertised(by node: NodeID) -> MemberRecord {
+    peers.first { $0.node == node }?.advertised
+      ?? MemberRecord(node: node, directoryID: 0, address: "")
   }
 
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
@@ -116,7 +116,7 @@ struct PeerDirectory: Sendable {
     for at in peers.indices.reversed()
     where !others.contains(where: { $0.node == peers[at].node }) {
       let action = peers[at].link.hangUp(now: now)
-      _ = carryOut(action, at, hello: hello, now: now, &outputs)
+      _ = execute(action, at, hello: hello, now: now, &outputs)
       gone.append(peers.remove(at: at).node)
     }
     for other in others {
@@ -132,8 +132,8 @@ struct PeerDirectory: Sendable {
       peers.append(
         Peer(
           node: other.node, address: other.address, link: link, since: now,
-          announced: MemberRecord(node: other.node, incarnation: 0, address: "")))
-      _ = carryOut(action, peers.count - 1, hello: hello, now: now, &outputs)
+          advertised: MemberRecord(node: other.node, directoryID: 0, address: "")))
+      _ = execute(action, peers.count - 1, hello: hello, now: now, &outputs)
     }
     return gone
   }
@@ -145,7 +145,7 @@ struct PeerDirectory: Sendable {
     _ other: Hello, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard let at = peers.firstIndex(where: { $0.node == other.node }) else { return }
-    peers[at].announce(other)
+    peers[at].record(other)
     appeared(other.node, hello: hello, now: now, &outputs)
   }
 
@@ -155,12 +155,12 @@ struct PeerDirectory: Sendable {
     _ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard let at = peers.firstIndex(where: { $0.node == node }),
-      peers[at].calledBack.map({ now - $0 >= Self.callBackPause }) ?? true,
-      peers[at].refused.map({ now - $0 >= Self.refusalPause }) ?? true
+      peers[at].calledBackAt.map({ now - $0 >= Self.callBackPause }) ?? true,
+      peers[at].refusedAt.map({ now - $0 >= Self.refusalPause }) ?? true
     else { return }
-    peers[at].calledBack = now
+    peers[at].calledBackAt = now
     let action = peers[at].link.otherSideAppeared(now: now)
-    _ = carryOut(action, at, hello: hello, now: now, &outputs)
+    _ = execute(action, at, hello: hello, now: now, &outputs)
   }
 
   /// Closes the link to `node` and opens a new one, so that both sides exchange HELLO again.
@@ -171,9 +171,9 @@ struct PeerDirectory: Sendable {
       return .none
     }
     let action = peers[at].link.hangUp(now: now)
-    let change = carryOut(action, at, hello: hello, now: now, &outputs)
+    let change = execute(action, at, hello: hello, now: now, &outputs)
     let dial = peers[at].link.dial(now: now)
-    _ = carryOut(dial, at, hello: hello, now: now, &outputs)
+    _ = execute(dial, at, hello: hello, now: now, &outputs)
     return change
   }
 
@@ -182,7 +182,7 @@ struct PeerDirectory: Sendable {
   ) {
     guard let at = find(connection) else { return }
     let action = peers[at].link.opened(now: now)
-    _ = carryOut(action, at, hello: hello, now: now, &outputs)
+    _ = execute(action, at, hello: hello, now: now, &outputs)
   }
 
   /// Records partial progress on a connection. Returns false if it is not an outbound peer
@@ -203,7 +203,7 @@ struct PeerDirectory: Sendable {
       outputs.sendPong(to: frame, on: connection)
       return .none
     }
-    return carryOut(action, at, hello: hello, now: now, &outputs)
+    return execute(action, at, hello: hello, now: now, &outputs)
   }
 
   mutating func unreadable(
@@ -212,7 +212,7 @@ struct PeerDirectory: Sendable {
   ) -> Change {
     guard let at = find(connection) else { return .none }
     let action = peers[at].link.protocolViolation(error, now: now)
-    return carryOut(action, at, hello: hello, now: now, &outputs)
+    return execute(action, at, hello: hello, now: now, &outputs)
   }
 
   mutating func closed(
@@ -221,7 +221,7 @@ struct PeerDirectory: Sendable {
   ) -> Change {
     guard let at = find(connection) else { return .none }
     let action = peers[at].link.closed(isRefused: isRefused, now: now)
-    return carryOut(action, at, hello: hello, now: now, &outputs)
+    return execute(action, at, hello: hello, now: now, &outputs)
   }
 
   /// Accepts a peer's HELLO, or rejects it if there is a `problem`.
@@ -232,11 +232,11 @@ struct PeerDirectory: Sendable {
     guard let at = peers.firstIndex(where: { $0.node == node }) else { return .none }
     if let problem {
       let action = peers[at].link.refuse(problem, now: now)
-      return carryOut(action, at, hello: own, now: now, &outputs)
+      return execute(action, at, hello: own, now: now, &outputs)
     }
-    _ = peers[at].link.accept(isWatched: true, now: now)
+    _ = peers[at].link.accept(isMonitored: true, now: now)
     guard let connection = peers[at].connection, peers[at].link.isReady else { return .none }
-    peers[at].announce(hello)
+    peers[at].record(hello)
     peers[at].since = now
     return .up(node, connection)
   }
@@ -246,7 +246,7 @@ struct PeerDirectory: Sendable {
     for at in peers.indices {
       guard let due = peers[at].link.nextDeadline, due <= now else { continue }
       let action = peers[at].link.tick(now: now)
-      let change = carryOut(action, at, hello: hello, now: now, &outputs)
+      let change = execute(action, at, hello: hello, now: now, &outputs)
       if case .none = change { continue }
       changes.append(change)
     }
@@ -257,7 +257,7 @@ struct PeerDirectory: Sendable {
     peers.firstIndex { $0.connection == connection }
   }
 
-  private mutating func carryOut(
+  private mutating func execute(
     _ action: LinkAction, _ at: Int, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) -> Change {
     let connection = peers[at].connection
@@ -269,7 +269,7 @@ struct PeerDirectory: Sendable {
     case .sendHello:
       if let connection { outputs.send(hello, on: connection) }
       return .none
-    case .judge(let hello): return .judge(peers[at].node, hello)
+    case .validate(let hello): return .validate(peers[at].node, hello)
     case .sendPing:
       #if PlantedFaults
         if plantedFault == .helloInsteadOfPing, let connection {
@@ -285,15 +285,15 @@ struct PeerDirectory: Sendable {
     case .drain:
       // Messages between nodes have no responses to wait for, so the link is drained immediately.
       let action = peers[at].link.drained(now: now)
-      return carryOut(action, at, hello: hello, now: now, &outputs)
+      return execute(action, at, hello: hello, now: now, &outputs)
     case .end(let end):
       close(end.transport, at, &outputs)
       if end.wasReady {
         peers[at].since = now
         // Forget the data directory ID, because the peer may return with a different disk.
-        peers[at].announced.incarnation = 0
+        peers[at].advertised.directoryID = 0
       }
-      if case .goaway = end.cause { peers[at].refused = now }
+      if case .goaway = end.cause { peers[at].refusedAt = now }
       if end.reopens { open(at, &outputs) }
       return .down(peers[at].node, end)
     }

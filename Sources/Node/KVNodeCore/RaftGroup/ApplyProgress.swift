@@ -51,13 +51,13 @@ struct ApplyProgress: Sendable {
   }
 
   /// Records that a batch was passed to the driver.
-  mutating func began() { isApplying = true }
+  mutating func batchStarted() { isApplying = true }
 
   /// Records that a log read was requested to fetch entries to apply.
-  mutating func asked(_ read: UInt64) { logRead = read }
+  mutating func logReadStarted(_ read: UInt64) { logRead = read }
 
   /// Completes a log read. Returns false if its result is no longer wanted.
-  mutating func receives(_ read: UInt64, through: LogIndex) -> Bool {
+  mutating func finishLogRead(_ read: UInt64, through: LogIndex) -> Bool {
     guard logRead == read else { return false }
     logRead = nil
     readThrough = through
@@ -68,7 +68,7 @@ struct ApplyProgress: Sendable {
   /// `nil` if no batch was pending.
   mutating func applied(_ result: ApplyResult) -> LogIndex? {
     guard isApplying else { return nil }
-    isApplying = !result.isWhole
+    isApplying = !result.isComplete
     let first = index.next
     index = result.index
     term = result.term

@@ -9,19 +9,19 @@ internal import KVRaft
 /// is re-elected by then, its followers can continue from the log.
 struct CatchUps: Sendable {
   /// Entries are no longer retained for a follower that makes no progress for this long.
-  private static let standstillLimit = TimeAmount.seconds(10)
+  private static let stallLimit = TimeAmount.seconds(10)
 
   private struct CatchUp: Sendable {
     let follower: ReplicaID
     var match: LogIndex
-    var risenAt: Instant
+    var advancedAt: Instant
   }
 
   private var open: [CatchUp] = []
 
   mutating func installed(_ follower: ReplicaID, through index: LogIndex, now: Instant) {
     open.removeAll { $0.follower == follower }
-    open.append(CatchUp(follower: follower, match: index, risenAt: now))
+    open.append(CatchUp(follower: follower, match: index, advancedAt: now))
   }
 
   /// Returns the lowest match index of the followers that are catching up, or `nil` if there are
@@ -40,10 +40,10 @@ struct CatchUps: Sendable {
       }
       if let peer, peer.match > open[at].match {
         open[at].match = peer.match
-        open[at].risenAt = now
+        open[at].advancedAt = now
       }
       let isWithinShare = share.map { open[at].match >= $0.previous } ?? false
-      guard !isWithinShare, now - open[at].risenAt < Self.standstillLimit else {
+      guard !isWithinShare, now - open[at].advancedAt < Self.stallLimit else {
         open.remove(at: at)
         continue
       }

@@ -27,8 +27,8 @@ struct FollowerBacklog: Sendable {
     #if PlantedFaults
       if context.plantedFault == .backlogUnbounded { isFull = false }
     #endif
-    var condition: FollowerCondition = isFull ? .takesNoEntries : []
-    if context.isDiskStalled || context.isUnderPressure { condition.insert(.unfitToLead) }
+    var condition: FollowerCondition = isFull ? .refusesEntries : []
+    if context.isDiskStalled || context.isUnderPressure { condition.insert(.unhealthy) }
     return condition
   }
 
@@ -43,7 +43,7 @@ struct FollowerBacklog: Sendable {
 /// apply committed entries would be a poor leader. It still campaigns if no other leader emerges.
 enum Candidacy {
   /// How long an unhealthy replica delays its campaign, in election timeouts.
-  private static let deference: UInt64 = 8
+  private static let campaignDelay: UInt64 = 8
 
   /// Returns whether the Raft core may be ticked. A node with a stalled disk does not tick, because
   /// a tick could cause a log write.
@@ -53,6 +53,6 @@ enum Candidacy {
     guard !context.isDiskStalled else { return false }
     guard raft.role != .leader, context.isUnderPressure || raft.stableIndex < raft.commitIndex
     else { return true }
-    return raft.timeWithoutQuorum(now: now) >= context.electionTimeout * deference
+    return raft.timeWithoutQuorum(now: now) >= context.electionTimeout * campaignDelay
   }
 }

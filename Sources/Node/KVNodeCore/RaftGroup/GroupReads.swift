@@ -18,17 +18,17 @@ internal import KVWire
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
 
-  var waitForIndex: Bool { waiting.waitsForIndex }
+  var waitsForIndex: Bool { waiting.waitsForIndex }
   var waitingForRound: Int { waiting.ticketCount }
   var nextDeadline: Instant { waiting.nextDeadline }
 
   mutating func request(
-    _ command: ReadCommand, _ terms: ReadTerms, caller: Caller, _ own: LocalReplica,
+    _ command: ReadCommand, _ terms: ReadConstraints, caller: Caller, _ own: LocalReplica,
     _ raft: inout RaftCore, applied: LogIndex, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
     let bytes = ReadBudget.cost(of: command)
-    guard context.readBudget.take(bytes, for: caller.connection) else {
+    guard context.readBudget.reserve(bytes, for: caller.connection) else {
       return outputs.fail(caller, context.overloaded("read queue"))
     }
     var read = PendingRead(
@@ -132,7 +132,7 @@ struct GroupReads: Sendable {
   ) {
     guard applied >= index else {
       if raft.isRemoved {
-        return fail(read, left(own, raft, context), &context, &outputs)
+        return fail(read, removedFailure(own, raft, context), &context, &outputs)
       }
       if !waiting.wait(for: index, read) {
         fail(read, overloaded(own, context), &context, &outputs)
@@ -157,7 +157,7 @@ struct GroupReads: Sendable {
     _ read: PendingRead, _ failure: Failure, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
-    context.readBudget.giveBack(read.bytes, of: read.caller.connection)
+    context.readBudget.release(read.bytes, of: read.caller.connection)
     outputs.fail(read.caller, failure)
   }
 
@@ -168,11 +168,11 @@ struct GroupReads: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     while let read = waiting.popIndexed() {
-      fail(read, left(own, raft, context), &context, &outputs)
+      fail(read, removedFailure(own, raft, context), &context, &outputs)
     }
   }
 
-  private func left(
+  private func removedFailure(
     _ own: LocalReplica, _ raft: borrowing RaftCore, _ context: ShardContext
   ) -> Failure {
     let leader = raft.leader?.node
@@ -205,7 +205,7 @@ struct GroupReads: Sendable {
   /// Discards the reads of a closed connection.
   mutating func remove(of connection: ConnectionID, _ context: inout ShardContext) {
     for read in waiting.removeAll(of: connection) {
-      context.readBudget.giveBack(read.bytes, of: connection)
+      context.readBudget.release(read.bytes, of: connection)
     }
   }
 

@@ -11,30 +11,30 @@ internal import KVRaft
 struct LeaderBalance: Sendable {
   /// Minimum time for which the current leader must have led, and the preferred node must have been
   /// reachable, before a transfer.
-  static let settlingTime = TimeAmount.seconds(2)
+  static let minimumUptime = TimeAmount.seconds(2)
   /// Maximum number of entries by which the target may lag when a transfer starts. Proposals are
   /// rejected until the target has caught up.
   private static let transferLag = 64
   private static let shortestPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(60)
-  private static let lastingTime = longestPause
+  private static let stableLeadershipTime = longestPause
 
   private var leaderSince: Instant?
   private var preferredSince: Instant?
   private var nextAttempt = Instant.zero
   private var pause = LeaderBalance.shortestPause
   /// Whether a transfer was attempted and the preferred node has not been the leader since.
-  private var isUnanswered = false
+  private var hasUnconfirmedAttempt = false
 
   /// Called when the role, the term or the known leader changes.
   mutating func roleChanged(isLeader: Bool, preferredLeads: Bool, now: Instant) {
     leaderSince = isLeader ? leaderSince ?? now : nil
     if preferredLeads {
       preferredSince = preferredSince ?? now
-      isUnanswered = false
+      hasUnconfirmedAttempt = false
     } else if let since = preferredSince {
       preferredSince = nil
-      if now - since >= Self.lastingTime { pause = Self.shortestPause }
+      if now - since >= Self.stableLeadershipTime { pause = Self.shortestPause }
       nextAttempt = now + pause
       pause = longerPause
     }
@@ -50,15 +50,15 @@ struct LeaderBalance: Sendable {
 
   /// Returns whether leadership should be transferred to `target` now, and if so records the
   /// attempt.
-  mutating func attempts(
+  mutating func beginAttempt(
     _ target: RaftCore.PeerProgress, lastIndex: LogIndex, now: Instant
   ) -> Bool {
-    guard let leaderSince, now - leaderSince > Self.settlingTime, now >= nextAttempt,
+    guard let leaderSince, now - leaderSince > Self.minimumUptime, now >= nextAttempt,
       target.isReadyToLead, lastIndex - target.match <= Self.transferLag
     else { return false }
     nextAttempt = now + pause
-    if isUnanswered { pause = longerPause }
-    isUnanswered = true
+    if hasUnconfirmedAttempt { pause = longerPause }
+    hasUnconfirmedAttempt = true
     return true
   }
 

@@ -5,13 +5,13 @@ internal import KVRaft
 /// cleanup of dropped keyspaces, sagas and replica moves.
 struct LeaderDuties: Sendable {
   /// Interval between leadership transfer attempts by a leader whose state store cannot keep up.
-  private static let yieldPause = TimeAmount.seconds(1)
+  private static let transferRetryInterval = TimeAmount.seconds(1)
 
   /// See `ClusterMap.nextLeader`.
   private var preferredLeader: NodeID?
   private var balance = LeaderBalance()
-  private var progress = ProgressWatch()
-  private var nextYield = Instant.zero
+  private var progress = ProgressMonitor()
+  private var nextTransferAttempt = Instant.zero
   private var drops: DropProposals
   var sagas = SagaDriver()
   var moves = MoveDriver()
@@ -36,22 +36,23 @@ struct LeaderDuties: Sendable {
 
   /// Returns whether the leader should step down because it has stalled and another replica could
   /// make progress. Must be called in every role.
-  mutating func makesNoProgress(
+  mutating func isStalled(
     _ raft: borrowing RaftCore, applied: LogIndex, now: Instant
   ) -> Bool {
-    let successor = raft.bestSuccessor(.atOnce, now: now)
+    let successor = raft.bestSuccessor(.immediate, now: now)
     return progress.mustStepDown(
-      raft, applied: applied, hasFitSuccessor: successor?.isReady ?? false, now: now)
+      raft, applied: applied, hasHealthySuccessor: successor?.isReady ?? false, now: now)
   }
 
   /// Returns a healthy, nearly caught-up successor for a leader whose state store cannot keep up.
   /// Returns `nil` if there is none or the previous attempt was too recent.
-  mutating func fitSuccessor(
+  mutating func healthySuccessor(
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> ReplicaID? {
-    guard now >= nextYield, let best = Self.successor(in: raft, context, now: now), best.isReady
+    guard now >= nextTransferAttempt, let best = Self.successor(in: raft, context, now: now),
+      best.isReady
     else { return nil }
-    nextYield = now + Self.yieldPause
+    nextTransferAttempt = now + Self.transferRetryInterval
     return best.replica
   }
 
@@ -59,7 +60,7 @@ struct LeaderDuties: Sendable {
   static func successor(
     in raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> Successor? {
-    raft.bestSuccessor(.onceCaughtUp, now: now) { context.peers.connection(to: $0) != nil }
+    raft.bestSuccessor(.afterCatchUp, now: now) { context.peers.connection(to: $0) != nil }
   }
 
   /// Returns the replica on the preferred node, if it should take over leadership now.
@@ -68,9 +69,9 @@ struct LeaderDuties: Sendable {
   ) -> ReplicaID? {
     guard let preferredLeader, preferredLeader != context.node,
       !context.peers.suspected.contains(preferredLeader),
-      context.peers.isUp(preferredLeader, for: LeaderBalance.settlingTime, now: now),
+      context.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
       let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
-      balance.attempts(target, lastIndex: raft.lastIndex, now: now)
+      balance.beginAttempt(target, lastIndex: raft.lastIndex, now: now)
     else { return nil }
     return target.replica
   }

@@ -15,7 +15,7 @@ enum LogRetention {
       if raft.plantedFault == .compactedPastFlush { through = applied }
     #endif
     if let first = flushed.firstForFollowers {
-      through = min(through, lastForNoFollower(before: first, raft, context, now: now))
+      through = min(through, lastUnneededByFollowers(before: first, raft, context, now: now))
     }
     if let needed, let first = flushed.firstForTransfers {
       through = min(through, max(needed, first.previous))
@@ -41,7 +41,7 @@ enum LogRetention {
   ///
   /// The leader knows which entries its live followers lack. Any other voter does not, so it keeps
   /// the whole window. Otherwise a lagging follower would need a snapshot after a change of leader.
-  private static func lastForNoFollower(
+  private static func lastUnneededByFollowers(
     before first: LogIndex, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
     now: Instant
   ) -> LogIndex {

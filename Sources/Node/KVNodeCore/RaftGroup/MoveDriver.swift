@@ -18,13 +18,13 @@ struct MoveDriver: Sendable {
 
   /// The leader's last index at the previous call. A learner that has reached it counts as caught
   /// up.
-  private var seen = LogIndex.zero
+  private var previousLastIndex = LogIndex.zero
 
   mutating func next(
     _ raft: borrowing RaftCore, _ move: ReplicaMove, electionTimeout: TimeAmount, now: Instant
   ) -> Step {
-    let through = seen
-    seen = raft.lastIndex
+    let through = previousLastIndex
+    previousLastIndex = raft.lastIndex
     let present = raft.configuration
     guard !present.isJoint, raft.isConfigurationCommitted else { return .wait }
     // The local cluster map is stale: the group has already started a later move.
@@ -37,7 +37,7 @@ struct MoveDriver: Sendable {
       return .configure(voters: present.voters, learners: present.learners + missing)
     }
     let peers = raft.progress
-    func isThere(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
+    func isAccountedFor(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
       guard replica != raft.id else { return true }
       guard let peer = peers.first(where: { $0.replica == replica }), peer.state == .replicate,
         let contact = peer.lastContact
@@ -45,8 +45,8 @@ struct MoveDriver: Sendable {
       return peer.match >= index && now - contact < electionTimeout
     }
     let joining = wished.voters.filter { !present.voters.contains($0) }
-    guard through > .zero, joining.allSatisfy({ isThere($0, holding: through) }),
-      wished.voters.count(where: { isThere($0, holding: .zero) }) > wished.voters.count / 2
+    guard through > .zero, joining.allSatisfy({ isAccountedFor($0, holding: through) }),
+      wished.voters.count(where: { isAccountedFor($0, holding: .zero) }) > wished.voters.count / 2
     else { return .wait }
     return .configure(voters: wished.voters, learners: wished.learners)
   }

@@ -23,7 +23,7 @@ struct ProposalQueue: Sendable {
 
   /// Replies to the callers of the applied commands. All replies use `receipt`, each with its own
   /// index.
-  mutating func answer(
+  mutating func replyToApplied(
     _ result: ApplyResult, from firstIndex: LogIndex, receipt: Receipt,
     into outputs: inout NodeOutputs
   ) {

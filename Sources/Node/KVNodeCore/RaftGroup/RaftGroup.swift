@@ -52,8 +52,8 @@ struct RaftGroup: Engine {
   var leader: NodeID? { raft.leader?.node }
   var term: Term { raft.term }
   /// Reported in HELLO for the meta group. Terms change in memory first, so it never lags the disk.
-  var standing: Hello.Standing {
-    held.holdsAll ? .blank : raft.term > .zero || raft.lastIndex > .zero ? .begun : .unbegun
+  var bootstrapState: Hello.BootstrapState {
+    held.holdsAll ? .empty : raft.term > .zero || raft.lastIndex > .zero ? .active : .initialized
   }
   var appliedIndex: LogIndex { applying.index }
   var digest: UInt64 { applying.digest }
@@ -66,12 +66,12 @@ struct RaftGroup: Engine {
   mutating func status(now: Instant) -> MetaStatus {
     let isApplied = applying.index > .zero && applying.index >= raft.commitIndex
     return MetaStatus(
-      leads: leadsSafely, isIdle: !hasOpenProposals,
+      leads: isEstablishedLeader, isIdle: !hasOpenProposals,
       currentAsOf: isApplied ? raft.age(now: now).map { now.earlier(by: $0) } : nil)
   }
 
   /// Whether this replica is the leader and has committed everything that earlier leaders did.
-  private var leadsSafely: Bool { isLeader && raft.hasCommittedInOwnTerm }
+  private var isEstablishedLeader: Bool { isLeader && raft.hasCommittedInOwnTerm }
 
   var nextDeadline: Instant {
     min(
@@ -128,7 +128,7 @@ struct RaftGroup: Engine {
     do {
       let index = try raft.propose(
         .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-        into: &context.asked)
+        into: &context.raftOutputs)
       uncommitted.update(raft.unappliedBytes, in: &context.uncommitted)
       #if PlantedFaults
         if acknowledgesEarly(command, caller, index: index, &outputs) { return nil }
@@ -145,7 +145,7 @@ struct RaftGroup: Engine {
   }
 
   /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
-  mutating func proposeOwn(
+  mutating func proposeInternal(
     _ body: CommandBody, now: Now, _ context: inout ShardContext
   ) -> LogIndex? {
     guard isLeader, !proposals.isFull else { return nil }
@@ -157,7 +157,7 @@ struct RaftGroup: Engine {
     guard
       let index = try? raft.propose(
         .command, payload: payload, wallMilliseconds: now.wallMilliseconds,
-        now: now.instant, into: &context.asked)
+        now: now.instant, into: &context.raftOutputs)
     else { return nil }
     proposals.append(index, caller: nil)
     return index
@@ -172,7 +172,7 @@ struct RaftGroup: Engine {
   }
 
   /// Discards the reads of a closed connection.
-  mutating func clientLeft(_ connection: ConnectionID, _ context: inout ShardContext) {
+  mutating func clientDisconnected(_ connection: ConnectionID, _ context: inout ShardContext) {
     reads.remove(of: connection, &context)
   }
 
@@ -193,16 +193,16 @@ struct RaftGroup: Engine {
     // A node with a stalled disk cannot lead, so it ignores requests to campaign.
     case .raft(.timeoutNow) where context.isDiskStalled: return
     case .raft(let body):
-      raft.describe(as: backlog.condition(raft, &context))
+      raft.report(as: backlog.condition(raft, &context))
       raft.receive(
         RaftMessage(term: message.term, body: context.isLogFull ? body.withoutEntries : body),
-        from: message.from, now: now.instant, into: &context.asked)
+        from: message.from, now: now.instant, into: &context.raftOutputs)
     case .snapshot(let body):
       transfers.message(
         body, from: message.from, term: message.term, own, &raft, now: now.instant, &context,
         &outputs)
     }
-    carryOut(now: now, &context, &outputs)
+    execute(now: now, &context, &outputs)
   }
 
   /// Handles the completion of a step of one of this replica's snapshot transfers.
@@ -211,13 +211,13 @@ struct RaftGroup: Engine {
     _ outputs: inout NodeOutputs
   ) {
     let status = transfers.step(id, step, own, &raft, now: now.instant, &context, &outputs)
-    carryOut(now: now, &context, &outputs)
+    execute(now: now, &context, &outputs)
     guard let status else { return }
     // Flush first, so that the core's pending writes precede the reset record in the log.
-    raft.flush(now: now.instant, into: &context.asked)
-    carryOut(now: now, &context, &outputs)
+    raft.flush(now: now.instant, into: &context.raftOutputs)
+    execute(now: now, &context, &outputs)
     transfers.reset(to: status, own, &raft, now: now.instant, &context, &outputs)
-    carryOut(now: now, &context, &outputs)
+    execute(now: now, &context, &outputs)
   }
 
   private mutating func finishReset(
@@ -243,16 +243,16 @@ struct RaftGroup: Engine {
   ) {
     switch completion {
     case .removed, .partition: return
-    case .made:
+    case .created:
       held.replicaIsDurable()
       while let send = held.popReleased() { self.send(send, &context, &outputs) }
     case .reset: finishReset(now: now, &context, &outputs)
     case .raft(let token):
       held.persisted(token)
-      raft.persisted(token, now: now.instant, into: &context.asked)
+      raft.persisted(token, now: now.instant, into: &context.raftOutputs)
       while let send = held.popReleased() { self.send(send, &context, &outputs) }
     }
-    carryOut(now: now, &context, &outputs)
+    execute(now: now, &context, &outputs)
   }
 
   mutating func logRead(
@@ -261,10 +261,10 @@ struct RaftGroup: Engine {
   ) {
     switch read.purpose {
     case .replicate:
-      raft.logRead(from: read.from, entries: entries, now: now.instant, into: &context.asked)
-      carryOut(now: now, &context, &outputs)
+      raft.logRead(from: read.from, entries: entries, now: now.instant, into: &context.raftOutputs)
+      execute(now: now, &context, &outputs)
     case .apply(let through):
-      guard applying.receives(number, through: through), !transfers.isResetting else { return }
+      guard applying.finishLogRead(number, through: through), !transfers.isResetting else { return }
       guard let entries, !entries.isEmpty else {
         outputs.fatal =
           "group \(group) cannot apply entry \(read.from): the entry is no longer in the log"
@@ -283,53 +283,55 @@ struct RaftGroup: Engine {
       .raft(send.message.body), term: send.message.term, from: identity, to: send.to, &outputs)
   }
 
-  private mutating func carryOut(
+  private mutating func execute(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     // Executing outputs can produce more, for example if a snapshot transfer cannot be started.
-    while !context.asked.isEmpty {
-      var asked = RaftOutputs()
-      swap(&asked, &context.asked)
-      carryOut(asked, now: now, &context, &outputs)
+    while !context.raftOutputs.isEmpty {
+      var requested = RaftOutputs()
+      swap(&requested, &context.raftOutputs)
+      execute(requested, now: now, &context, &outputs)
       // Reuse the buffers to avoid allocations.
-      asked.removeAll()
-      if context.asked.isEmpty { swap(&asked, &context.asked) }
+      requested.removeAll()
+      if context.raftOutputs.isEmpty { swap(&requested, &context.raftOutputs) }
     }
   }
 
-  private mutating func carryOut(
-    _ asked: borrowing RaftOutputs, now: Now, _ context: inout ShardContext,
+  private mutating func execute(
+    _ requested: borrowing RaftOutputs, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
-    for persist in asked.persists {
+    for persist in requested.persists {
       if let hardState = persist.hardState { context.log.append(.hardState(group, hardState)) }
       if !persist.entries.isEmpty { context.log.append(.entries(group, persist.entries)) }
       context.log.append(LogBatch.Completion(replica: handle, kind: .raft(persist.token)))
     }
-    for send in asked.sends where held.admits(send) { self.send(send, &context, &outputs) }
-    for read in asked.reads {
+    for send in requested.sends where held.admits(send) { self.send(send, &context, &outputs) }
+    for read in requested.reads {
       reads.advance(
         read, own, raft, applied: applying.index, now: now.instant, &context, &outputs)
     }
-    for order in asked.readLogs {
+    for order in requested.readLogs {
       _ = readLog(
         from: order.from, through: order.through, maxBytes: order.maxBytes, for: .replicate,
         &context, &outputs)
     }
-    for follower in asked.snapshotsNeeded {
+    for follower in requested.snapshotsNeeded {
       transfers.begin(to: follower, own, &raft, now: now.instant, &context, &outputs)
     }
-    if asked.leadershipLost {
+    if requested.leadershipLost {
       proposals.failAll(Refusals.leadershipLost(of: group, raft, context), into: &outputs)
     }
-    if asked.roleChanged { noteRole(now: now.instant, &outputs) }
-    if asked.commitAdvanced {
+    if requested.roleChanged { noteRole(now: now.instant, &outputs) }
+    if requested.commitAdvanced {
       outputs.events.append(.committed(group: group, index: raft.commitIndex))
     }
-    if asked.commitAdvanced || asked.configurationChanged, reads.waitForIndex, raft.isRemoved {
+    if requested.commitAdvanced || requested.configurationChanged, reads.waitsForIndex,
+      raft.isRemoved
+    {
       reads.leftGroup(own, raft, &context, &outputs)
     }
-    if asked.configurationChanged {
+    if requested.configurationChanged {
       outputs.events.append(
         .configuration(group: group, index: raft.lastIndex, raft.configuration))
     }
@@ -359,23 +361,23 @@ struct RaftGroup: Engine {
   ) {
     // A write to a state store that is under pressure would block the whole node.
     guard !context.isUnderPressure, !transfers.isResetting else { return }
-    guard let maxBytes = context.applyTurn.room(for: handle) else { return }
-    switch applying.next(from: &raft, isUrgent: reads.waitForIndex, maxBytes: maxBytes) {
+    guard let maxBytes = context.applyBudget.room(for: handle) else { return }
+    switch applying.next(from: &raft, isUrgent: reads.waitsForIndex, maxBytes: maxBytes) {
     case .nothing: return
     case .entries(let entries): apply(entries, &context, &outputs)
     case .readLog(let from, let through):
       let number = readLog(
         from: from, through: through, maxBytes: Limits.applyBytes, for: .apply(through: through),
         &context, &outputs)
-      applying.asked(number)
+      applying.logReadStarted(number)
     }
   }
 
   private mutating func apply(
     _ entries: [LogEntry], _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    applying.began()
-    context.applyTurn.spend(entries)
+    applying.batchStarted()
+    context.applyBudget.spend(entries)
     outputs.applies.append(
       ApplyRequest(group: group, generation: generation, entries: entries))
   }
@@ -396,7 +398,7 @@ struct RaftGroup: Engine {
     let receipt = Receipt(
       served: .commit, node: context.node, group: group, term: raft.term, index: result.index,
       replicas: raft.majority)
-    proposals.answer(result, from: first, receipt: receipt, into: &outputs)
+    proposals.replyToApplied(result, from: first, receipt: receipt, into: &outputs)
     reads.applied(own, raft, through: applying.index, &context, &outputs)
   }
 
@@ -407,14 +409,14 @@ struct RaftGroup: Engine {
     if !transfers.isResetting, now.instant >= raft.nextDeadline,
       Candidacy.mayTick(raft, context, now: now.instant)
     {
-      raft.tick(now: now.instant, into: &context.asked)
+      raft.tick(now: now.instant, into: &context.raftOutputs)
     }
     transfers.tick(own, &raft, now: now.instant, &context, &outputs)
     reads.tick(own, applied: applying.index, now: now.instant, &context, &outputs)
     if now.instant >= duties.sagas.nextDeadline {
       duties.sagas.send(of: group, applied: applying.index, now: now.instant, &context)
     }
-    carryOut(now: now, &context, &outputs)
+    execute(now: now, &context, &outputs)
   }
 
   /// Lets a follower apply again after a node tick. Returns true if there are entries to apply.
@@ -426,8 +428,8 @@ struct RaftGroup: Engine {
   mutating func finishTurn(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Instant {
-    if !transfers.isResetting { raft.flush(now: now.instant, into: &context.asked) }
-    carryOut(now: now, &context, &outputs)
+    if !transfers.isResetting { raft.flush(now: now.instant, into: &context.raftOutputs) }
+    execute(now: now, &context, &outputs)
     applyNext(&context, &outputs)
     uncommitted.update(raft.unappliedBytes, in: &context.uncommitted)
     return nextDeadline
@@ -447,33 +449,33 @@ struct RaftGroup: Engine {
     _ node: NodeID, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard !isLeader else { return }
-    raft.nodeUnreachable(node, now: now.instant, into: &context.asked)
-    carryOut(now: now, &context, &outputs)
+    raft.nodeUnreachable(node, now: now.instant, into: &context.raftOutputs)
+    execute(now: now, &context, &outputs)
   }
 
   /// Steps down as leader, or withdraws as candidate.
   mutating func stepDown(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    raft.stepDown(now: now.instant, into: &context.asked)
-    carryOut(now: now, &context, &outputs)
+    raft.stepDown(now: now.instant, into: &context.raftOutputs)
+    execute(now: now, &context, &outputs)
   }
 
   /// Steps down if this leader has stalled and another replica could make progress.
-  mutating func watchProgress(
+  mutating func checkProgress(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    if duties.makesNoProgress(raft, applied: applying.index, now: now.instant) {
+    if duties.isStalled(raft, applied: applying.index, now: now.instant) {
       stepDown(now: now, &context, &outputs)
     }
   }
 
   /// Transfers leadership to a healthy follower, because the local state store cannot keep up.
-  mutating func yield(
+  mutating func shedLeadership(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard isLeader, !raft.isTransferring,
-      let target = duties.fitSuccessor(in: raft, context, now: now.instant)
+      let target = duties.healthySuccessor(in: raft, context, now: now.instant)
     else { return }
     _ = transferLeadership(to: target, now: now, &context, &outputs)
   }
@@ -489,7 +491,7 @@ struct RaftGroup: Engine {
   }
 
   /// Transfers leadership to the best successor. Called if the node is shutting down or fenced.
-  mutating func handOver(
+  mutating func transferToSuccessor(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard isLeader, !raft.isTransferring,
@@ -502,16 +504,16 @@ struct RaftGroup: Engine {
     to target: ReplicaID, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Bool {
     let isBegun = raft.transferLeadership(
-      to: target, now: now.instant, into: &context.asked)
-    carryOut(now: now, &context, &outputs)
+      to: target, now: now.instant, into: &context.raftOutputs)
+    execute(now: now, &context, &outputs)
     return isBegun
   }
 
   /// Advances a replica move; leader only. Returns true if the group has completed the move.
-  mutating func follow(
+  mutating func advanceMove(
     _ move: ReplicaMove, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) -> Bool {
-    guard leadsSafely, !raft.isTransferring else { return false }
+    guard isEstablishedLeader, !raft.isTransferring else { return false }
     switch duties.moves.next(raft, move, electionTimeout: context.electionTimeout, now: now.instant)
     {
     case .wait: return false
@@ -519,8 +521,8 @@ struct RaftGroup: Engine {
     case .configure(let voters, let learners):
       _ = try? raft.proposeConfiguration(
         voters: voters, learners: learners, move: move.number,
-        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &context.asked)
-      carryOut(now: now, &context, &outputs)
+        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &context.raftOutputs)
+      execute(now: now, &context, &outputs)
       return false
     }
   }
@@ -529,10 +531,10 @@ struct RaftGroup: Engine {
   mutating func dropRecords(
     _ dropped: KeyspaceIDSet, now: Now, _ context: inout ShardContext
   ) -> Bool {
-    guard leadsSafely else { return false }
+    guard isEstablishedLeader else { return false }
     var hasProposed = false
     for keyspace in duties.dropsDue(dropped) {
-      guard let index = proposeOwn(.dropKeyspaceRecords(keyspace), now: now, &context) else {
+      guard let index = proposeInternal(.dropKeyspaceRecords(keyspace), now: now, &context) else {
         break
       }
       duties.noteDropProposed(keyspace, at: index)
@@ -564,7 +566,7 @@ struct RaftGroup: Engine {
     proposals.failAll(Refusals.leadershipLost(of: group, raft, context), into: &outputs)
     reads.close(Refusals.removed(group, context.node), &context, &outputs)
     uncommitted.update(0, in: &context.uncommitted)
-    for id in transfers.openImages { outputs.snapshots.append(.close(id)) }
+    for id in transfers.openSnapshots { outputs.snapshots.append(.close(id)) }
   }
 
   #if PlantedFaults

@@ -33,8 +33,8 @@ enum Refusals {
     }
     if context.isShuttingDown { return shuttingDown(context.node) }
     if raft.isRemoved { return removed(group, context.node) }
-    let patience = context.electionTimeout * 2
-    guard raft.timeWithoutQuorum(now: now) >= patience else {
+    let timeout = context.electionTimeout * 2
+    guard raft.timeWithoutQuorum(now: now) >= timeout else {
       return Failure(
         .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader; retry",
         retryAfter: .milliseconds(20))
@@ -42,7 +42,7 @@ enum Refusals {
     let configuration = raft.configuration
     let sets = [configuration.voters] + (configuration.isJoint ? [configuration.outgoing] : [])
     let lacking = sets.first {
-      !context.peers.hearsMajority(of: $0, own: context.node, after: now.earlier(by: patience))
+      !context.peers.reachesMajority(of: $0, own: context.node, after: now.earlier(by: timeout))
     }
     let reachable = context.peers.describe(
       lacking ?? configuration.voters, own: context.node, now: now)

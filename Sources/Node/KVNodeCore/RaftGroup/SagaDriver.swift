@@ -3,7 +3,7 @@ internal import KVSaga
 internal import KVState
 
 /// A saga entry waiting to be delivered to the log of a group, which may be the sending group.
-struct SagaMail: Sendable {
+struct SagaOutboxEntry: Sendable {
   enum Destination: Sendable {
     case group(GroupID)
     /// The group that owns the key.
@@ -19,8 +19,8 @@ struct SagaMail: Sendable {
   }
 
   /// Creates an entry addressed to the coordinator partition of the response's saga.
-  init(to answer: SagaAnswer) {
-    self.init(destination: .group(answer.run.home), entry: .answer(answer))
+  init(to answer: SagaResponse) {
+    self.init(destination: .group(answer.run.coordinator), entry: .answer(answer))
   }
 }
 
@@ -62,12 +62,12 @@ struct SagaDriver: Sendable {
     _ updates: SagaUpdates, of group: GroupID, through index: LogIndex, now: Instant,
     _ context: inout ShardContext
   ) {
-    for answer in updates.answers { context.sagaMail.append(SagaMail(to: answer)) }
+    for answer in updates.responses { context.sagaOutbox.append(SagaOutboxEntry(to: answer)) }
     reminders.applied(updates, now: now)
     #if PlantedFaults
       if context.plantedFault == .sagasJudgedEarly, known == nil { known = [] }
     #endif
-    guard var live = updates.isWhole ? [] : known else { return }
+    guard var live = updates.isFullState ? [] : known else { return }
     // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
     for record in updates.records { Self.set(record, in: &live, now: now) }
@@ -78,8 +78,8 @@ struct SagaDriver: Sendable {
     // Reply to reminders with all unfinished runs. Ordinary messages list only the first few.
     let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
     for other in updates.reminders {
-      context.sagaMail.append(
-        SagaMail(destination: .group(other), entry: .ended(home: group, watermark)))
+      context.sagaOutbox.append(
+        SagaOutboxEntry(destination: .group(other), entry: .ended(home: group, watermark)))
     }
   }
 
@@ -102,7 +102,7 @@ struct SagaDriver: Sendable {
   /// other saga can take the key before it. A rejected step waits as its retry policy specifies,
   /// with ±50% jitter.
   private static func pause(before record: SagaRecord) -> TimeAmount {
-    guard case .running(let running) = record.state, !running.isFencing else { return .zero }
+    guard case .running(let running) = record.state, !running.isCancelling else { return .zero }
     let step = record.operations[running.step]
     if running.attempt > 0, running.attempt <= UInt32(step.retries), running.version == nil {
       let pause = UInt64(step.retryMilliseconds) << UInt64(min(running.attempt - 1, 16))
@@ -127,8 +127,9 @@ struct SagaDriver: Sendable {
   mutating func send(
     of group: GroupID, applied: LogIndex, now: Instant, _ context: inout ShardContext
   ) {
-    for home in reminders.take(now: now) {
-      context.sagaMail.append(SagaMail(destination: .group(home), entry: .reminder(group)))
+    for coordinator in reminders.take(now: now) {
+      context.sagaOutbox.append(
+        SagaOutboxEntry(destination: .group(coordinator), entry: .reminder(group)))
     }
     nextSend = .distantFuture
     guard var live = known, !live.isEmpty else { return }
@@ -155,11 +156,11 @@ struct SagaDriver: Sendable {
     live.sendAt = now + pause + TimeAmount(nanoseconds: late)
     live.sends += 1
     for message in record.messages {
-      context.sagaMail.append(
-        SagaMail(
+      context.sagaOutbox.append(
+        SagaOutboxEntry(
           destination: .key(message.operation.key), entry: .message(message, watermark)))
     }
-    guard case .running(let running) = record.state, !running.isFencing,
+    guard case .running(let running) = record.state, !running.isCancelling,
       record.operations[running.step].role != .retriable
     else { return }
     let end =
@@ -170,6 +171,7 @@ struct SagaDriver: Sendable {
     }
     let entry = SagaEntry.timedOut(
       record.run, record.id, number: running.step, attempt: running.attempt)
-    context.sagaMail.append(SagaMail(destination: .group(record.run.home), entry: entry))
+    context.sagaOutbox.append(
+      SagaOutboxEntry(destination: .group(record.run.coordinator), entry: entry))
   }
 }

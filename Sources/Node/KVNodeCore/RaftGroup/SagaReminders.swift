@@ -6,7 +6,7 @@ internal import KVState
 /// saga steps until the coordinator partition reports that those sagas have ended. That report is
 /// normally piggybacked on the coordinator's next message, so an idle coordinator needs a reminder.
 struct SagaReminders: Sendable {
-  private struct Home: Sendable {
+  private struct Coordinator: Sendable {
     var group: GroupID
     var pause: TimeAmount
     var at: Instant
@@ -18,44 +18,48 @@ struct SagaReminders: Sendable {
   private static let longestPause = TimeAmount.seconds(300)
   /// An active coordinator is still reminded after this long, because its messages list only some
   /// of its sagas if there are many.
-  private static let longestWork = TimeAmount.seconds(30)
+  private static let longestDeferral = TimeAmount.seconds(30)
 
   /// The coordinator partitions whose steps this group has records of, sorted by group.
-  private var homes: [Home] = []
+  private var coordinators: [Coordinator] = []
   private(set) var nextDeadline = Instant.distantFuture
 
   mutating func applied(_ updates: SagaUpdates, now: Instant) {
-    if let remembered = updates.remembered {
-      homes = remembered.map { group in
-        homes.first { $0.group == group }
-          ?? Home(group: group, pause: Self.firstPause, at: now + Self.firstPause, since: now)
+    if let remembered = updates.trackedCoordinators {
+      coordinators = remembered.map { group in
+        coordinators.first { $0.group == group }
+          ?? Coordinator(
+            group: group, pause: Self.firstPause, at: now + Self.firstPause, since: now)
       }
     }
     // Postpone reminders to an active coordinator, whose messages already report the ended sagas.
-    for answer in updates.answers {
-      guard let at = homes.firstIndex(where: { $0.group == answer.run.home }) else { continue }
-      homes[at].pause = Self.firstPause
-      homes[at].at = min(now + Self.firstPause, homes[at].since + Self.longestWork)
+    for answer in updates.responses {
+      guard let at = coordinators.firstIndex(where: { $0.group == answer.run.coordinator }) else {
+        continue
+      }
+      coordinators[at].pause = Self.firstPause
+      coordinators[at].at = min(
+        now + Self.firstPause, coordinators[at].since + Self.longestDeferral)
     }
     // These coordinators responded to a reminder but still have unfinished sagas, so back off.
-    for group in updates.reminded {
-      guard let at = homes.firstIndex(where: { $0.group == group }) else { continue }
-      homes[at].pause = min(homes[at].pause * 2, Self.longestPause)
-      homes[at].at = now + homes[at].pause
+    for group in updates.respondedCoordinators {
+      guard let at = coordinators.firstIndex(where: { $0.group == group }) else { continue }
+      coordinators[at].pause = min(coordinators[at].pause * 2, Self.longestPause)
+      coordinators[at].at = now + coordinators[at].pause
     }
-    nextDeadline = homes.map(\.at).min() ?? .distantFuture
+    nextDeadline = coordinators.map(\.at).min() ?? .distantFuture
   }
 
   /// Returns the coordinator partitions that are due a reminder, and schedules their next one.
   mutating func take(now: Instant) -> [GroupID] {
     guard now >= nextDeadline else { return [] }
     var due: [GroupID] = []
-    for at in homes.indices where homes[at].at <= now {
-      due.append(homes[at].group)
-      homes[at].at = now + homes[at].pause
-      homes[at].since = now
+    for at in coordinators.indices where coordinators[at].at <= now {
+      due.append(coordinators[at].group)
+      coordinators[at].at = now + coordinators[at].pause
+      coordinators[at].since = now
     }
-    nextDeadline = homes.map(\.at).min() ?? .distantFuture
+    nextDeadline = coordinators.map(\.at).min() ?? .distantFuture
     return due
   }
 }

@@ -38,13 +38,13 @@ struct SnapshotReceiver: Sendable {
     var generation: Generation
     var phase = Phase.beginning
     /// The position at which the installed data ends and the next chunk starts.
-    var next = SnapshotPlace.start
+    var next = SnapshotPosition.start
     /// Whether the current transfer resumes an earlier one and has not yet installed a chunk.
-    var isTakenUp = false
+    var isResuming = false
     /// The chunk that is being installed.
     var installing = Bytes()
     var status: GroupStatus?
-    var lastHeard: Instant
+    var lastContact: Instant
   }
 
   /// A leader's offer of a snapshot.
@@ -57,13 +57,13 @@ struct SnapshotReceiver: Sendable {
     var snapshotTerm: Term
   }
 
-  enum OfferAnswer: Sendable {
+  enum OfferAction: Sendable {
     /// Ignore the offer, because this snapshot or another one is being written.
     case none
     /// Request the next chunk again, because the response to the first offer was lost.
     case requestNext
     /// Ask the Raft core whether the snapshot is needed.
-    case askCore
+    case forwardToCore
   }
 
   private static let keepLimit = TimeAmount.seconds(60)
@@ -80,17 +80,17 @@ struct SnapshotReceiver: Sendable {
 
   // MARK: Messages from the sender
 
-  mutating func offered(_ offer: Offer, now: Instant) -> OfferAnswer {
-    guard let present = incoming else { return .askCore }
+  mutating func offered(_ offer: Offer, now: Instant) -> OfferAction {
+    guard let present = incoming else { return .forwardToCore }
     guard present.phase == .receiving else { return .none }
-    guard present.offer == offer else { return .askCore }
-    incoming?.lastHeard = now
+    guard present.offer == offer else { return .forwardToCore }
+    incoming?.lastContact = now
     return .requestNext
   }
 
   /// Resumes from the data already received, after the Raft core has accepted the offer. Returns
   /// false if there is no data from the same snapshot.
-  mutating func takeUp(_ offer: Offer, mixing: Bool, now: Instant) -> Bool {
+  mutating func resume(_ offer: Offer, mixing: Bool, now: Instant) -> Bool {
     guard let present = incoming, present.phase == .receiving else { return false }
     var taken = offer
     if mixing {
@@ -100,8 +100,8 @@ struct SnapshotReceiver: Sendable {
     guard present.offer.index == taken.index, present.offer.snapshotTerm == taken.snapshotTerm
     else { return false }
     incoming?.offer = taken
-    incoming?.isTakenUp = true
-    incoming?.lastHeard = now
+    incoming?.isResuming = true
+    incoming?.lastContact = now
     return true
   }
 
@@ -110,14 +110,14 @@ struct SnapshotReceiver: Sendable {
     _ offer: Offer, _ id: TransferID, group: GroupID, now: Instant, _ outputs: inout NodeOutputs
   ) {
     highestGeneration = highestGeneration.next
-    incoming = Incoming(id: id, offer: offer, generation: highestGeneration, lastHeard: now)
+    incoming = Incoming(id: id, offer: offer, generation: highestGeneration, lastContact: now)
     outputs.snapshots.append(.beginInstall(id, group, highestGeneration))
   }
 
   /// How to handle a received chunk. `confirm` means that the offer must be passed to the Raft core
   /// again, so that each chunk counts as contact with the leader even if no other messages arrive.
   /// `unknownTransfer` means that the transfer is not known, and `none` that the chunk is ignored.
-  enum ChunkAnswer: Sendable {
+  enum ChunkAction: Sendable {
     case unknownTransfer
     case none
     case confirm(Offer)
@@ -125,13 +125,13 @@ struct SnapshotReceiver: Sendable {
 
   mutating func receivedChunk(
     _ remote: UInt64, from: ReplicaID, isUnderPressure: Bool, now: Instant
-  ) -> ChunkAnswer {
+  ) -> ChunkAction {
     guard let present = incoming, present.offer.remote == remote, present.offer.from == from else {
       return .unknownTransfer
     }
     // Ignore the chunk while the state store is under pressure. It will be sent again later.
     guard present.phase == .receiving, !isUnderPressure else { return .none }
-    incoming?.lastHeard = now
+    incoming?.lastContact = now
     return .confirm(present.offer)
   }
 
@@ -142,13 +142,13 @@ struct SnapshotReceiver: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let present = incoming else { return false }
-    if present.isTakenUp, sequence == 0, present.next != .start {
+    if present.isResuming, sequence == 0, present.next != .start {
       // The sender's snapshot does not start with the data received so far, so start over.
       begin(present.offer, present.id, group: group, now: now, &outputs)
       return true
     }
     guard sequence == present.next.sequence else { return false }
-    incoming?.isTakenUp = false
+    incoming?.isResuming = false
     incoming?.installing = bytes
     incoming?.phase = .installing(isLast: isLast)
     outputs.snapshots.append(.installChunk(present.id, group, present.generation, bytes))
@@ -213,7 +213,7 @@ struct SnapshotReceiver: Sendable {
 
   mutating func tick(group: GroupID, now: Instant, _ outputs: inout NodeOutputs) {
     guard let incoming, incoming.phase == .receiving,
-      now - incoming.lastHeard > Self.keepLimit
+      now - incoming.lastContact > Self.keepLimit
     else { return }
     // The sender is gone, so the message for it is dropped.
     _ = abandon(group: group, &outputs)

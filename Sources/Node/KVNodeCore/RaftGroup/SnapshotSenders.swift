@@ -32,8 +32,8 @@ struct SnapshotSenders: Sendable {
     var phase = Phase.opening
     var index = LogIndex.zero
     var snapshotTerm = Term.zero
-    var reading = SnapshotReading()
-    var lastHeard: Instant
+    var reader = SnapshotChunkReader()
+    var lastContact: Instant
     var lastSent: Instant
     /// Whether a chunk is waiting for the next tick's byte budget.
     var isDelayed = false
@@ -61,7 +61,7 @@ struct SnapshotSenders: Sendable {
   var ids: [TransferID] { transfers.map(\.id) }
   /// The lowest last index of the snapshots that are in flight or paused. A follower needs the
   /// entries after it once its snapshot has arrived.
-  var lowestIndexOnItsWay: LogIndex? {
+  var lowestInFlightIndex: LogIndex? {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
   }
 
@@ -72,7 +72,7 @@ struct SnapshotSenders: Sendable {
   /// Starts a transfer. There must be no other transfer to `follower`.
   mutating func begin(_ id: TransferID, to follower: ReplicaID, term: Term, now: Instant) {
     transfers.append(
-      Transfer(id: id, to: follower, term: term, lastHeard: now, lastSent: now))
+      Transfer(id: id, to: follower, term: term, lastContact: now, lastSent: now))
   }
 
   /// Resumes a paused transfer to the follower, and returns false if there is none. If the snapshot
@@ -90,7 +90,7 @@ struct SnapshotSenders: Sendable {
     context.snapshots.resumed(transfers[at].id)
     transfers[at].pausedAt = nil
     transfers[at].term = term
-    transfers[at].lastHeard = now
+    transfers[at].lastContact = now
     if !isOpening { offer(at, from: own, now: now, &context, &outputs) }
     return true
   }
@@ -123,22 +123,22 @@ struct SnapshotSenders: Sendable {
       term: transfer.term, from: own, to: transfer.to, &outputs)
   }
 
-  /// Handles the follower's request for the chunk at `place`.
+  /// Handles the follower's request for the chunk at `position`.
   mutating func requested(
-    _ id: UInt64, _ place: SnapshotPlace, by follower: ReplicaID, from own: ReplicaIdentity,
+    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, from own: ReplicaIdentity,
     now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard let at = find(id, follower), transfers[at].pausedAt == nil else { return }
-    transfers[at].lastHeard = now
+    transfers[at].lastContact = now
     let isFirst = transfers[at].phase == .offered
     transfers[at].phase = .sending
     #if PlantedFaults
-      transfers[at].reading.ignoresDigest = context.mixesSnapshots
+      transfers[at].reader.ignoresDigest = context.mixesSnapshots
     #endif
     let step =
       isFirst
-      ? transfers[at].reading.begin(at: place) : transfers[at].reading.request(place)
-    carryOut(step, at, from: own, now: now, &context, &outputs)
+      ? transfers[at].reader.begin(at: position) : transfers[at].reader.request(position)
+    execute(step, at, from: own, now: now, &context, &outputs)
   }
 
   /// Handles a chunk that the driver has read.
@@ -147,18 +147,18 @@ struct SnapshotSenders: Sendable {
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
-    let step = transfers[at].reading.read(bytes, next: next)
+    let step = transfers[at].reader.read(bytes, next: next)
     // This chunk was read only to skip it. Charge it to the budget anyway, because a snapshot may
     // have thousands of chunks.
-    if case .read(let cursor) = step, !context.snapshots.spends(bytes.count) {
+    if case .read(let cursor) = step, !context.snapshots.trySpend(bytes.count) {
       transfers[at].delayedRead = (cursor, bytes.count)
       return
     }
-    carryOut(step, at, from: own, now: now, &context, &outputs)
+    execute(step, at, from: own, now: now, &context, &outputs)
   }
 
-  private mutating func carryOut(
-    _ step: SnapshotReading.Step, _ at: Int, from own: ReplicaIdentity, now: Instant,
+  private mutating func execute(
+    _ step: SnapshotChunkReader.Step, _ at: Int, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     switch step {
@@ -172,23 +172,23 @@ struct SnapshotSenders: Sendable {
 
   /// Sends a chunk if this tick's byte budget allows it. Otherwise `tick` sends it later.
   private mutating func send(
-    _ chunk: SnapshotReading.Chunk, _ at: Int, from own: ReplicaIdentity, now: Instant,
+    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     guard transfers[at].phase == .sending, transfers[at].pausedAt == nil else { return }
-    transfers[at].isDelayed = !context.snapshots.spends(chunk.bytes.count)
+    transfers[at].isDelayed = !context.snapshots.trySpend(chunk.bytes.count)
     guard !transfers[at].isDelayed else { return }
     transfers[at].lastSent = now
     let transfer = transfers[at]
     context.send(
       .snapshot(
         .chunk(
-          transfer: transfer.id.rawValue, sequence: chunk.place.sequence, isLast: chunk.isLast,
+          transfer: transfer.id.rawValue, sequence: chunk.position.sequence, isLast: chunk.isLast,
           bytes: chunk.bytes)), term: transfer.term, from: own, to: transfer.to, &outputs)
   }
 
   /// Ends a transfer after the follower has reported that it installed or abandoned the snapshot.
-  mutating func concluded(
+  mutating func finished(
     _ id: UInt64, succeeded: Bool, by follower: ReplicaID, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) -> Ended? {
@@ -198,7 +198,7 @@ struct SnapshotSenders: Sendable {
 
   /// Pauses the transfers from terms other than `term`, in which this replica is the leader. If
   /// `term` is `nil`, the replica is not the leader and all transfers are paused.
-  mutating func leads(
+  mutating func updateLeaderTerm(
     in term: Term?, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     for at in transfers.indices.reversed()
@@ -221,16 +221,16 @@ struct SnapshotSenders: Sendable {
         }
         continue
       }
-      if now - transfers[at].lastHeard > Self.silenceLimit {
+      if now - transfers[at].lastContact > Self.silenceLimit {
         silent.append(transfers[at].to)
         pause(at, now: now, &context, &outputs)
         continue
       }
-      if let (cursor, bytes) = transfers[at].delayedRead, context.snapshots.spends(bytes) {
+      if let (cursor, bytes) = transfers[at].delayedRead, context.snapshots.trySpend(bytes) {
         transfers[at].delayedRead = nil
-        carryOut(.read(cursor: cursor), at, from: own, now: now, &context, &outputs)
+        execute(.read(cursor: cursor), at, from: own, now: now, &context, &outputs)
       }
-      if transfers[at].isDelayed, let chunk = transfers[at].reading.wantedChunk {
+      if transfers[at].isDelayed, let chunk = transfers[at].reader.wantedChunk {
         send(chunk, at, from: own, now: now, &context, &outputs)
       } else if transfers[at].phase != .opening,
         now - transfers[at].lastSent > Self.resendInterval
@@ -247,7 +247,7 @@ struct SnapshotSenders: Sendable {
   private mutating func pause(
     _ at: Int, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    guard context.snapshots.pauses(transfers[at].id) else {
+    guard context.snapshots.tryPause(transfers[at].id) else {
       _ = end(at, succeeded: false, &context, &outputs)
       return
     }

@@ -39,14 +39,14 @@ struct SnapshotTransfers: Sendable {
   mutating func lowestIndexNeeded(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {
-    let onItsWay = senders.lowestIndexOnItsWay
+    let onItsWay = senders.lowestInFlightIndex
     let after = catchUps.lowestIndex(raft, share: share, now: now)
     guard let onItsWay, let after else { return onItsWay ?? after }
     return min(onItsWay, after)
   }
   var highestGeneration: Generation { receiver.highestGeneration }
   /// The snapshots that the driver keeps open.
-  var openImages: [TransferID] { senders.ids }
+  var openSnapshots: [TransferID] { senders.ids }
   /// While any transfer exists the deadline is in the past, so that transfers are checked on every
   /// tick.
   var nextDeadline: Instant {
@@ -63,10 +63,10 @@ struct SnapshotTransfers: Sendable {
     // Leadership may have been lost since the request, in the same event loop iteration. An offer
     // in the new term would falsely present this node as that term's leader.
     guard raft.role == .leader else { return }
-    senders.leads(in: raft.term, now: now, &context, &outputs)
+    senders.updateLeaderTerm(in: raft.term, now: now, &context, &outputs)
     guard !senders.isSending(to: follower) else { return }
     guard context.snapshots.maySend else {
-      raft.snapshotFinished(to: follower, index: nil, now: now, into: &context.asked)
+      raft.snapshotFinished(to: follower, index: nil, now: now, into: &context.raftOutputs)
       return
     }
     let isResumed = senders.resume(
@@ -85,10 +85,10 @@ struct SnapshotTransfers: Sendable {
     receiver.tick(group: own.group, now: now, &outputs)
     if isRequestDelayed { requestChunk(own, raft, &context, &outputs) }
     guard !senders.isEmpty else { return }
-    senders.leads(
+    senders.updateLeaderTerm(
       in: raft.role == .leader ? raft.term : nil, now: now, &context, &outputs)
     for follower in senders.tick(from: own.identity, now: now, &context, &outputs) {
-      raft.snapshotFinished(to: follower, index: nil, now: now, into: &context.asked)
+      raft.snapshotFinished(to: follower, index: nil, now: now, into: &context.raftOutputs)
     }
   }
 
@@ -97,7 +97,7 @@ struct SnapshotTransfers: Sendable {
     _ context: inout ShardContext
   ) {
     if let index = ended.index { catchUps.installed(ended.to, through: index, now: now) }
-    raft.snapshotFinished(to: ended.to, index: ended.index, now: now, into: &context.asked)
+    raft.snapshotFinished(to: ended.to, index: ended.index, now: now, into: &context.raftOutputs)
   }
 
   // MARK: Messages
@@ -115,11 +115,11 @@ struct SnapshotTransfers: Sendable {
     case .chunk(let transfer, let sequence, let isLast, let bytes):
       let chunk = Chunk(sequence: sequence, isLast: isLast, bytes: bytes)
       received(chunk, of: transfer, from: from, own, &raft, now: now, &context, &outputs)
-    case .request(let transfer, let place):
+    case .request(let transfer, let position):
       senders.requested(
-        transfer, place, by: from, from: own.identity, now: now, &context, &outputs)
+        transfer, position, by: from, from: own.identity, now: now, &context, &outputs)
     case .done(let transfer, let succeeded):
-      let ended = senders.concluded(
+      let ended = senders.finished(
         transfer, succeeded: succeeded, by: from, &context, &outputs)
       if let ended { report(ended, to: &raft, now: now, &context) }
     }
@@ -132,7 +132,7 @@ struct SnapshotTransfers: Sendable {
     switch receiver.offered(offer, now: now) {
     case .none: return
     case .requestNext: return requestChunk(own, raft, &context, &outputs)
-    case .askCore: break
+    case .forwardToCore: break
     }
     guard Self.isWanted(offer, &raft, now: now, &context) else {
       // If the snapshot's entries are committed locally but not yet durable, do not acknowledge
@@ -143,7 +143,7 @@ struct SnapshotTransfers: Sendable {
       return context.send(
         .snapshot(done), term: raft.term, from: own.identity, to: offer.from, &outputs)
     }
-    guard !receiver.takeUp(offer, mixing: context.mixesSnapshots, now: now) else {
+    guard !receiver.resume(offer, mixing: context.mixesSnapshots, now: now) else {
       return requestChunk(own, raft, &context, &outputs)
     }
     let id = context.snapshots.open(own.handle, isOutgoing: false)
@@ -156,7 +156,7 @@ struct SnapshotTransfers: Sendable {
   ) -> Bool {
     raft.offeredSnapshot(
       from: offer.from, term: offer.term, index: offer.index, snapshotTerm: offer.snapshotTerm,
-      now: now, into: &context.asked)
+      now: now, into: &context.raftOutputs)
   }
 
   private struct Chunk {
@@ -250,7 +250,7 @@ struct SnapshotTransfers: Sendable {
   ) {
     guard
       raft.beginInstall(
-        index: status.appliedIndex, term: status.appliedTerm, now: now, into: &context.asked),
+        index: status.appliedIndex, term: status.appliedTerm, now: now, into: &context.raftOutputs),
       let generation = receiver.reset(to: status)
     else { return abandon(own, raft, &context, &outputs) }
     // The snapshot may predate this replica's membership, so add the replica as a learner. After a
@@ -276,7 +276,7 @@ struct SnapshotTransfers: Sendable {
     outputs.snapshots.append(.activate(own.group, status.generation))
     raft.installed(
       index: status.appliedIndex, term: status.appliedTerm, configuration: status.configuration,
-      from: from, now: now, into: &context.asked)
+      from: from, now: now, into: &context.raftOutputs)
     raft.noteLogTime(status.logTimeMilliseconds)
     context.send(.snapshot(done), term: raft.term, from: own.identity, to: from, &outputs)
     return status

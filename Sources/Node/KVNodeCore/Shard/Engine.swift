@@ -7,11 +7,11 @@ internal import KVWire
 enum EngineRequest: Sendable {
   /// An encoded command, exactly as the client sent it.
   case mutate(Bytes)
-  case read(ReadCommand, ReadTerms)
+  case read(ReadCommand, ReadConstraints)
 }
 
 /// The consistency level and limits of a read.
-struct ReadTerms: Sendable {
+struct ReadConstraints: Sendable {
   var level: Consistency
   /// The read fails if it is still waiting at this time.
   var deadline: Instant

@@ -15,7 +15,7 @@ struct LogBatch: Sendable {
     enum Kind: Sendable {
       case raft(PersistToken)
       /// Completes the record that creates a new replica.
-      case made
+      case created
       /// Completes the record that switches the replica to the generation of an installed snapshot.
       case reset
       /// Completes the record that marks the replica as removed. Its state may then be deleted.

@@ -8,7 +8,7 @@ struct MoveLedger: Sendable {
     var group: GroupID
     var number: UInt32
     var replica: ReplicaID
-    var standing: QuorumStanding
+    var progress: APMoveProgress
   }
 
   private var entries: [Entry] = []
@@ -17,18 +17,18 @@ struct MoveLedger: Sendable {
   #endif
 
   /// Records a report. Returns the command to propose if the report alone concludes a move.
-  mutating func take(_ report: MoveReport) -> MetaCommand? {
+  mutating func receive(_ report: MoveReport) -> MetaCommand? {
     switch report.fact {
-    case .concluded: return .concludeMove(report.group, number: report.number)
-    case .standing(let standing):
-      note(standing, of: report)
+    case .concluded: return .completeMove(report.group, number: report.number)
+    case .apProgress(let progress):
+      note(progress, of: report)
       return nil
     }
   }
 
-  private mutating func note(_ standing: QuorumStanding, of report: MoveReport) {
+  private mutating func note(_ progress: APMoveProgress, of report: MoveReport) {
     let entry = Entry(
-      group: report.group, number: report.number, replica: report.from, standing: standing)
+      group: report.group, number: report.number, replica: report.from, progress: progress)
     let known = entries.firstIndex {
       $0.group == entry.group && $0.replica == entry.replica
     }
@@ -50,14 +50,14 @@ struct MoveLedger: Sendable {
     for (at, set) in map.replicaSets.enumerated() {
       guard let move = set.move, move.stage != .ready else { continue }
       let group = GroupID(UInt32(at))
-      let said = entries.filter { $0.group == group }
+      let reported = entries.filter { $0.group == group }
       #if PlantedFaults
         if plantedFault == .joinerNotFilled {
           commands.append(.advanceMove(group, number: move.number, to: .ready))
           continue
         }
       #endif
-      if let stage = Self.stage(after: move, of: set, map.members, said) {
+      if let stage = Self.stage(after: move, of: set, map.members, reported) {
         commands.append(.advanceMove(group, number: move.number, to: stage))
       }
     }
@@ -67,13 +67,13 @@ struct MoveLedger: Sendable {
   /// Returns the move's next stage, or `nil` if the move must wait. Every replica involved must
   /// report that it is ready, except replicas that were declared lost.
   private static func stage(
-    after move: ReplicaMove, of set: ReplicaSet, _ members: [MemberRecord], _ said: [Entry]
+    after move: ReplicaMove, of set: ReplicaSet, _ members: [MemberRecord], _ reported: [Entry]
   ) -> MoveStage? {
-    func standing(_ replica: ReplicaID) -> QuorumStanding? {
-      said.first { $0.replica == replica }?.standing
+    func progress(_ replica: ReplicaID) -> APMoveProgress? {
+      reported.first { $0.replica == replica }?.progress
     }
     func haveJoined(_ replicas: [ReplicaID]) -> Bool {
-      replicas.allSatisfy { (standing($0)?.joined ?? Epoch(0)) >= move.epoch }
+      replicas.allSatisfy { (progress($0)?.joined ?? Epoch(0)) >= move.epoch }
     }
     let (present, next) = (members.live(of: set.voters), members.live(of: move.voters))
     let joining = next.filter { !present.contains($0) }
@@ -89,8 +89,8 @@ struct MoveLedger: Sendable {
       guard haveJoined(all) else { return nil }
       // Wait until the stable time of every replica in the new set has reached `since`. They then
       // have every write from coordinators that did not know about the move.
-      let since = all.compactMap { standing($0)?.since }.max() ?? .zero
-      return next.allSatisfy { (standing($0)?.stable ?? .zero) >= since } ? .ready : nil
+      let since = all.compactMap { progress($0)?.since }.max() ?? .zero
+      return next.allSatisfy { (progress($0)?.stable ?? .zero) >= since } ? .ready : nil
     case .ready: return nil
     }
   }

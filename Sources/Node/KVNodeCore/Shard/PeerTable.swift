@@ -14,7 +14,7 @@ struct PeerTable: Sendable {
     var since: Instant
     /// The time of the last frame from the peer. Even an idle node responds to a PING every
     /// `Limits.peerPingInterval`.
-    var heardAt = Instant.zero
+    var lastContact = Instant.zero
   }
 
   private(set) var peers: [Peer] = []
@@ -57,16 +57,16 @@ struct PeerTable: Sendable {
     peers[at].isRefusing = isRefusing
   }
 
-  mutating func heard(_ node: NodeID, now: Instant) {
-    for at in peers.indices where peers[at].node == node { peers[at].heardAt = now }
+  mutating func recordContact(_ node: NodeID, now: Instant) {
+    for at in peers.indices where peers[at].node == node { peers[at].lastContact = now }
   }
 
   /// Returns whether a majority of `voters` is on this node, or on reachable nodes that have sent a
   /// frame after `time`.
-  func hearsMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
+  func reachesMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
     let heard = members.live(of: voters).count { voter in
       voter.node == own
-        || peers.contains { $0.node == voter.node && $0.connection != nil && $0.heardAt > time }
+        || peers.contains { $0.node == voter.node && $0.connection != nil && $0.lastContact > time }
     }
     return heard > voters.count / 2
   }

@@ -25,7 +25,7 @@ struct ReadBudget: Sendable {
   }
 
   /// Charges a read. Returns false if that would exceed the node's or the connection's limit.
-  mutating func take(_ cost: Int, for connection: ConnectionID) -> Bool {
+  mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
     guard bytes + cost <= Limits.heldReadBytes else { return false }
     let held = connections[connection, default: 0]
     guard held == 0 || held + cost <= Limits.connectionReadBytes else { return false }
@@ -34,7 +34,7 @@ struct ReadBudget: Sendable {
     return true
   }
 
-  mutating func giveBack(_ cost: Int, of connection: ConnectionID) {
+  mutating func release(_ cost: Int, of connection: ConnectionID) {
     bytes -= cost
     let left = connections[connection, default: 0] - cost
     precondition(

@@ -13,10 +13,10 @@ struct RequestRouter: Sendable {
     case status
     case health
     case engine(GroupID, EngineRequest)
-    case partition(PartitionID, QuorumRequest)
+    case partition(PartitionID, APRequest)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
-    case unformed
+    case notServing
   }
 
   private let node: NodeID
@@ -31,7 +31,7 @@ struct RequestRouter: Sendable {
   private(set) var isAdmitted = false
   private var isFenced = false
   /// The reason that the node is not serving yet, for error messages.
-  private var waitsFor = "the node has just started"
+  private var waitReason = "the node has just started"
 
   init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap) {
     self.node = node
@@ -46,7 +46,7 @@ struct RequestRouter: Sendable {
   }
   mutating func admitted() { isAdmitted = true }
   mutating func fenced() { isFenced = true }
-  mutating func waits(for reason: String) { waitsFor = reason }
+  mutating func setWaitReason(for reason: String) { waitReason = reason }
 
   private func partition(of key: Bytes) -> PartitionID {
     Ring.partition(of: key, partitions: partitions)
@@ -54,20 +54,20 @@ struct RequestRouter: Sendable {
 
   func group(of key: Bytes) -> GroupID { GroupID(partition: partition(of: key)) }
 
-  private var quorumRoute: QuorumRoute { QuorumRoute(readTimeout: readTimeout) }
+  private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
   func route(_ request: Request, now: Instant) -> Route {
     switch request.body {
     case .status: return .status
     case .health: return .health
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
-    case .map where map.isFormed: return .map
-    case .read(let command) where map.isFormed: return route(command, request, now: now)
-    case .mutate(let command, let encoded) where map.isFormed:
+    case .map where map.isBootstrapped: return .map
+    case .read(let command) where map.isBootstrapped: return route(command, request, now: now)
+    case .mutate(let command, let encoded) where map.isBootstrapped:
       return route(command, encoded, request, now: now)
-    case .repair(let command) where map.isFormed:
+    case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
-    case .map, .read, .mutate, .repair: return .unformed
+    case .map, .read, .mutate, .repair: return .notServing
     }
   }
 
@@ -79,7 +79,7 @@ struct RequestRouter: Sendable {
     if case .mutate(let id, let key, let mutation) = command.body,
       let keyspace = map.keyspace(id), keyspace.mode == .ap
     {
-      return quorumRoute.write(
+      return apRoute.write(
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
     }
     if case .mutate(.sagas, let id, let mutation) = command.body,
@@ -138,10 +138,10 @@ struct RequestRouter: Sendable {
     for step in plan.steps {
       if let failure = problem(withKeyspace: step.keyspace) { return failure }
       let keyspace = map.keyspace(step.keyspace)
-      guard (keyspace?.mode == .ap) == step.isQuorum else {
+      guard (keyspace?.mode == .ap) == step.isAP else {
         return Refusals.wrongMode("a saga step was planned for the wrong keyspace mode (cp or ap)")
       }
-      if keyspace?.mode == .ap, keyspace?.quorum.conflict == .siblings {
+      if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
         return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
       }
     }
@@ -194,9 +194,9 @@ struct RequestRouter: Sendable {
       guard let partition = group.partition else {
         return .refused(Self.malformed("a read of an ap keyspace must target a partition"))
       }
-      return quorumRoute.read(keyspace, command, request, partition: partition, now: now)
+      return apRoute.read(keyspace, command, request, partition: partition, now: now)
     }
-    let terms = ReadTerms(
+    let terms = ReadConstraints(
       level: request.consistency ?? .linearizable,
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
@@ -209,9 +209,9 @@ struct RequestRouter: Sendable {
       return .refused(Self.malformed("a repair request must specify its partition's group"))
     }
     guard let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap else {
-      return .refused(Refusals.wrongMode(RepairCommand.refusalWithConsensus))
+      return .refused(Refusals.wrongMode(RepairCommand.cpKeyspaceMessage))
     }
-    return quorumRoute.repair(keyspace, command, request, partition: partition, now: now)
+    return apRoute.repair(keyspace, command, request, partition: partition, now: now)
   }
 
   static func malformed(_ text: String) -> Failure {
@@ -233,7 +233,7 @@ struct RequestRouter: Sendable {
     if context.isShuttingDown, request.consistency != .stale {
       return Refusals.shuttingDown(node, leader: successor == node ? nil : successor)
     }
-    if !isAdmitted { return unformed }
+    if !isAdmitted { return notServing }
     if let epoch = request.epoch, Int(group.rawValue) < epochs.count,
       epoch > epochs[Int(group.rawValue)]
     {
@@ -243,10 +243,10 @@ struct RequestRouter: Sendable {
   }
 
   /// The error for a node that is not serving yet.
-  var unformed: Failure {
+  var notServing: Failure {
     Failure(
       .unavailable, .starting, notStarted: true,
-      "node \(node.rawValue) is not serving yet: \(waitsFor)",
+      "node \(node.rawValue) is not serving yet: \(waitReason)",
       retryAfter: isAdmitted ? .milliseconds(20) : .milliseconds(100))
   }
 

@@ -6,27 +6,27 @@ internal import KVSaga
 /// local ap replica, or another node.
 struct SagaRouter: Sendable {
   /// If several nodes could handle a saga message, the choice of node changes at this interval.
-  private static let turn = TimeAmount.seconds(3)
+  private static let rotationInterval = TimeAmount.seconds(3)
 
   private var writes = SagaWrites()
 
   /// Delivers or forwards an envelope. `entry` is the envelope's decoded entry. Returns the slot of
   /// the group to which the entry was proposed, or `nil` if it was not proposed on this node.
   mutating func deliver(
-    _ post: SagaPost, _ entry: SagaEntry, _ map: ClusterMap, now: Now,
-    _ table: inout ReplicaTable, _ quorums: inout QuorumPlane, _ context: inout ShardContext,
+    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now,
+    _ table: inout ReplicaTable, _ apPlane: inout APPlane, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) -> Int? {
     let slot = table.slot(of: post.group)
     // Rotate among the candidate nodes every few seconds, because a reachable node may still be
     // unable to handle the message.
-    let turn = Int(now.instant.nanoseconds / Self.turn.nanoseconds % 1024)
-    if case .message(let message, _) = entry, let attempt = message.quorumAttempt {
+    let turn = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)
+    if case .message(let message, _) = entry, let attempt = message.apAttempt {
       if slot == nil || post.hops == 0 && turn % 2 == 1 {
         Self.forward(post, to: nil, turn: turn / 2, map, context, &outputs)
       } else {
         write(
-          message, attempt: attempt, in: post.group, map, now: now, &quorums, &context, &outputs)
+          message, attempt: attempt, in: post.group, map, now: now, &apPlane, &context, &outputs)
       }
       return nil
     }
@@ -35,22 +35,22 @@ struct SagaRouter: Sendable {
       return nil
     }
     guard !context.isUnderPressure, !context.uncommitted.isFull else { return nil }
-    _ = table[slot].proposeOwn(.saga(post.entry), now: now, &context)
+    _ = table[slot].proposeInternal(.saga(post.entry), now: now, &context)
     return slot
   }
 
   /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.
   private static func forward(
-    _ post: SagaPost, to leader: NodeID?, turn: Int, _ map: ClusterMap,
+    _ post: SagaEnvelope, to leader: NodeID?, turn: Int, _ map: ClusterMap,
     _ context: borrowing ShardContext, _ outputs: inout NodeOutputs
   ) {
     let reached = (map.replicaSet(of: post.group)?.nodes ?? []).filter {
       context.peers.connection(to: $0) != nil
     }
-    guard post.hops < SagaPost.mostHops, !reached.isEmpty else { return }
+    guard post.hops < SagaEnvelope.maximumHops, !reached.isEmpty else { return }
     let node = leader ?? reached[turn % reached.count]
     guard let connection = context.peers.connection(to: node) else { return }
-    let next = SagaPost(
+    let next = SagaEnvelope(
       from: context.node, to: node, group: post.group, hops: post.hops + 1, entry: post.entry)
     outputs.peerFrames.append(.saga(next), on: connection)
   }
@@ -58,23 +58,23 @@ struct SagaRouter: Sendable {
   /// Executes a saga step in an ap keyspace through the local ap replica.
   private mutating func write(
     _ message: SagaMessage, attempt: UInt32, in group: GroupID, _ map: ClusterMap, now: Now,
-    _ quorums: inout QuorumPlane, _ context: inout ShardContext, _ outputs: inout NodeOutputs
+    _ apPlane: inout APPlane, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
     let keyspace = message.operation.keyspace
     guard let descriptor = map.keyspace(keyspace), let partition = group.partition,
-      let stable = quorums.stable(of: partition)
+      let stable = apPlane.stable(of: partition)
     else {
       guard map.dropped.contains(keyspace) else { return }
-      let answer = SagaAnswer(
+      let answer = SagaResponse(
         message.run, message.saga, number: message.number,
         .step(attempt: attempt, .refused(.keyspaceDropped)))
-      return context.sagaMail.append(SagaMail(to: answer))
+      return context.sagaOutbox.append(SagaOutboxEntry(to: answer))
     }
     guard
       let (request, caller) = writes.begin(
         message, in: descriptor, stable: stable, now: now.instant)
     else { return }
-    _ = quorums.request(
+    _ = apPlane.request(
       request, of: partition, caller: caller, now: now, &context, &outputs)
   }
 
@@ -82,8 +82,8 @@ struct SagaRouter: Sendable {
   /// coordinators.
   mutating func takeOwnReplies(_ context: inout ShardContext, _ outputs: inout NodeOutputs) {
     for (stream, reply) in outputs.ownReplies {
-      guard let answer = writes.ended(stream, reply) else { continue }
-      context.sagaMail.append(SagaMail(to: answer))
+      guard let answer = writes.finish(stream, reply) else { continue }
+      context.sagaOutbox.append(SagaOutboxEntry(to: answer))
     }
     outputs.ownReplies.removeAll()
   }

@@ -1,6 +1,6 @@
 internal import KVBase
 internal import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVSaga
 internal import KVWire
 
@@ -15,13 +15,13 @@ internal import KVWire
 struct SagaWrites: Sendable {
   /// The deadline for a request to the ap replica. After a timeout the saga's coordinator resends
   /// the step.
-  private static let patience = TimeAmount.seconds(2)
+  private static let timeout = TimeAmount.seconds(2)
 
   private struct Open: Sendable {
     var stream: UInt32
     var message: SagaMessage
     /// Whether the request only reads the record, to find out if the step took effect.
-    var isLook: Bool
+    var isOutcomeCheck: Bool
     /// No reply is expected after this time.
     var until: Instant
   }
@@ -33,7 +33,7 @@ struct SagaWrites: Sendable {
   /// or too many are. `stable` is the replica's stable time.
   mutating func begin(
     _ message: SagaMessage, in keyspace: KeyspaceDescriptor, stable: HybridTime, now: Instant
-  ) -> (QuorumRequest, Caller)? {
+  ) -> (APRequest, Caller)? {
     open.removeAll { $0.until < now }
     let isOpen = open.contains {
       $0.message.run == message.run && $0.message.number == message.number
@@ -43,53 +43,55 @@ struct SagaWrites: Sendable {
     let name = KeyName(keyspace.id, message.operation.key)
     var value: Bytes?
     if case .put(let put) = message.operation.mutation { value = put.value }
-    var request = QuorumRequest(
-      body: .write(name, value), settings: keyspace.quorum,
-      level: keyspace.quorum.level.consistency, deadline: now + Self.patience, terms: .none)
-    var isLook = false
+    var request = APRequest(
+      body: .write(name, value), settings: keyspace.apSettings,
+      level: keyspace.apSettings.level.consistency, deadline: now + Self.timeout, terms: .none)
+    var isOutcomeCheck = false
     if case .write(let version, _) = message.body {
-      request.versioning = .given(version)
-      isLook = version.time <= stable
+      request.versioning = .preassigned(version)
+      isOutcomeCheck = version.time <= stable
     } else {
-      request.versioning = .reserved
+      request.versioning = .reserve
     }
-    if isLook {
+    if isOutcomeCheck {
       request.body = .read(name)
       request.level = .one
     }
     lastStream &+= 1
     open.append(
-      Open(stream: lastStream, message: message, isLook: isLook, until: now + Self.patience * 2))
+      Open(
+        stream: lastStream, message: message, isOutcomeCheck: isOutcomeCheck,
+        until: now + Self.timeout * 2))
     return (request, Caller(connection: .own, stream: lastStream))
   }
 
   /// Converts the ap replica's reply into a response to the saga's coordinator. Returns `nil` if
   /// there is nothing to report; the coordinator then resends the step.
-  mutating func ended(_ stream: UInt32, _ reply: Reply) -> SagaAnswer? {
+  mutating func finish(_ stream: UInt32, _ reply: Reply) -> SagaResponse? {
     guard let at = open.firstIndex(where: { $0.stream == stream }) else { return nil }
     let ended = open.remove(at: at)
     let message = ended.message
-    let body: SagaAnswer.Body
+    let body: SagaResponse.Body
     switch (message.body, reply) {
     case (.version, .stored(let receipt)): body = .version(receipt.version)
     case (.write(let version, _), .stored): body = .step(attempt: 0, Self.applied(version))
-    case (.write(let version, let attempt), .values(let found, _)) where ended.isLook:
-      body = Self.judge(
+    case (.write(let version, let attempt), .values(let found, _)) where ended.isOutcomeCheck:
+      body = Self.outcome(
         found.values.last?.version, of: message.operation, version, attempt: attempt)
     default: return nil
     }
-    return SagaAnswer(message.run, message.saga, number: message.number, body)
+    return SagaResponse(message.run, message.saga, number: message.number, body)
   }
 
-  private static func applied(_ version: Version) -> SagaStepAnswer {
+  private static func applied(_ version: Version) -> SagaStepResponse {
     .applied(.written(version: LogIndex(version.time.rawValue)))
   }
 
   /// Determines the outcome of a step after the stable time has passed its `version`. `found` is
   /// the version of the stored record, or `nil` if there is no record.
-  private static func judge(
+  private static func outcome(
     _ found: Version?, of operation: SagaOperation, _ version: Version, attempt: UInt32
-  ) -> SagaAnswer.Body {
+  ) -> SagaResponse.Body {
     if let found {
       // A newer version counts as success: it overwrote the step's write, or would have.
       return found >= version ? .step(attempt: 0, applied(version)) : .outdated(version)

@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVLog
 internal import KVMoves
-internal import KVQuorum
 internal import KVRaft
 internal import KVSaga
 internal import KVState
@@ -19,7 +19,7 @@ struct Shard: Sendable {
   private var table = ReplicaTable()
   private var context: ShardContext
   private var router: RequestRouter
-  private var quorums: QuorumPlane
+  private var apPlane: APPlane
   private var sagas = SagaRouter()
   private var ledger = MoveLedger()
   private var random: SeededRandom
@@ -34,14 +34,14 @@ struct Shard: Sendable {
     random: SeededRandom, now: Instant
   ) {
     self.random = random
-    let partitions = map.isFormed ? map.partitions : configuration.partitions
+    let partitions = map.isBootstrapped ? map.partitions : configuration.partitions
     raftSettings = configuration.raft.shared(by: partitions + 1)
     context = ShardContext(
       node: configuration.node, linearizableReads: configuration.linearizableReads,
       electionTimeout: configuration.raft.electionTimeout,
       backlogLimit: configuration.backlogBytes,
       snapshots: SnapshotBudget(firstTransfer: self.random.next() >> 1))
-    quorums = QuorumPlane(
+    apPlane = APPlane(
       recovery.partitions, hintKeepBytes: configuration.hintKeepBytes,
       random: self.random.fork())
     router = RequestRouter(
@@ -72,10 +72,10 @@ struct Shard: Sendable {
     #endif
     while isDirty.count <= Int(handle.slot) { isDirty.append(false) }
     timers.add(Int(handle.slot))
-    touch(Int(handle.slot))
+    markDirty(Int(handle.slot))
   }
 
-  private mutating func touch(_ slot: Int) {
+  private mutating func markDirty(_ slot: Int) {
     guard !isDirty[slot] else { return }
     isDirty[slot] = true
     dirty.append(slot)
@@ -84,14 +84,14 @@ struct Shard: Sendable {
   // MARK: Requests
 
   /// A request about the node as a whole, to which the caller of `request` must reply.
-  enum NodeQuestion: Sendable { case map, status, health }
+  enum NodeQuery: Sendable { case map, status, health }
 
   /// Handles the payload of a REQUEST frame. Returns a query if the request is about the node as a
   /// whole, and `nil` if it has been replied to or passed to an engine. A request that cannot be
   /// decoded gets an error reply and does not affect other requests.
   mutating func request(
     _ payload: Bytes, caller: Caller, now: Now, _ outputs: inout NodeOutputs
-  ) -> NodeQuestion? {
+  ) -> NodeQuery? {
     let request: Request
     do {
       request = try Request(decoding: payload)
@@ -104,13 +104,13 @@ struct Shard: Sendable {
     case .status: return .status
     case .health: return .health
     case .refused(let failure): outputs.fail(caller, failure)
-    case .unformed: outputs.fail(caller, router.unformed)
-    case .partition(let partition, let quorumRequest):
+    case .notServing: outputs.fail(caller, router.notServing)
+    case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       if let failure = router.refusal(of: group, request, successor: nil, context) {
         outputs.fail(caller, failure)
-      } else if !quorums.request(
-        quorumRequest, of: partition, caller: caller, now: now, &context, &outputs)
+      } else if !apPlane.request(
+        apRequest, of: partition, caller: caller, now: now, &context, &outputs)
       {
         outputs.fail(caller, router.notReplica(of: group))
       }
@@ -120,7 +120,7 @@ struct Shard: Sendable {
       if let failure = router.refusal(of: group, request, successor: successor, context) {
         outputs.fail(caller, failure)
       } else if let slot {
-        touch(slot)
+        markDirty(slot)
         table[slot].request(engineRequest, caller: caller, now: now, &context, &outputs)
       } else {
         outputs.fail(caller, router.notReplica(of: group))
@@ -136,7 +136,7 @@ struct Shard: Sendable {
   mutating func peerFrame(
     from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    context.peers.heard(peer, now: now.instant)
+    context.peers.recordContact(peer, now: now.instant)
     var reader = ByteReader(payload)
     var envelope: PeerEnvelope?
     while !reader.isAtEnd {
@@ -147,13 +147,13 @@ struct Shard: Sendable {
       switch payload {
       case .group(let message):
         guard let slot = table.slot(of: message.group) else { continue }
-        touch(slot)
+        markDirty(slot)
         try table[slot].message(message, now: now, &context, &outputs)
-      case .partition(let message): quorums.message(message, now: now, &context, &outputs)
-      case .clock(let message): quorums.message(message, now: now, &context, &outputs)
+      case .partition(let message): apPlane.message(message, now: now, &context, &outputs)
+      case .clock(let message): apPlane.message(message, now: now, &context, &outputs)
       case .saga(let post):
         deliver(post, try SagaEntry(decoding: post.entry), now: now, &outputs)
-      case .move(let report): take(report, now: now)
+      case .move(let report): receiveMoveReport(report, now: now)
       }
     }
   }
@@ -163,10 +163,10 @@ struct Shard: Sendable {
     _ completions: [LogBatch.Completion], bytes: Int, end: LogPosition, now: Now,
     _ outputs: inout NodeOutputs
   ) {
-    context.logBytesOnTheirWay -= bytes
+    context.inFlightLogBytes -= bytes
     for completion in completions {
       if case .partition(let partition, let sequence) = completion.kind {
-        quorums.persisted(partition, sequence, end: end, &outputs)
+        apPlane.persisted(partition, sequence, end: end, &outputs)
         continue
       }
       if case .removed(let group) = completion.kind {
@@ -175,7 +175,7 @@ struct Shard: Sendable {
         continue
       }
       guard let slot = table.slot(of: completion.replica) else { continue }
-      touch(slot)
+      markDirty(slot)
       table[slot].persisted(completion.kind, now: now, &context, &outputs)
     }
   }
@@ -183,26 +183,26 @@ struct Shard: Sendable {
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
     for result in results {
       guard let slot = table.slot(of: result.group) else { continue }
-      touch(slot)
+      markDirty(slot)
       table[slot].applied(result, now: now, &context, &outputs)
     }
   }
 
-  mutating func quorumApplied(
-    _ results: [QuorumStatus], now: Now, _ outputs: inout NodeOutputs
+  mutating func apApplied(
+    _ results: [APStatus], now: Now, _ outputs: inout NodeOutputs
   ) {
-    quorums.applied(results, now: now, &context, &outputs)
+    apPlane.applied(results, now: now, &context, &outputs)
   }
 
-  mutating func quorumRead(
-    _ number: UInt64, _ answer: StateAnswer, now: Now, _ outputs: inout NodeOutputs
+  mutating func apReadDone(
+    _ number: UInt64, _ answer: APQueryResponse, now: Now, _ outputs: inout NodeOutputs
   ) {
-    quorums.answered(number, answer, now: now, &context, &outputs)
+    apPlane.queryCompleted(number, answer, now: now, &context, &outputs)
   }
 
   mutating func readDone(_ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs) {
     guard let read = context.reads.finish(number) else { return }
-    context.readBudget.giveBack(read.bytes, of: read.caller.connection)
+    context.readBudget.release(read.bytes, of: read.caller.connection)
     // If the replica was removed meanwhile, the result may be empty or from another replica's
     // state.
     guard let found, let slot = table.slot(of: read.replica) else {
@@ -212,9 +212,9 @@ struct Shard: Sendable {
   }
 
   /// Discards the reads of a closed client connection.
-  mutating func clientLeft(_ connection: ConnectionID) {
+  mutating func clientDisconnected(_ connection: ConnectionID) {
     guard context.readBudget.isHeld(by: connection) else { return }
-    for slot in table.live { table[slot].clientLeft(connection, &context) }
+    for slot in table.live { table[slot].clientDisconnected(connection, &context) }
   }
 
   mutating func logRead(
@@ -222,7 +222,7 @@ struct Shard: Sendable {
   ) {
     guard let read = context.logReads.finish(number), let slot = table.slot(of: read.replica)
     else { return }
-    touch(slot)
+    markDirty(slot)
     table[slot].logRead(number, read, entries, now: now, &context, &outputs)
   }
 
@@ -233,7 +233,7 @@ struct Shard: Sendable {
       if case .opened = step { outputs.snapshots.append(.close(id)) }
       return
     }
-    touch(slot)
+    markDirty(slot)
     table[slot].snapshotStep(id, step, now: now, &context, &outputs)
   }
 
@@ -243,7 +243,7 @@ struct Shard: Sendable {
     switch input {
     case .admitted: router.admitted()
     case .fenced: router.fenced()
-    case .waits(let reason): router.waits(for: reason)
+    case .waiting(let reason): router.setWaitReason(for: reason)
     case .addReplica(let group, let id, let set):
       addReplica(group, id, set, now: now.instant, &outputs)
     case .removeReplica(let group): removeReplica(group, &outputs)
@@ -252,7 +252,7 @@ struct Shard: Sendable {
       context.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
       guard isRefusing, router.isAdmitted else { return }
       forEach { $0.nodeUnreachable(node, now: now, &$1, &outputs) }
-    case .heard(let node): context.peers.heard(node, now: now.instant)
+    case .peerContact(let node): context.peers.recordContact(node, now: now.instant)
     case .peerRemoved(let node): context.peers.remove(node)
     case .suspected(let nodes):
       guard nodes != context.peers.suspected else { return }
@@ -266,10 +266,11 @@ struct Shard: Sendable {
       context.snapshots.refill(bytes)
       context.receiveBudget.refill(bytes)
     case .balance(let transfers): balance(transfers, now: now, &outputs)
-    case .handOver: forEach { $0.handOver(now: now, &$1, &outputs) }
-    case .watchProgress: forEach { $0.watchProgress(now: now, &$1, &outputs) }
-    case .yield: forEach { $0.yield(now: now, &$1, &outputs) }
-    case .followMap(let isCurrent): followMap(isCurrent: isCurrent, now: now, &outputs)
+    case .transferAllLeadership: forEach { $0.transferToSuccessor(now: now, &$1, &outputs) }
+    case .checkProgress: forEach { $0.checkProgress(now: now, &$1, &outputs) }
+    case .shedLeadership: forEach { $0.shedLeadership(now: now, &$1, &outputs) }
+    case .reconcileWithMap(let isCurrent):
+      reconcileWithMap(isCurrent: isCurrent, now: now, &outputs)
     case .dropRecords: dropRecords(now: now)
     case .propose(let command): propose(command, now: now)
     case .flushed(let groups): compact(groups, now: now.instant, &outputs)
@@ -279,7 +280,7 @@ struct Shard: Sendable {
 
   private mutating func forEach(_ body: (inout RaftGroup, inout ShardContext) -> Void) {
     for slot in table.live {
-      touch(slot)
+      markDirty(slot)
       body(&table[slot], &context)
     }
   }
@@ -288,14 +289,14 @@ struct Shard: Sendable {
     _ group: GroupID, _ id: ReplicaID, _ set: ReplicaSet, now: Instant,
     _ outputs: inout NodeOutputs
   ) {
-    if table.slot(of: group) == nil { makeReplica(group, id, set, now: now, &outputs) }
+    if table.slot(of: group) == nil { createReplica(group, id, set, now: now, &outputs) }
     if set.voters.first == id, let slot = table.slot(of: group) {
-      touch(slot)
+      markDirty(slot)
       table[slot].campaignIfNew(now: now)
     }
   }
 
-  private mutating func makeReplica(
+  private mutating func createReplica(
     _ group: GroupID, _ id: ReplicaID, _ set: ReplicaSet, now: Instant,
     _ outputs: inout NodeOutputs
   ) {
@@ -313,7 +314,7 @@ struct Shard: Sendable {
       NodeOutputs.Creation(
         group: group, generation: new.log.generation, configuration: configuration, map: map))
     let handle = table.nextHandle
-    context.log.append(LogBatch.Completion(replica: handle, kind: .made))
+    context.log.append(LogBatch.Completion(replica: handle, kind: .created))
     add(new, id: id, isDurable: false, now: now)
     setPreferredLeader(Int(handle.slot))
   }
@@ -339,7 +340,7 @@ struct Shard: Sendable {
     // that those maps place on this node were on an earlier disk, and an empty replica must not
     // serve requests in their place.
     let addedBy = table.slot(of: .meta).map { table[$0].identity.id.ordinal } ?? 0
-    if map.isFormed, map.lastMove >= addedBy { quorums.update(map, own: context.node) }
+    if map.isBootstrapped, map.lastMove >= addedBy { apPlane.update(map, own: context.node) }
   }
 
   private mutating func setPreferredLeader(_ slot: Int) {
@@ -349,47 +350,48 @@ struct Shard: Sendable {
   }
 
   private mutating func balance(_ limit: Int, now: Now, _ outputs: inout NodeOutputs) {
-    var begun = 0
-    for slot in table.live where begun < limit {
+    var started = 0
+    for slot in table.live where started < limit {
       guard table[slot].balance(now: now, &context, &outputs) else { continue }
-      touch(slot)
-      begun += 1
+      markDirty(slot)
+      started += 1
     }
   }
 
   private mutating func dropRecords(now: Now) {
     guard !router.map.dropped.isEmpty, !context.isShuttingDown else { return }
     for slot in table.live where table[slot].group != .meta {
-      if table[slot].dropRecords(router.map.dropped, now: now, &context) { touch(slot) }
+      if table[slot].dropRecords(router.map.dropped, now: now, &context) { markDirty(slot) }
     }
   }
 
   // MARK: Replica moves
 
-  private mutating func followMap(isCurrent: Bool, now: Now, _ outputs: inout NodeOutputs) {
-    guard router.map.isFormed, !context.isShuttingDown else { return }
+  private mutating func reconcileWithMap(isCurrent: Bool, now: Now, _ outputs: inout NodeOutputs) {
+    guard router.map.isBootstrapped, !context.isShuttingDown else { return }
     #if PlantedFaults
       let isCurrent = isCurrent || context.plantedFault == .staleMapObeyed
     #endif
     if isCurrent {
       for (at, set) in router.map.replicaSets.enumerated() {
-        arrange(GroupID(UInt32(at)), as: set, now: now.instant, &outputs)
+        reconcile(GroupID(UInt32(at)), as: set, now: now.instant, &outputs)
       }
-      quorums.clearLeft(router.map, own: context.node)
+      apPlane.clearMovedPartitions(router.map, own: context.node)
     }
     for slot in table.live where table[slot].isLeader {
       guard let move = router.map.replicaSet(of: table[slot].group)?.move, move.stage == .ready
       else { continue }
-      touch(slot)
-      if table[slot].follow(move, now: now, &context, &outputs) {
+      markDirty(slot)
+      if table[slot].advanceMove(move, now: now, &context, &outputs) {
         let group = table[slot].group
-        tell(.concluded, of: group, move.number, ReplicaID(node: context.node), now: now, &outputs)
+        sendMoveReport(
+          .concluded, of: group, move.number, ReplicaID(node: context.node), now: now, &outputs)
       }
     }
-    for (partition, replica, standing) in quorums.standings(now: now) {
+    for (partition, replica, progress) in apPlane.moveProgress(now: now) {
       let group = GroupID(partition: partition)
       guard let move = router.map.replicaSet(of: group)?.move else { continue }
-      tell(.standing(standing), of: group, move.number, replica, now: now, &outputs)
+      sendMoveReport(.apProgress(progress), of: group, move.number, replica, now: now, &outputs)
     }
     if leadsMeta { for command in ledger.next(router.map) { propose(command, now: now) } }
   }
@@ -398,23 +400,23 @@ struct Shard: Sendable {
   /// move adds starts empty and is filled by the group's leader. A replica that is no longer in the
   /// replica set is removed, except for the meta group's, without which the node cannot learn the
   /// cluster map.
-  private mutating func arrange(
+  private mutating func reconcile(
     _ group: GroupID, as set: ReplicaSet, now: Instant, _ outputs: inout NodeOutputs
   ) {
     if let slot = table.slot(of: group) {
-      if group != .meta, !set.names(table[slot].identity.id) { removeReplica(group, &outputs) }
+      if group != .meta, !set.includes(table[slot].identity.id) { removeReplica(group, &outputs) }
     } else if let id = set.move?.replica(on: context.node), id.ordinal > 0,
       // Skip a replica that was lost with this node's previous disk; another move will follow.
       router.map.member(context.node)?.hasLost(id) == false
     {
       let empty = ReplicaSet(epoch: set.epoch, voters: [], learners: [id])
-      makeReplica(group, id, empty, now: now, &outputs)
+      createReplica(group, id, empty, now: now, &outputs)
     }
   }
 
   /// Sends a move report to the meta group's leader. The caller repeats the report until the
   /// cluster map reflects it.
-  private mutating func tell(
+  private mutating func sendMoveReport(
     _ fact: MoveReport.Fact, of group: GroupID, _ number: UInt32, _ replica: ReplicaID, now: Now,
     _ outputs: inout NodeOutputs
   ) {
@@ -422,22 +424,22 @@ struct Shard: Sendable {
     let report = MoveReport(
       from: replica, to: ReplicaID(node: leader), group: group, number: number, fact)
     if table[slot].isLeader {
-      take(report, now: now)
+      receiveMoveReport(report, now: now)
     } else if let connection = context.peers.connection(to: leader) {
       outputs.peerFrames.append(.move(report), on: connection)
     }
   }
 
-  private mutating func take(_ report: MoveReport, now: Now) {
-    if leadsMeta, let command = ledger.take(report) { propose(command, now: now) }
+  private mutating func receiveMoveReport(_ report: MoveReport, now: Now) {
+    if leadsMeta, let command = ledger.receive(report) { propose(command, now: now) }
   }
 
   private var leadsMeta: Bool { table.slot(of: .meta).map { table[$0].isLeader } ?? false }
 
   private mutating func propose(_ command: MetaCommand, now: Now) {
     guard let slot = table.slot(of: .meta) else { return }
-    touch(slot)
-    _ = table[slot].proposeOwn(.meta(command), now: now, &context)
+    markDirty(slot)
+    _ = table[slot].proposeInternal(.meta(command), now: now, &context)
   }
 
   private mutating func compact(
@@ -452,52 +454,52 @@ struct Shard: Sendable {
   // MARK: Ticks and flushing
 
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
-    for slot in table.live where table[slot].mayApply() { touch(slot) }
+    for slot in table.live where table[slot].mayApply() { markDirty(slot) }
     while let slot = timers.popDue(now.instant) {
-      touch(slot)
+      markDirty(slot)
       table[slot].tick(now: now, &context, &outputs)
     }
-    quorums.tick(now: now, &context, &outputs)
+    apPlane.tick(now: now, &context, &outputs)
   }
 
   /// Routes each entry in the saga outbox to the leader of its destination group.
-  private mutating func deliverSagaMail(now: Now, _ outputs: inout NodeOutputs) {
-    let mail = context.sagaMail
-    context.sagaMail = []
+  private mutating func deliverSagaOutbox(now: Now, _ outputs: inout NodeOutputs) {
+    let mail = context.sagaOutbox
+    context.sagaOutbox = []
     for one in mail {
       let group =
         switch one.destination {
         case .group(let group): group
         case .key(let key): router.group(of: key)
         }
-      let post = SagaPost(
+      let post = SagaEnvelope(
         from: context.node, to: context.node, group: group, hops: 0, entry: one.entry.encoded)
       deliver(post, one.entry, now: now, &outputs)
     }
   }
 
   private mutating func deliver(
-    _ post: SagaPost, _ entry: SagaEntry, now: Now, _ outputs: inout NodeOutputs
+    _ post: SagaEnvelope, _ entry: SagaEntry, now: Now, _ outputs: inout NodeOutputs
   ) {
     let slot = sagas.deliver(
-      post, entry, router.map, now: now, &table, &quorums, &context, &outputs)
-    if let slot { touch(slot) }
+      post, entry, router.map, now: now, &table, &apPlane, &context, &outputs)
+    if let slot { markDirty(slot) }
   }
 
   /// Ends an event loop iteration, in which all engines emit their pending writes and messages.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
     finishGroups(now: now, &outputs)
-    quorums.finishTurn(now: now, &context, &outputs)
+    apPlane.finishTurn(now: now, &context, &outputs)
     // The ap plane may have replied to saga steps, and the responses may be for local groups.
     if !outputs.ownReplies.isEmpty { finishGroups(now: now, &outputs) }
-    for replica in context.applyTurn.turnEnded() {
-      if let slot = table.slot(of: replica) { touch(slot) }
+    for replica in context.applyBudget.turnEnded() {
+      if let slot = table.slot(of: replica) { markDirty(slot) }
     }
   }
 
   private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
     if !outputs.ownReplies.isEmpty { sagas.takeOwnReplies(&context, &outputs) }
-    if !context.sagaMail.isEmpty { deliverSagaMail(now: now, &outputs) }
+    if !context.sagaOutbox.isEmpty { deliverSagaOutbox(now: now, &outputs) }
     // Finishing one replica marks no other replica dirty, so one pass is enough.
     for slot in dirty {
       isDirty[slot] = false
@@ -518,7 +520,7 @@ struct Shard: Sendable {
   /// event loop iteration may produce several batches.
   mutating func takeLogBatch() -> LogBatch? {
     guard let batch = context.log.take(maxBytes: Limits.logWriteBytes) else { return nil }
-    context.logBytesOnTheirWay += batch.bytes
+    context.inFlightLogBytes += batch.bytes
     return batch
   }
 
@@ -530,20 +532,22 @@ struct Shard: Sendable {
   }
 
   /// The state of this node's meta group replica, as reported in HELLO.
-  var standing: Hello.Standing { table.slot(of: .meta).map { table[$0].standing } ?? .blank }
+  var bootstrapState: Hello.BootstrapState {
+    table.slot(of: .meta).map { table[$0].bootstrapState } ?? .empty
+  }
 
   /// Whether a node that is shutting down has no work left.
   var isDrained: Bool {
     let hasOthers = context.peers.hasAnyUp
-    return context.reads.isEmpty && quorums.isDrained
+    return context.reads.isEmpty && apPlane.isDrained
       && !table.live.contains { table[$0].hasOpenProposals || table[$0].isLeader && hasOthers }
   }
 
   func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
   var receivedBytes: UInt64 { context.receiveBudget.receivedBytes }
-  var heldReadBytes: Int { quorums.heldReadBytes }
-  var leftOver: String? { quorums.leftOver }
-  func quorumReport(now: Now) -> QuorumReport { quorums.report(now: now) }
+  var heldReadBytes: Int { apPlane.heldReadBytes }
+  var leftOver: String? { apPlane.leakedResources }
+  func apReport(now: Now) -> APReport { apPlane.report(now: now) }
   var groupReports: [NodeReport.Group] { table.live.map { table[$0].report } }
   var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   var groupsWithLeader: Int { table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) } }
@@ -552,7 +556,7 @@ struct Shard: Sendable {
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) {
       context.plantedFault = fault
-      quorums.plant(fault)
+      apPlane.plant(fault)
       ledger.plantedFault = fault
       for slot in table.live { table[slot].plant(fault) }
     }

@@ -30,16 +30,16 @@ struct ShardContext: Sendable {
 
   var log = LogBatch()
   /// Bytes submitted to the log but not yet durable. This excludes the records still in `log`.
-  var logBytesOnTheirWay = 0
+  var inFlightLogBytes = 0
   var uncommitted = UncommittedBytes()
-  var applyTurn = ApplyBudget()
+  var applyBudget = ApplyBudget()
   var readBudget = ReadBudget()
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
   var receiveBudget = ReceiveBudget()
   /// Saga entries that group leaders want delivered in this event loop iteration.
-  var sagaMail: [SagaMail] = []
+  var sagaOutbox: [SagaOutboxEntry] = []
   /// The cluster map that the local meta group replica last applied; `nil` if it applied none in
   /// this event loop iteration.
   var appliedMap: ClusterMap?
@@ -48,7 +48,7 @@ struct ShardContext: Sendable {
   #endif
   /// The outputs of the Raft core that is currently being stepped. The buffer is reused and is
   /// empty between steps.
-  var asked = RaftOutputs()
+  var raftOutputs = RaftOutputs()
 
   /// Sends a message to another replica of the group. If its node is unreachable, the message is
   /// dropped, as it could be on any network.
@@ -72,7 +72,7 @@ struct ShardContext: Sendable {
   }
 
   /// Whether the log data that is waiting in memory to become durable has reached its limit.
-  var isLogFull: Bool { log.bytes + logBytesOnTheirWay >= Limits.undurableBytes }
+  var isLogFull: Bool { log.bytes + inFlightLogBytes >= Limits.undurableBytes }
 
   /// Returns the error for an overloaded component. `what` names the component, such as "state
   /// store".
@@ -135,7 +135,7 @@ struct SnapshotBudget: Sendable {
   }
 
   /// Marks a transfer as paused. Returns false if the limit on paused transfers has been reached.
-  mutating func pauses(_ id: TransferID) -> Bool {
+  mutating func tryPause(_ id: TransferID) -> Bool {
     guard owners.count(where: { $0.use == .paused }) < Limits.pausedSnapshots else { return false }
     setUse(of: id, to: .paused)
     return true
@@ -159,7 +159,7 @@ struct SnapshotBudget: Sendable {
 
   /// Charges `bytes` to the budget. Returns false if the budget is exhausted, so that nothing may
   /// be read or sent before the next refill. The last chunk may exceed the budget.
-  mutating func spends(_ bytes: Int) -> Bool {
+  mutating func trySpend(_ bytes: Int) -> Bool {
     guard bytesLeft > 0 else { return false }
     bytesLeft -= bytes
     return true

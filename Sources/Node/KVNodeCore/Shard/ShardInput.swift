@@ -9,7 +9,7 @@ enum ShardInput: Sendable {
   /// The node is no longer a member with this data directory, and must reject every request.
   case fenced
   /// The reason that the node is not serving yet, as a sentence.
-  case waits(for: String)
+  case waiting(for: String)
   /// Creates a replica of a new group, with an empty log and state and the given initial replica
   /// set. The set's preferred leader campaigns immediately, so that a new cluster serves within
   /// milliseconds and its leaders are spread from the start. The replica sends nothing until its
@@ -23,7 +23,7 @@ enum ShardInput: Sendable {
   /// that connections to its address are refused.
   case peer(NodeID, ConnectionID?, isRefusing: Bool)
   /// The host received a frame from the node.
-  case heard(NodeID)
+  case peerContact(NodeID)
   case peerRemoved(NodeID)
   /// See `PeerTable.suspected`.
   case suspected([NodeID])
@@ -37,15 +37,15 @@ enum ShardInput: Sendable {
   /// Transfer the leadership of at most `transfers` groups to their preferred nodes.
   case balance(transfers: Int)
   /// Transfer the leadership of every group that this node leads.
-  case handOver
+  case transferAllLeadership
   /// Make each leader that has stalled step down.
-  case watchProgress
+  case checkProgress
   /// Transfer leadership to healthy followers, because the local state store cannot keep up.
-  case yield
+  case shedLeadership
   /// Advance the replica moves in the cluster map. `isCurrent` means that the map includes
   /// everything committed before this node started, so it is safe to create and remove replicas
   /// based on it.
-  case followMap(isCurrent: Bool)
+  case reconcileWithMap(isCurrent: Bool)
   /// Propose to delete the records of dropped keyspaces.
   case dropRecords
   /// Propose the command to the meta group, if this node is its leader.

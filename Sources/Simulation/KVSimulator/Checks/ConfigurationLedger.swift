@@ -13,10 +13,10 @@ struct ConfigurationLedger: Sendable {
   /// Committed configurations in ascending index order. The first is the group's initial one.
   private var committed: [Change] = []
   /// All configuration entries that any replica has written, whether committed or not.
-  private var written: [(mark: EntryMark, change: Change)] = []
+  private var written: [(mark: EntryFingerprint, change: Change)] = []
 
   /// Records an entry that a replica wrote, if it is a configuration entry.
-  mutating func wrote(_ entry: LogEntry, _ mark: EntryMark) {
+  mutating func wrote(_ entry: LogEntry, _ mark: EntryFingerprint) {
     guard entry.kind == .configuration else { return }
     var reader = ByteReader(entry.payload)
     guard let configuration = try? GroupConfiguration(from: &reader),
@@ -27,7 +27,7 @@ struct ConfigurationLedger: Sendable {
   }
 
   /// Records that the entry at `index` is committed.
-  mutating func committed(_ index: UInt64, _ mark: EntryMark) {
+  mutating func committed(_ index: UInt64, _ mark: EntryFingerprint) {
     guard let first = written.first(where: { $0.change.index == index && $0.mark == mark }) else {
       return
     }
@@ -52,7 +52,7 @@ struct ConfigurationLedger: Sendable {
 
   /// Returns the latest configuration in the log of `replica`.
   func inForce(at replica: ReplicaView) -> GroupConfiguration? {
-    let held = written.filter { replica.mark(at: $0.change.index) == $0.mark }.map(\.change)
+    let held = written.filter { replica.fingerprint(at: $0.change.index) == $0.mark }.map(\.change)
     let last = held.max { $0.index < $1.index } ?? committed.last { $0.index <= replica.base }
     return last?.configuration
   }

@@ -10,9 +10,9 @@ struct DialChecks: Sendable {
   /// In the worst case a link dials `worstCaseDials` times: every attempt fails immediately, every
   /// jitter is minimal, and the clock runs 50% fast. The peer may also reappear during the window,
   /// which resets the back-off. Doubling the count allows for that.
-  static let limit = 2 * failing
+  static let limit = 2 * worstCaseDials
 
-  private static var failing: Int {
+  private static var worstCaseDials: Int {
     let settings = LinkSettings.toNode
     // Two dials need no back-off: the first, and the immediate redial after a stable connection is
     // lost.

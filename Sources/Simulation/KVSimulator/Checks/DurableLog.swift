@@ -7,7 +7,7 @@ import KVBase
 /// version may survive a power loss.
 struct DurableLog: Sendable {
   private enum Write: Sendable {
-    case entries(from: UInt64, [EntryMark])
+    case entries(from: UInt64, [EntryFingerprint])
     case reset(base: UInt64, Generation)
     case hardState(HardState)
     case removed
@@ -22,18 +22,18 @@ struct DurableLog: Sendable {
 
   private(set) var base: UInt64 = 0
   /// Fingerprints of the durable entries, starting at index `base + 1`.
-  private var marks: [EntryMark] = []
+  private var fingerprints: [EntryFingerprint] = []
   private(set) var generation: Generation?
   private(set) var hardState = HardState()
   /// Writes submitted to the log and not yet synced, in order, each with its persist number.
   private var pending: [(number: UInt64, write: Write)] = []
 
-  var last: UInt64 { base + UInt64(marks.count) }
+  var last: UInt64 { base + UInt64(fingerprints.count) }
   var hasPending: Bool { !pending.isEmpty }
 
   // MARK: Submitted writes
 
-  mutating func writes(_ number: UInt64, _ entries: [EntryMark], from index: UInt64) {
+  mutating func submitEntries(_ number: UInt64, _ entries: [EntryFingerprint], from index: UInt64) {
     // If a reset is in flight, these entries belong to the new log and overwrite nothing on disk.
     if !pending.contains(where: { $0.write.isReset }) { truncate(from: index) }
     for at in pending.indices {
@@ -44,19 +44,19 @@ struct DurableLog: Sendable {
     pending.append((number, .entries(from: index, entries)))
   }
 
-  mutating func resets(_ number: UInt64, base: UInt64, _ generation: Generation) {
+  mutating func submitReset(_ number: UInt64, base: UInt64, _ generation: Generation) {
     pending.append((number, .reset(base: base, generation)))
   }
 
-  mutating func votes(_ number: UInt64, _ state: HardState) {
+  mutating func submitHardState(_ number: UInt64, _ state: HardState) {
     pending.append((number, .hardState(state)))
   }
 
-  mutating func removes(_ number: UInt64) { pending.append((number, .removed)) }
+  mutating func submitRemoval(_ number: UInt64) { pending.append((number, .removed)) }
 
   private mutating func truncate(from index: UInt64) {
     guard index > base, index <= last else { return }
-    marks.removeLast(Int(last - index + 1))
+    fingerprints.removeLast(Int(last - index + 1))
   }
 
   // MARK: Completed syncs
@@ -68,15 +68,15 @@ struct DurableLog: Sendable {
       switch pending[done].write {
       case .entries(let from, let entries):
         truncate(from: from)
-        if from == last + 1 { marks += entries }
+        if from == last + 1 { fingerprints += entries }
       case .reset(let base, let generation):
         self.base = base
         self.generation = generation
-        marks = []
+        fingerprints = []
       case .hardState(let state): hardState = state
       case .removed:
         base = 0
-        marks = []
+        fingerprints = []
         generation = nil
         hardState = HardState()
       }
@@ -88,11 +88,11 @@ struct DurableLog: Sendable {
   // MARK: Recovery
 
   /// Returns the first index at which the recovered entry differs from the durable one, if any.
-  func firstDifference(foundAfter foundBase: UInt64, _ found: [EntryMark]) -> UInt64? {
+  func firstDifference(foundAfter foundBase: UInt64, _ found: [EntryFingerprint]) -> UInt64? {
     let through = min(last, foundBase + UInt64(found.count))
     var index = max(base, foundBase) + 1
     while index <= through {
-      if marks[Int(index - base - 1)] != found[Int(index - foundBase - 1)] { return index }
+      if fingerprints[Int(index - base - 1)] != found[Int(index - foundBase - 1)] { return index }
       index += 1
     }
     return nil
@@ -101,10 +101,10 @@ struct DurableLog: Sendable {
   /// Replaces the contents with the recovered log, because opening a log makes its contents
   /// durable.
   mutating func recover(
-    base: UInt64, _ found: [EntryMark], _ hardState: HardState, _ generation: Generation
+    base: UInt64, _ found: [EntryFingerprint], _ hardState: HardState, _ generation: Generation
   ) {
     self.base = base
-    marks = found
+    fingerprints = found
     self.hardState = hardState
     self.generation = generation
     pending = []

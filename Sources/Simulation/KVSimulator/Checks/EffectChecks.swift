@@ -36,7 +36,7 @@ package struct EffectChecks: Sendable {
     var sequence: UInt64
   }
 
-  private struct AnsweredMutation: Hashable, Sendable {
+  private struct GroupMutation: Hashable, Sendable {
     var mutation: Mutation
     var group: UInt32
   }
@@ -47,7 +47,7 @@ package struct EffectChecks: Sendable {
   private var changed: [Position: GroupKey] = [:]
   private var effective: [Mutation: (group: UInt32, index: UInt64)] = [:]
   /// For each mutation and group, the fingerprint of the command that the group responded to.
-  private var answered: [AnsweredMutation: UInt64] = [:]
+  private var fingerprints: [GroupMutation: UInt64] = [:]
   /// For each group, the highest index acknowledged to any client. Every later linearizable
   /// response must reflect at least this index.
   private var acknowledged: [UInt64]
@@ -167,13 +167,13 @@ package struct EffectChecks: Sendable {
     case .sessionRefused, .misuse: return
     case .effective, .conditionFailed, .outOfRange, .keyspaceDropped, .refused, .other: break
     }
-    let number = AnsweredMutation(
+    let number = GroupMutation(
       mutation: Mutation(
         client: command.session.client, sequence: command.session.sequence),
       group: group.rawValue)
     let fingerprint = Command.fingerprint(ofEncoded: entry.payload)
-    guard let first = answered[number], first != fingerprint else {
-      answered[number] = fingerprint
+    guard let first = fingerprints[number], first != fingerprint else {
+      fingerprints[number] = fingerprint
       return
     }
     report(

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 
 /// Checks which nodes hold an acknowledged ap write while replicas move.
@@ -14,7 +14,7 @@ struct JointQuorumChecks {
 
   init(nodes: Int) { maps = Array(repeating: [], count: nodes) }
 
-  mutating func holds(_ map: ClusterMap, node: Int, at time: UInt64) {
+  mutating func recordMap(_ map: ClusterMap, node: Int, at time: UInt64) {
     if maps[node].last?.map.epoch != map.epoch { maps[node].append((time, map)) }
   }
 
@@ -23,12 +23,12 @@ struct JointQuorumChecks {
   ///
   /// - Parameter holders: The nodes that have applied the write. A holder counts only if it had
   ///   responded to the coordinator.
-  func problem(_ receipt: QuorumReceipt, _ holders: Set<Int>, since start: UInt64) -> String? {
+  func problem(_ receipt: APReceipt, _ holders: Set<Int>, since start: UInt64) -> String? {
     let held = maps[Int(receipt.node.rawValue) - 1]
     guard !held.isEmpty, receipt.isSynced, receipt.level == .quorum || receipt.level == .all else {
       return nil
     }
-    let copies = receipt.answered.filter { holders.contains(Int($0.rawValue) - 1) }
+    let copies = receipt.responders.filter { holders.contains(Int($0.rawValue) - 1) }
     var unmet: [[ReplicaID]] = []
     for (_, map) in held[(held.lastIndex { $0.since < start } ?? 0)...] {
       guard let set = map.replicaSet(of: GroupID(partition: receipt.partition)) else { continue }

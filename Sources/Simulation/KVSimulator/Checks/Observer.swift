@@ -19,17 +19,17 @@ struct Observer {
   var effects: EffectChecks
   var states = StateChecks()
   var staleness: StalenessChecks
-  var quorums: QuorumChecks
-  var quorumLogs: QuorumLogChecks
+  var ap: APChecks
+  var apLogs: APLogChecks
 
   init(_ options: SimulationOptions) {
     trace = Trace(keepsText: options.keepsTrace)
     raft = RaftChecks(nodes: options.profile.nodes, groups: options.profile.groups)
-    quorums = QuorumChecks(
+    ap = APChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions,
       replication: min(3, options.profile.nodes),
       changesMembers: options.profile.changesMembers)
-    quorumLogs = QuorumLogChecks(
+    apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
     raft.backlogBytes = options.profile.backlogBytes
@@ -65,11 +65,11 @@ struct Observer {
     if states.hasFound {
       for (check, what) in states.removeFindings() { violate(check, what, at: time) }
     }
-    if quorums.hasFound {
-      for (check, what) in quorums.removeFindings() { violate(check, what, at: time) }
+    if ap.hasFound {
+      for (check, what) in ap.removeFindings() { violate(check, what, at: time) }
     }
-    if quorumLogs.hasFound {
-      for (check, what) in quorumLogs.removeFindings() { violate(check, what, at: time) }
+    if apLogs.hasFound {
+      for (check, what) in apLogs.removeFindings() { violate(check, what, at: time) }
     }
     if staleness.hasFound {
       for (check, what) in staleness.removeFindings() { violate(check, what, at: time) }

@@ -20,7 +20,7 @@ extension RaftChecks {
     let group = Int(request.group.rawValue)
     for entry in request.entries {
       let index = entry.index.rawValue
-      defer { agree(group, at, index: index, EntryMark(entry)) }
+      defer { checkCommitted(group, at, index: index, EntryFingerprint(entry)) }
       if groups[group].replicas[at].appliesAfterRemoval(index) { continue }
       let replica = groups[group].replicas[at]
       if index != replica.appliedIndex + 1 {
@@ -143,7 +143,7 @@ extension RaftChecks {
         "\(name(at)) recovered entries \(log.baseIndex.rawValue + 1) to \(lasts) of g\(group), "
           + "but only \(entries.count) are readable")
     }
-    let marks = entries.map { EntryMark($0) }
+    let marks = entries.map { EntryFingerprint($0) }
     compareDisk(group, at, log, marks)
     groups[group].replicas[at].recover(
       base: log.baseIndex.rawValue, baseTerm: log.baseTerm.rawValue, marks: marks,
@@ -168,9 +168,9 @@ extension RaftChecks {
   /// Whether the replica's entry at `index` differs from the committed entry.
   private func isReplaced(_ index: UInt64, _ group: Int, _ node: Int) -> Bool {
     guard index > 0, index <= UInt64(groups[group].committed.count),
-      let mark = groups[group].replicas[node].mark(at: index)
+      let mark = groups[group].replicas[node].fingerprint(at: index)
     else { return false }
-    return mark != groups[group].committed[Int(index) - 1].mark
+    return mark != groups[group].committed[Int(index) - 1].fingerprint
   }
 
   /// Checks that a restarted node had no durable replica of any group missing from `found`.

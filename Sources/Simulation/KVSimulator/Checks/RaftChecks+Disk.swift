@@ -9,8 +9,8 @@ extension RaftChecks {
 
   /// Submits to the disk model the entries that `observe` has just added to a replica's view.
   mutating func wroteEntries(_ group: Int, _ node: Int, _ number: UInt64, from index: UInt64) {
-    let marks = groups[group].replicas[node].marks(from: index)
-    groups[group].disks[node].writes(number, marks, from: index)
+    let marks = groups[group].replicas[node].fingerprints(from: index)
+    groups[group].disks[node].submitEntries(number, marks, from: index)
   }
 
   /// Records that a sync has made a node's persists up to `number` durable. The node is notified
@@ -73,7 +73,7 @@ extension RaftChecks {
   ) {
     var previousTerm = append.previousTerm.rawValue
     for entry in append.entries {
-      let mark = EntryMark(entry)
+      let mark = EntryFingerprint(entry)
       defer { previousTerm = mark.term }
       guard groups[group].leaders[mark.term] == node else { continue }
       let position = Int(entry.index.rawValue) - 1
@@ -88,7 +88,9 @@ extension RaftChecks {
   // MARK: Recovery
 
   /// Compares a reopened log, entry by entry, with the entries that were durable on its disk.
-  mutating func compareDisk(_ group: Int, _ node: Int, _ log: RecoveredLog, _ found: [EntryMark]) {
+  mutating func compareDisk(
+    _ group: Int, _ node: Int, _ log: RecoveredLog, _ found: [EntryFingerprint]
+  ) {
     let disk = groups[group].disks[node]
     let base = log.baseIndex.rawValue
     if disk.generation == log.generation || disk.generation == nil {

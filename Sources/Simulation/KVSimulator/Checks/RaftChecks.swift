@@ -8,7 +8,7 @@ package import KVLog
 /// that they emit. Each entry is examined once per replica.
 package struct RaftChecks: Sendable {
   struct Committed: Sendable {
-    var mark: EntryMark
+    var fingerprint: EntryFingerprint
     /// Term of the first replica seen to commit the entry. It was committed in this term or
     /// earlier.
     var learnedInTerm: UInt64
@@ -18,7 +18,7 @@ package struct RaftChecks: Sendable {
     /// The node that leads each term.
     var leaders: [UInt64: Int] = [:]
     /// Every entry ever seen at each index (position `index - 1`), with its predecessor's term.
-    var seen: [[(mark: EntryMark, previousTerm: UInt64)]] = []
+    var seen: [[(mark: EntryFingerprint, previousTerm: UInt64)]] = []
     /// The committed log; position `index - 1` holds the entry at `index`.
     var committed: [Committed] = []
     /// The state digest at each applied index.
@@ -102,7 +102,7 @@ package struct RaftChecks: Sendable {
       }
     }
     for (group, from) in appended {
-      checkOrigin(group, at, from: from)
+      inferLeaders(group, at, from: from)
       compareCommitted(group, at)
     }
   }
@@ -139,7 +139,7 @@ package struct RaftChecks: Sendable {
     case .reset(let id, let generation, let index, let term, let configuration):
       let group = Int(id.rawValue)
       checkReset(group, node, index.rawValue, term.rawValue, generation)
-      if index == .zero, let gone = groups[group].identities.make(configuration, on: node) {
+      if index == .zero, let gone = groups[group].identities.create(configuration, on: node) {
         report(.admission, "\(name(node)) recreated its removed replica \(gone) of g\(group)")
       }
       // A joining replica does not know the group's voters yet.
@@ -149,11 +149,11 @@ package struct RaftChecks: Sendable {
       groups[group].replicas[node].reset(
         base: index.rawValue, term: term.rawValue, generation: generation)
       groups[group].replicas[node].awaits(number, generation)
-      groups[group].disks[node].resets(number, base: index.rawValue, generation)
+      groups[group].disks[node].submitReset(number, base: index.rawValue, generation)
     case .removed(let id):
       groups[Int(id.rawValue)].identities.remove(from: node)
       groups[Int(id.rawValue)].replicas[node].remove()
-      groups[Int(id.rawValue)].disks[node].removes(number)
+      groups[Int(id.rawValue)].disks[node].submitRemoval(number)
     case .data: break
     }
   }
@@ -172,7 +172,7 @@ package struct RaftChecks: Sendable {
     }
     groups[group].replicas[node].hardState = state
     groups[group].replicas[node].awaits(number, state)
-    groups[group].disks[node].votes(number, state)
+    groups[group].disks[node].submitHardState(number, state)
   }
 
   private mutating func append(_ entry: LogEntry, _ group: Int, _ node: Int) {
@@ -183,7 +183,7 @@ package struct RaftChecks: Sendable {
       return
     }
     entriesChecked += 1
-    let mark = EntryMark(entry)
+    let mark = EntryFingerprint(entry)
     let previousTerm = groups[group].replicas[node].term(at: index - 1) ?? 0
     if mark.term < previousTerm {
       report(
@@ -215,7 +215,7 @@ package struct RaftChecks: Sendable {
 
   /// Records the first node to write an entry of a term as that term's leader, even if it has not
   /// reported its role yet.
-  private mutating func checkOrigin(_ group: Int, _ node: Int, from: UInt64) {
+  private mutating func inferLeaders(_ group: Int, _ node: Int, from: UInt64) {
     let replica = groups[group].replicas[node]
     guard from <= replica.last else { return }
     for index in from...replica.last {
@@ -228,8 +228,8 @@ package struct RaftChecks: Sendable {
 
   private mutating func checkTruncation(_ group: Int, _ node: Int, from index: UInt64) {
     let replica = groups[group].replicas[node]
-    guard index <= UInt64(groups[group].committed.count), let mark = replica.mark(at: index),
-      groups[group].committed[Int(index) - 1].mark == mark
+    guard index <= UInt64(groups[group].committed.count), let mark = replica.fingerprint(at: index),
+      groups[group].committed[Int(index) - 1].fingerprint == mark
     else { return }
     report(
       .leaderCompleteness,
@@ -261,7 +261,7 @@ package struct RaftChecks: Sendable {
           + "\(groups[group].committed.count) entries are known to be committed")
       return
     }
-    let committed = groups[group].committed[Int(index) - 1].mark
+    let committed = groups[group].committed[Int(index) - 1].fingerprint
     if committed.term != term {
       report(
         .stateMachineSafety,
@@ -296,7 +296,7 @@ package struct RaftChecks: Sendable {
       let wasLeader = groups[group].replicas[node].isLeader
       groups[group].replicas[node].isLeader = role == .leader
       if role == .leader {
-        lead(group, node, term: term.rawValue, isNew: !wasLeader)
+        checkLeader(group, node, term: term.rawValue, isNew: !wasLeader)
       }
     case .committed(let id, let index):
       let group = Int(id.rawValue)
@@ -309,7 +309,7 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  private mutating func lead(_ group: Int, _ node: Int, term: UInt64, isNew: Bool) {
+  private mutating func checkLeader(_ group: Int, _ node: Int, term: UInt64, isNew: Bool) {
     if let other = groups[group].leaders[term], other != node {
       report(
         .electionSafety,
@@ -326,8 +326,8 @@ package struct RaftChecks: Sendable {
     }
     let index = UInt64(at) + 1
     if index <= replica.base { return }
-    let mark = groups[group].committed[at].mark
-    if replica.mark(at: index) != mark {
+    let mark = groups[group].committed[at].fingerprint
+    if replica.fingerprint(at: index) != mark {
       report(
         .leaderCompleteness,
         "\(name(node)) leads g\(group) in term \(term) without entry \(index) of "
@@ -345,16 +345,16 @@ package struct RaftChecks: Sendable {
     var at = max(replica.commitSeen, replica.base) + 1
     groups[group].replicas[node].commitSeen = through
     while at <= through {
-      if let mark = replica.mark(at: at) { agree(group, node, index: at, mark) }
+      if let mark = replica.fingerprint(at: at) { checkCommitted(group, node, index: at, mark) }
       at += 1
     }
   }
 
   /// Checks a replica's committed entry against the entry that other replicas committed at `index`.
-  mutating func agree(_ group: Int, _ node: Int, index: UInt64, _ mark: EntryMark) {
+  mutating func checkCommitted(_ group: Int, _ node: Int, index: UInt64, _ mark: EntryFingerprint) {
     let count = UInt64(groups[group].committed.count)
     if index <= count {
-      let known = groups[group].committed[Int(index) - 1].mark
+      let known = groups[group].committed[Int(index) - 1].fingerprint
       if known != mark {
         report(
           .stateMachineSafety,
@@ -370,7 +370,7 @@ package struct RaftChecks: Sendable {
       return
     }
     groups[group].committed.append(
-      Committed(mark: mark, learnedInTerm: groups[group].replicas[node].term))
+      Committed(fingerprint: mark, learnedInTerm: groups[group].replicas[node].term))
     groups[group].configurations.committed(index, mark)
     let sets = groups[group].configurations.voters(
       committing: index, by: groups[group].replicas[node])

@@ -12,7 +12,7 @@ struct Recovery {
   static func limit(_ profile: SimulationProfile) -> UInt64 {
     if profile.changesMembers { return 60_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
-    return profile.quorum != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
+    return profile.apSettings != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
   /// Time allowed after the faults end for all nodes to reconnect, in nanoseconds. It covers
   /// detecting a silent peer, backing off after a refused attempt, and timing out a lost attempt.
@@ -28,7 +28,7 @@ struct Recovery {
 
   /// The nodes that are members according to the newest cluster map, or all nodes before bootstrap.
   private var members: [SimulatedNode] {
-    guard let map = nodes.newestMap, map.isFormed else { return nodes }
+    guard let map = nodes.newestMap, map.isBootstrapped else { return nodes }
     return nodes.filter { map.member($0.id) != nil }
   }
 
@@ -36,20 +36,20 @@ struct Recovery {
     guard clients.unreadKeys == 0, clients.openOperations == 0,
       members.allSatisfy({ $0.isRunning }), missingConnections(world).isEmpty
     else { return false }
-    return divergedGroups(world).isEmpty && unsettled(world).isEmpty
+    return divergedGroups(world).isEmpty && unconvergedReplicas(world).isEmpty
       && nodes.allSatisfy { $0.process.leftOver == nil && $0.sagaInProgress == nil }
-      && leftByMoves(world).isEmpty && members.undiscovered(at: world.time).isEmpty
+      && moveLeftovers(world).isEmpty && members.undiscovered(at: world.time).isEmpty
   }
 
-  private func leftByMoves(_ world: World) -> [String] {
+  private func moveLeftovers(_ world: World) -> [String] {
     guard world.options.profile.changesMembers, let map = nodes.newestMap else { return [] }
-    return members.flatMap { MoveRemains.find(on: $0, map, world.observer.raft) }
+    return members.flatMap { MoveLeftovers.find(on: $0, map, world.observer.raft) }
   }
 
-  private func unsettled(_ world: World) -> [String] {
-    guard world.options.profile.quorum != nil else { return [] }
+  private func unconvergedReplicas(_ world: World) -> [String] {
+    guard world.options.profile.apSettings != nil else { return [] }
     let map = nodes.newestMap
-    return world.observer.quorums.unsettled(nodes: nodes.map { "\($0.id)" }) { node, partition in
+    return world.observer.ap.unconverged(nodes: nodes.map { "\($0.id)" }) { node, partition in
       map?.replicaSets[Int(partition.rawValue) + 1].replica(on: nodes[node].id) != nil
     }
   }
@@ -75,7 +75,7 @@ struct Recovery {
         "\(clients.openOperations) reads are still pending and \(clients.unreadKeys) not started "
           + "\(Self.limit(world.options.profile) / 1_000_000_000) s after all faults were healed")
     }
-    for what in unsettled(world) {
+    for what in unconvergedReplicas(world) {
       world.violate(.convergence, "an ap replica has not converged: \(what)")
     }
     for node in nodes {
@@ -85,7 +85,7 @@ struct Recovery {
     for node in nodes {
       if let saga = node.sagaInProgress { world.violate(.sagas, "\(node.id): \(saga)") }
     }
-    for what in leftByMoves(world) { world.violate(.leftOver, what) }
+    for what in moveLeftovers(world) { world.violate(.leftOver, what) }
     for what in members.undiscovered(at: world.time) { world.violate(.liveness, what) }
     for (group, applied) in divergedGroups(world) {
       world.violate(.convergence, "replicas of g\(group) differ in applied index: \(applied)")

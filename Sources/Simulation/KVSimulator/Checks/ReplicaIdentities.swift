@@ -30,7 +30,7 @@ struct ReplicaIdentities: Sendable {
 
   /// Records a new replica on `node`. Returns the node's removed replica if the new ID is not
   /// higher than that replica's, otherwise `nil`.
-  mutating func make(_ configuration: GroupConfiguration, on node: Int) -> ReplicaID? {
+  mutating func create(_ configuration: GroupConfiguration, on node: Int) -> ReplicaID? {
     let id = configuration.members.last { Int($0.node.rawValue) - 1 == node }
     present[node] = id
     guard let id, let gone = gone[node], id <= gone else { return nil }

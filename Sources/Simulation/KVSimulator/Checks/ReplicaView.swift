@@ -1,7 +1,7 @@
 import KVBase
 
 /// Identifies a log entry by its term and a hash of its payload, log time and kind.
-struct EntryMark: Hashable, Sendable {
+struct EntryFingerprint: Hashable, Sendable {
   var term: UInt64
   var hash: UInt64
 
@@ -23,7 +23,7 @@ struct ReplicaView: Sendable {
   var base: UInt64 = 0
   var baseTerm: UInt64 = 0
   /// Fingerprints of the entries, starting at index `base + 1`.
-  private(set) var marks: [EntryMark] = []
+  private(set) var fingerprints: [EntryFingerprint] = []
   /// Index of the last entry whose persist was confirmed to the node.
   private(set) var durableLast: UInt64 = 0
   /// In-flight persists, each with the index of its last entry that has not been truncated since.
@@ -47,31 +47,31 @@ struct ReplicaView: Sendable {
   /// Entries received from a leader and not applied yet.
   var backlog = ReceivedEntries()
 
-  var last: UInt64 { base + UInt64(marks.count) }
+  var last: UInt64 { base + UInt64(fingerprints.count) }
 
-  func mark(at index: UInt64) -> EntryMark? {
+  func fingerprint(at index: UInt64) -> EntryFingerprint? {
     guard index > base, index <= last else { return nil }
-    return marks[Int(index - base - 1)]
+    return fingerprints[Int(index - base - 1)]
   }
 
-  func marks(from index: UInt64) -> [EntryMark] {
-    Array(marks.suffix(Int(last + 1 - index)))
+  func fingerprints(from index: UInt64) -> [EntryFingerprint] {
+    Array(fingerprints.suffix(Int(last + 1 - index)))
   }
 
   func term(at index: UInt64) -> UInt64? {
-    index == base ? baseTerm : mark(at: index)?.term
+    index == base ? baseTerm : fingerprint(at: index)?.term
   }
 
   /// Removes the entries from `index` on.
   mutating func truncate(from index: UInt64) {
     guard index <= last else { return }
-    marks.removeLast(Int(last - index + 1))
+    fingerprints.removeLast(Int(last - index + 1))
     durableLast = min(durableLast, index - 1)
     for at in pending.indices { pending[at].last = min(pending[at].last, index - 1) }
     backlog.truncate(from: index)
   }
 
-  mutating func append(_ mark: EntryMark) { marks.append(mark) }
+  mutating func append(_ mark: EntryFingerprint) { fingerprints.append(mark) }
 
   mutating func awaits(_ number: UInt64) { pending.append((number, last)) }
 
@@ -90,7 +90,7 @@ struct ReplicaView: Sendable {
     self.generation = generation
     self.base = base
     baseTerm = term
-    marks = []
+    fingerprints = []
     durableLast = min(durableLast, base)
     backlog = ReceivedEntries()
     for at in pending.indices { pending[at].last = min(pending[at].last, base) }
@@ -112,8 +112,8 @@ struct ReplicaView: Sendable {
   }
 
   /// Whether this replica durably holds the given entry at `index`.
-  func holds(_ mark: EntryMark, at index: UInt64) -> Bool {
-    durableLast >= index && (index <= base || self.mark(at: index) == mark)
+  func holds(_ mark: EntryFingerprint, at index: UInt64) -> Bool {
+    durableLast >= index && (index <= base || self.fingerprint(at: index) == mark)
   }
 
   mutating func persisted(_ number: UInt64) {
@@ -133,12 +133,12 @@ struct ReplicaView: Sendable {
 
   /// Resets the view to the log that the node recovered at a restart.
   mutating func recover(
-    base: UInt64, baseTerm: UInt64, marks: [EntryMark], hardState: HardState,
+    base: UInt64, baseTerm: UInt64, marks: [EntryFingerprint], hardState: HardState,
     generation: Generation, applied: UInt64
   ) {
     self.base = base
     self.baseTerm = baseTerm
-    self.marks = marks
+    self.fingerprints = marks
     durableLast = last
     pending = []
     pendingGenerations = []

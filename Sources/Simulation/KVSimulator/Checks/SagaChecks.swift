@@ -12,25 +12,25 @@ struct SagaChecks {
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
   /// Key and timestamp of each ap write of a completed saga.
-  private(set) var notes: [(key: Bytes, time: HybridTime)] = []
+  private(set) var apWrites: [(key: Bytes, time: HybridTime)] = []
   /// The records written by scripted example sagas.
   private(set) var records: [String: String] = [:]
 
   /// Whether this key is written by ordinary clients rather than by sagas. Sagas write the keys
   /// with the account prefix, and the example sagas write keys that contain a slash.
-  static func isOfOthers(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
-    keyspace < .sagas && !key.hasPrefix(Bytes(Workload.account))
+  static func isOrdinaryKey(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
+    keyspace < .sagas && !key.hasPrefix(Bytes(Workload.accountPrefix))
       && !key.array.contains(UInt8(ascii: "/"))
   }
 
   /// Adds the saga records, account balances and example records of one group's state.
-  mutating func add(_ image: StateImage) throws(WireError) {
-    for (keyspace, key, record) in try image.records() {
+  mutating func add(_ snapshot: StateSnapshot) throws(WireError) {
+    for (keyspace, key, record) in try snapshot.records() {
       if keyspace == .sagas {
         add(try SagaRecord(decoding: record.value))
-      } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.account)) {
+      } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.accountPrefix)) {
         balances[key] = DecimalText.parse(record.value) ?? .min
-      } else if keyspace < .sagas, !Self.isOfOthers(keyspace, key) {
+      } else if keyspace < .sagas, !Self.isOrdinaryKey(keyspace, key) {
         records[key.text ?? "\(key)"] = record.value.text
       }
     }
@@ -44,14 +44,15 @@ struct SagaChecks {
     counts["\(outcome)", default: 0] += 1
     if record.runs > 1 { counts["restarted", default: 0] += 1 }
     guard outcome == .completed else { return }
-    for (operation, result) in zip(record.operations, record.results) where operation.isQuorum {
+    for (operation, result) in zip(record.operations, record.results) where operation.isAP {
       guard case .written(let version)? = result else {
         unfinished.append("saga \(record.id) completed without writing \(operation.key)")
         continue
       }
-      notes.append((operation.key, HybridTime(version.rawValue)))
+      apWrites.append((operation.key, HybridTime(version.rawValue)))
     }
-    for operation in record.operations where operation.key.hasPrefix(Bytes(Workload.account)) {
+    for operation in record.operations where operation.key.hasPrefix(Bytes(Workload.accountPrefix))
+    {
       guard case .add(let add) = operation.mutation else { continue }
       expected[operation.key, default: 0] += add.delta
     }

@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 
 /// Checks that a write to a `siblings` keyspace supersedes only the versions that its client had
 /// read.
@@ -44,7 +44,7 @@ struct SiblingChecks {
 
   /// Checks a key's live versions, given that at least the writes in `known` preceded them. Returns
   /// one message for each lost or resurrected sibling.
-  func judge(_ live: [Version], of key: KeyName, after known: Known) -> [String] {
+  func check(_ live: [Version], of key: KeyName, after known: Known) -> [String] {
     let there = Set(live)
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()
     let back = live.filter { known.superseded[$0, default: 0] > 0 }

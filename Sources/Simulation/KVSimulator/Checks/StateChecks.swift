@@ -15,9 +15,9 @@ struct StateChecks: Sendable {
   }
 
   /// The first replica examined at each group and index, with its state.
-  private var seen: [Position: (who: String, image: StateImage)] = [:]
+  private var seen: [Position: (who: String, image: StateSnapshot)] = [:]
   private(set) var found: [(check: Check, what: String)] = []
-  private(set) var imagesCompared: UInt64 = 0
+  private(set) var statesCompared: UInt64 = 0
 
   var hasFound: Bool { !found.isEmpty }
 
@@ -33,24 +33,24 @@ struct StateChecks: Sendable {
   /// Compares a replica's state with other replicas and with the model of the log. `who` names the
   /// replica in messages.
   mutating func compare(
-    _ image: StateImage, _ group: GroupID, _ who: String, _ effects: EffectChecks
+    _ snapshot: StateSnapshot, _ group: GroupID, _ who: String, _ effects: EffectChecks
   ) {
-    let position = Position(group: group.rawValue, index: image.index.rawValue)
+    let position = Position(group: group.rawValue, index: snapshot.index.rawValue)
     if let first = seen[position] {
-      imagesCompared += 1
-      if let difference = image.difference(from: first.image) {
+      statesCompared += 1
+      if let difference = snapshot.difference(from: first.image) {
         report(
-          "state of \(group) at entry \(image.index) differs between \(who) and \(first.who): "
+          "state of \(group) at entry \(snapshot.index) differs between \(who) and \(first.who): "
             + difference)
       }
     } else {
-      seen[position] = (who, image)
+      seen[position] = (who, snapshot)
     }
     do throws(WireError) {
       // Records written by sagas are checked separately at the end of the run.
-      let records = try image.records().filter { SagaChecks.isOfOthers($0.keyspace, $0.key) }
-      if let difference = effects.difference(records, group, at: image.index) {
-        report("wrong records in \(group) at entry \(image.index) on \(who): \(difference)")
+      let records = try snapshot.records().filter { SagaChecks.isOrdinaryKey($0.keyspace, $0.key) }
+      if let difference = effects.difference(records, group, at: snapshot.index) {
+        report("wrong records in \(group) at entry \(snapshot.index) on \(who): \(difference)")
       }
     } catch {
       report("cannot decode a record of \(group) on \(who): \(error)")
@@ -77,15 +77,15 @@ struct StateChecks: Sendable {
 
   /// Checks that the state that a replica would load at a restart equals the state that it serves.
   mutating func compare(
-    _ image: StateImage, stored: StateImage?, _ group: GroupID, _ who: String
+    _ snapshot: StateSnapshot, stored: StateSnapshot?, _ group: GroupID, _ who: String
   ) {
     guard let stored else {
       return report("the store of \(who) holds no state of \(group)")
     }
-    if let difference = image.difference(from: stored) {
+    if let difference = snapshot.difference(from: stored) {
       report(
         "stored state of \(group) on \(who) differs from its live state at entry "
-          + "\(image.index): \(difference)")
+          + "\(snapshot.index): \(difference)")
     }
   }
 }

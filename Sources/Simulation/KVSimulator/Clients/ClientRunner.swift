@@ -13,17 +13,17 @@ struct ClientRunner {
 
   private let clients: [SimulatedClient]
   private var workload: Workload
-  private(set) var answers = AnswerJudge()
+  private(set) var responses = ResponseChecker()
   /// Keys that remain to be read after the load; `nil` until the load has ended.
   private var keysToRead: [String]?
 
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.
-  private let quorum: QuorumSettings?
+  private let apSettings: APSettings?
 
-  init(_ clients: [SimulatedClient], workload: Workload, quorum: QuorumSettings?) {
+  init(_ clients: [SimulatedClient], workload: Workload, apSettings: APSettings?) {
     self.clients = clients
     self.workload = workload
-    self.quorum = quorum
+    self.apSettings = apSettings
   }
 
   /// Number of lanes that are waiting for a response.
@@ -34,7 +34,7 @@ struct ClientRunner {
 
   // MARK: Events
 
-  mutating func think(_ index: Int, lane: Int, _ world: inout World) {
+  mutating func startNextOperation(_ index: Int, lane: Int, _ world: inout World) {
     let client = clients[index]
     guard client.lanes[lane].pending == nil, world.time < world.loadEnds else { return }
     guard let operation = nextOperation(client, lane, time: world.time) else { return }
@@ -47,9 +47,9 @@ struct ClientRunner {
   private mutating func nextOperation(
     _ client: SimulatedClient, _ lane: Int, time: UInt64
   ) -> PlannedOperation? {
-    if workload.script != nil { return workload.nextOfScript() }
-    guard quorum == nil else {
-      return workload.nextOfQuorums(time: time, random: &client.random)
+    if workload.script != nil { return workload.nextScripted() }
+    guard apSettings == nil else {
+      return workload.nextAPOperation(time: time, random: &client.random)
     }
     return workload.next(
       time: time, lastSeen: client.lanes[lane].lastSeen, random: &client.random)
@@ -67,7 +67,7 @@ struct ClientRunner {
   mutating func beginFinalReads(_ world: inout World) {
     let end = world.loadEnds - 1
     keysToRead =
-      (quorum == nil ? workload.keys(until: end) : workload.quorumKeys(until: end)).reversed()
+      (apSettings == nil ? workload.keys(until: end) : workload.apKeys(until: end)).reversed()
     for client in clients {
       for lane in client.lanes.indices where client.lanes[lane].pending == nil {
         readNextKey(client, lane: lane, &world)
@@ -80,7 +80,8 @@ struct ClientRunner {
   ) {
     guard let key = keysToRead?.popLast() else { return }
     client.begin(
-      PlannedOperation(kind: .read(quorum == nil ? .linearizable : .quorum), key: key), lane: lane,
+      PlannedOperation(kind: .read(apSettings == nil ? .linearizable : .quorum), key: key),
+      lane: lane,
       timeout: Self.finalReadTimeout, &world)
     run(client, &world)
   }
@@ -90,7 +91,7 @@ struct ClientRunner {
   /// Executes the client core's outputs until none are left. Outputs can complete calls, and a
   /// completion can start a new call.
   private mutating func run(_ client: SimulatedClient, _ world: inout World) {
-    while let outputs = client.carryOutSteps(&world) {
+    while let outputs = client.executeSteps(&world) {
       for completion in outputs.completions { complete(completion, client, &world) }
       client.reuse(outputs)
     }
@@ -100,7 +101,7 @@ struct ClientRunner {
   private mutating func complete(
     _ completion: ClientOutputs.Completion, _ client: SimulatedClient, _ world: inout World
   ) {
-    if client.hasLeft(completion.call) { return }
+    if client.finishEndSessions(completion.call) { return }
     guard
       let lane = client.lanes.firstIndex(where: { $0.pending?.call == completion.call }),
       let pending = client.lanes[lane].pending
@@ -112,7 +113,7 @@ struct ClientRunner {
       11, UInt64(client.process(lane: lane)), completion.call.rawValue,
       "c\(client.index + 1).\(lane) is answered \(completion.call.rawValue): "
         + "\(completion.outcome)")
-    answers.judge(completion.outcome, pending, client, lane: lane, &world)
+    responses.check(completion.outcome, pending, client, lane: lane, &world)
     if case .applied(.written, _) = completion.outcome { workload.began(pending.operation) }
     world.collectFindings()
     if world.time < world.loadEnds {
@@ -120,7 +121,7 @@ struct ClientRunner {
         client.endSessions(&world)
       }
       world.schedule(
-        .clientThink(client: client.index, lane: lane),
+        .clientNextOperation(client: client.index, lane: lane),
         at: world.time + workload.pause(&client.random))
     } else {
       if pending.start >= world.loadEnds, !Self.isRecord(completion.outcome) {

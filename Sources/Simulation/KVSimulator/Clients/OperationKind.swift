@@ -18,10 +18,10 @@ package enum OperationKind: String, Sendable, CaseIterable {
 
   /// Returns the kinds of operation that a profile's clients issue; empty if it has no clients. In
   /// an ap keyspace, `staleRead` means a read at level `one`.
-  package static func done(in profile: String) -> [OperationKind] {
+  package static func issued(in profile: String) -> [OperationKind] {
     if profile == SagaRulesRun.profile { return [] }
     let profile = SimulationProfile.named(profile)
-    guard profile?.quorum != nil else {
+    guard profile?.apSettings != nil else {
       return allCases.filter { $0 != .saga || (profile?.workload.sagasOfTwenty ?? 0) > 0 }
     }
     let sagas: [OperationKind] = profile?.workload.hasSagas ?? false ? [.saga] : []

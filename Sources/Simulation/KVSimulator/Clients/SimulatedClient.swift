@@ -1,7 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 
 /// One client process. Drives a `ClientCore` and its connections like the real client library does.
@@ -26,8 +26,8 @@ final class SimulatedClient {
     /// For an ap write, the versions that the client had read and that the write may supersede.
     var shown: [Version] = []
     /// The key's acknowledged writes at the start. Set only for ap keys that are always accessed at
-    /// `quorum` or `all`.
-    var known: QuorumChecks.Known?
+    /// `apSettings` or `all`.
+    var known: APChecks.Known?
   }
 
   struct Lane {
@@ -39,7 +39,7 @@ final class SimulatedClient {
   let index: Int
   private let endpoint: Int
   /// The only node that accepts this client's connections; `nil` if all nodes do.
-  private let home: Int?
+  private let pinnedNode: Int?
   private var core: ClientCore
   private var outputs = ClientOutputs()
   /// Cleared output buffers, kept for reuse.
@@ -56,15 +56,15 @@ final class SimulatedClient {
   /// Time of the scheduled wake-up, or `.max` if there is none.
   private var wakeAt: UInt64 = .max
   var seen: SeenByClient
-  var quorums = QuorumSession()
+  var apSession = APSession()
 
   init(
-    index: Int, endpoint: Int, home: Int?, lanes: Int, groups: Int, settings: ClientSettings,
+    index: Int, endpoint: Int, pinnedNode: Int?, lanes: Int, groups: Int, settings: ClientSettings,
     clockAhead: Int64, random: SeededRandom
   ) {
     self.index = index
     self.endpoint = endpoint
-    self.home = home
+    self.pinnedNode = pinnedNode
     self.random = random
     self.clockAhead = clockAhead
     core = ClientCore(
@@ -91,7 +91,7 @@ final class SimulatedClient {
   func begin(
     _ operation: PlannedOperation, lane: Int, timeout: TimeAmount, _ world: inout World
   ) {
-    let operation = quorums.possible(operation, world.options.profile.quorum)
+    let operation = apSession.executable(operation, world.options.profile.apSettings)
     lastCall += 1
     let call = CallID(lastCall)
     var options = CallOptions(timeout: timeout)
@@ -101,9 +101,9 @@ final class SimulatedClient {
     options.consistency = operation.level
     options.timeToLive = operation.timeToLive
     var shown: [Version] = []
-    if world.options.profile.quorum != nil {
-      shown = quorums.fill(&options, operation, &random)
-      world.observer.quorums.siblings.begins(KeyName(operation.key), shown: shown)
+    if world.options.profile.apSettings != nil {
+      shown = apSession.fill(&options, operation, &random)
+      world.observer.ap.siblings.begins(KeyName(operation.key), shown: shown)
     } else if case .read(let level) = operation.kind {
       options.consistency = level
       if level == .stale {
@@ -119,11 +119,11 @@ final class SimulatedClient {
       call: call, operation: operation, start: world.time, floors: world.observer.effects.floors,
       after: after, maximumAge: maximumAge)
     lanes[lane].pending?.shown = shown
-    if world.options.profile.quorum != nil, operation.isOfQuorums {
-      lanes[lane].pending?.known = world.observer.quorums.known(of: KeyName(operation.key))
+    if world.options.profile.apSettings != nil, operation.isStrictQuorumKey {
+      lanes[lane].pending?.known = world.observer.ap.known(of: KeyName(operation.key))
     }
     if case .read(.session) = operation.kind {
-      lanes[lane].pending?.seen = quorums.seen(operation.key)
+      lanes[lane].pending?.seen = apSession.seen(operation.key)
     }
     world.observer.counts.operations += 1
     world.record(
@@ -144,7 +144,7 @@ final class SimulatedClient {
   }
 
   /// Returns true if `call` was started by `endSessions`, and stops tracking it.
-  func hasLeft(_ call: CallID) -> Bool {
+  func finishEndSessions(_ call: CallID) -> Bool {
     guard let position = leaving.firstIndex(of: call) else { return false }
     leaving.remove(at: position)
     return true
@@ -219,11 +219,11 @@ final class SimulatedClient {
 
   /// Executes the core's pending steps and returns its outputs, or `nil` if there are none. The
   /// caller must process the completions and then pass the outputs to `reuse`.
-  func carryOutSteps(_ world: inout World) -> ClientOutputs? {
+  func executeSteps(_ world: inout World) -> ClientOutputs? {
     guard !outputs.isEmpty else { return nil }
     var carried = spareOutputs.popLast() ?? ClientOutputs()
     swap(&carried, &outputs)
-    for step in carried.steps { carryOut(step, carried.sendBytes, &world) }
+    for step in carried.steps { execute(step, carried.sendBytes, &world) }
     world.drainNetwork()
     return carried
   }
@@ -233,7 +233,7 @@ final class SimulatedClient {
     spareOutputs.append(carried)
   }
 
-  private func carryOut(
+  private func execute(
     _ step: ClientOutputs.Step, _ bytes: ByteWriter, _ world: inout World
   ) {
     switch step {
@@ -251,7 +251,7 @@ final class SimulatedClient {
       guard let connection = connection(of: peer) else { return }
       connections[Int(peer.rawValue)] = nil
       world.transports.network.close(
-        connection, tellOpener: false, tellAcceptor: true, time: world.time)
+        connection, notifyOpener: false, notifyAcceptor: true, time: world.time)
     case .closeAfterSending(let peer):
       guard let connection = connection(of: peer) else { return }
       connections[Int(peer.rawValue)] = nil
@@ -279,7 +279,7 @@ final class SimulatedClient {
     let at = Int(peer.rawValue)
     while connections.count <= at { connections.append(nil) }
     guard let node = world.transports.node(at: core.address(of: peer)) else { return }
-    guard home == nil || home == node else {
+    guard pinnedNode == nil || pinnedNode == node else {
       return core.closed(peer, refused: true, now: now(world.time), into: &outputs)
     }
     connections[at] = world.dial(from: endpoint, to: node)

@@ -31,7 +31,7 @@ struct PlannedOperation: Sendable {
 
   /// Whether this ap key is always accessed at `quorum` or `all`, so that it behaves like a single
   /// copy.
-  var isOfQuorums: Bool { key.hasPrefix("r") }
+  var isStrictQuorumKey: Bool { key.hasPrefix("r") }
 
   /// Whether this is a saga operation or the keyspace creation for one. These are left out of the
   /// history, because a saga's response only confirms that it has started.
@@ -59,7 +59,7 @@ struct PlannedOperation: Sendable {
       return .mutate(key: key, .append(suffix: Bytes(element + Workload.separator)))
     case .saga(let plan):
       return .mutate(key: key, .put(value: SagaRequest.start(plan).encoded))
-    case .abort: return .mutate(key: key, .put(value: SagaRequest.order(.abort).encoded))
+    case .abort: return .mutate(key: key, .put(value: SagaRequest.command(.abort).encoded))
     case .createKeyspace: return .createKeyspace(name: self.key, mode: .cp)
     }
   }
@@ -119,13 +119,13 @@ package struct Workload: Sendable {
   /// Keys that start with "r" are always accessed at `quorum` or `all`. Keys that start with "o"
   /// are also accessed at weaker levels. A few cold keys are accessed rarely but throughout the
   /// run, so that the stable time passes their values before they are written again.
-  mutating func nextOfQuorums(time: UInt64, random: inout SeededRandom) -> PlannedOperation {
+  mutating func nextAPOperation(time: UInt64, random: inout SeededRandom) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
-      return sagaOfQuorums(time: time, &random)
+      return nextAPSaga(time: time, &random)
     }
     let isCold = random.chance(1, in: 20)
     let number = random.below(isCold ? Self.coldRegisters : UInt64(registers))
-    let key = Self.quorumKey(number, epoch: isCold ? nil : time / epochLength)
+    let key = Self.apKey(number, epoch: isCold ? nil : time / epochLength)
     let isStrict = number % 2 == 0
     let level: Consistency =
       if isStrict { random.chance(1, in: 12) ? .all : .quorum } else {
@@ -149,16 +149,16 @@ package struct Workload: Sendable {
 
   /// Returns a saga that makes a transfer in a cp keyspace and then writes to the ap keyspace.
   /// Occasionally returns the creation of that cp keyspace instead, because the saga needs it.
-  private mutating func sagaOfQuorums(
+  private mutating func nextAPSaga(
     time: UInt64, _ random: inout SeededRandom
   ) -> PlannedOperation {
     if random.chance(1, in: 20) { return PlannedOperation(kind: .createKeyspace, key: "accounts") }
     var plan = transfer(time: time, &random)
-    for at in plan.steps.indices { plan.steps[at].keyspace = Self.keyspaceOfAccounts }
+    for at in plan.steps.indices { plan.steps[at].keyspace = Self.accountsKeyspace }
     let id = unique()
     var note = SagaOperation(
-      .default, Bytes("\(Self.note)\(id)"), .put(value: Bytes(id)), role: .retriable)
-    note.isQuorum = true
+      .default, Bytes("\(Self.sagaNotePrefix)\(id)"), .put(value: Bytes(id)), role: .retriable)
+    note.isAP = true
     plan.steps[plan.steps.count - 1].role = .pivot
     plan.steps[plan.steps.count - 1].takesLock = false
     plan.steps.append(note)
@@ -166,20 +166,20 @@ package struct Workload: Sendable {
   }
 
   /// ID of the cp keyspace that holds the accounts. It is the first keyspace that clients create.
-  private static let keyspaceOfAccounts = KeyspaceID(KeyspaceID.default.rawValue + 1)
+  private static let accountsKeyspace = KeyspaceID(KeyspaceID.default.rawValue + 1)
   /// Prefix of the ap keys that sagas write. Each such key is written once.
-  static let note = "note "
+  static let sagaNotePrefix = "note "
 
   private static let coldRegisters: UInt64 = 8
 
-  private static func quorumKey(_ number: UInt64, epoch: UInt64?) -> String {
+  private static func apKey(_ number: UInt64, epoch: UInt64?) -> String {
     "\(number % 2 == 0 ? "r" : "o")\(epoch.map { "\($0)" } ?? "cold")-\(number)"
   }
 
   var hasSagas: Bool { sagasOfTwenty > 0 || script != nil }
 
   /// Returns the current saga of the script, or `nil` if all have started.
-  mutating func nextOfScript() -> PlannedOperation? {
+  mutating func nextScripted() -> PlannedOperation? {
     guard let plan = script?.first else { return nil }
     return PlannedOperation(kind: .saga(plan), key: plan.title)
   }
@@ -194,13 +194,13 @@ package struct Workload: Sendable {
     time: UInt64, lastSeen: [String: String?], random: inout SeededRandom
   ) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
-      if let abort = abortOfLast(&random) { return abort }
+      if let abort = abortOfRecentSaga(&random) { return abort }
       return PlannedOperation(kind: .saga(transfer(time: time, &random)), key: unique())
     }
     let epoch = time / epochLength
     let number = Int(random.below(UInt64(registers + counters + lists)))
     guard number < registers else {
-      return nextOfMany(number - registers, epoch, &random)
+      return nextCounterOrListOperation(number - registers, epoch, &random)
     }
     let key = "r\(epoch)-\(number)"
     let kind: PlannedOperation.Kind
@@ -214,7 +214,7 @@ package struct Workload: Sendable {
   }
 
   /// Returns an operation on counter `number`, or on a list if `number` is `counters` or higher.
-  private mutating func nextOfMany(
+  private mutating func nextCounterOrListOperation(
     _ number: Int, _ epoch: UInt64, _ random: inout SeededRandom
   ) -> PlannedOperation {
     let isCounter = number < counters
@@ -244,7 +244,7 @@ package struct Workload: Sendable {
       sum += delta
       // Steps after the pivot may only touch keys that were touched before it.
       var step = SagaOperation(
-        .default, Bytes("\(Self.account)\(account)"),
+        .default, Bytes("\(Self.accountPrefix)\(account)"),
         .add(delta: delta, minimum: -15, maximum: 15),
         role: isLast && pivot >= at ? .pivot : .compensatable)
       step.takesLock = step.role == .compensatable && random.chance(1, in: 3)
@@ -261,10 +261,10 @@ package struct Workload: Sendable {
       steps: steps)
   }
 
-  static let account = "account "
+  static let accountPrefix = "account "
 
   /// With probability 1/12, returns an abort of a recently started saga.
-  private mutating func abortOfLast(_ random: inout SeededRandom) -> PlannedOperation? {
+  private mutating func abortOfRecentSaga(_ random: inout SeededRandom) -> PlannedOperation? {
     guard nextValue > 0, random.chance(1, in: 12) else { return nil }
     return PlannedOperation(kind: .abort, key: "v\(nextValue - random.below(min(nextValue, 3)))")
   }
@@ -285,10 +285,10 @@ package struct Workload: Sendable {
   }
 
   /// Returns every ap key that the workload can have used up to `time`.
-  func quorumKeys(until time: UInt64) -> [String] {
-    (0..<Self.coldRegisters).map { Self.quorumKey($0, epoch: nil) }
+  func apKeys(until time: UInt64) -> [String] {
+    (0..<Self.coldRegisters).map { Self.apKey($0, epoch: nil) }
       + (0...(time / epochLength)).flatMap { epoch in
-        (0..<UInt64(registers)).map { Self.quorumKey($0, epoch: epoch) }
+        (0..<UInt64(registers)).map { Self.apKey($0, epoch: epoch) }
       }
   }
 

@@ -54,7 +54,7 @@ struct SimulatedNetwork {
     var lossPerMille: UInt64 = 0
     var duplicatePerMille: UInt64 = 0
     var reorderPerMille: UInt64 = 0
-    var isUnruly: Bool { lossPerMille + duplicatePerMille + reorderPerMille > 0 }
+    var isUnreliable: Bool { lossPerMille + duplicatePerMille + reorderPerMille > 0 }
   }
 
   enum Event: Sendable {
@@ -73,14 +73,14 @@ struct SimulatedNetwork {
     var isAccepted = false
     var isStallScheduled = false
     /// Whether a blocked link has buffered items of this connection in `held`.
-    var holds = false
+    var hasHeldItems = false
     /// Whether that side has closed the connection while its last items are still in flight.
     var hasOpenerLeft = false
     var hasAcceptorLeft = false
     /// Whether the connection has ended without one side knowing.
     var isHalfOpen = false
     /// Whether the machine that lost power is back and will reply to the next frame with a reset.
-    var isAnsweredByReset = false
+    var resetsOnNextFrame = false
   }
 
   let endpoints: Int
@@ -130,14 +130,14 @@ struct SimulatedNetwork {
     guard !isBlocked(from: from, to: to) else { return }
     for id in open {
       let connection = connections[id]
-      guard connection.holds else { continue }
+      guard connection.hasHeldItems else { continue }
       for toOpener in [false, true] {
         let direction = 2 * id + (toOpener ? 1 : 0)
         guard Self.ends(connection, toOpener: toOpener) == (from, to), !held[direction].isEmpty
         else { continue }
         let frames = held[direction]
         held[direction] = []
-        connections[id].holds = !held[direction ^ 1].isEmpty
+        connections[id].hasHeldItems = !held[direction ^ 1].isEmpty
         for frame in frames { transmit(id, toOpener: toOpener, frame, time: time) }
       }
     }
@@ -147,7 +147,7 @@ struct SimulatedNetwork {
     links[at(from, to)].slowness += milliseconds
   }
 
-  mutating func makeUnruly(
+  mutating func makeUnreliable(
     from: Int, to: Int, lossPerMille: UInt64, duplicatePerMille: UInt64, reorderPerMille: UInt64
   ) {
     links[at(from, to)].lossPerMille = lossPerMille
@@ -199,8 +199,8 @@ struct SimulatedNetwork {
       hold(id, toOpener: toOpener, item, time: time)
       return
     }
-    if link.isUnruly, case .frame(let frame) = item, frame.type == .peer {
-      transmitUnruly(id, link, toOpener: toOpener, item, time: time)
+    if link.isUnreliable, case .frame(let frame) = item, frame.type == .peer {
+      transmitUnreliably(id, link, toOpener: toOpener, item, time: time)
     } else {
       transmit(id, toOpener: toOpener, item, time: time)
     }
@@ -211,10 +211,10 @@ struct SimulatedNetwork {
     guard connections[id].isHalfOpen else { return }
     counts.lostHalfOpen += 1
     let (from, to) = Self.ends(connections[id], toOpener: toOpener)
-    guard connections[id].isAnsweredByReset, !isBlocked(from: from, to: to),
+    guard connections[id].resetsOnNextFrame, !isBlocked(from: from, to: to),
       !isBlocked(from: to, to: from)
     else { return }
-    connections[id].isAnsweredByReset = false
+    connections[id].resetsOnNextFrame = false
     let delay = delay(links[at(from, to)]) + delay(links[at(to, from)])
     scheduled.append(
       (time + delay, .gone(connection: id, toOpener: !toOpener, refused: false)))
@@ -227,7 +227,7 @@ struct SimulatedNetwork {
     let (from, to) = Self.ends(connections[id], toOpener: toOpener)
     links[at(from, to)].held += 1
     held[2 * id + (toOpener ? 1 : 0)].append(item)
-    connections[id].holds = true
+    connections[id].hasHeldItems = true
     guard !connections[id].isStallScheduled else { return }
     connections[id].isStallScheduled = true
     let stallsAfter = 400_000_000 + random.below(2_000_000_000)
@@ -256,7 +256,7 @@ struct SimulatedNetwork {
     scheduled.append((arrival, .arrive(connection: id, toOpener: toOpener, item)))
   }
 
-  private mutating func transmitUnruly(
+  private mutating func transmitUnreliably(
     _ id: Int, _ link: Link, toOpener: Bool, _ item: SimulatedItem, time: UInt64
   ) {
     if random.chance(link.lossPerMille, in: 1000) {
@@ -295,18 +295,18 @@ struct SimulatedNetwork {
   /// Ends a connection at once. `notifyOpener` and `notifyAcceptor` select the sides that must be
   /// notified. A notification over a blocked link arrives late, as if by a timeout.
   mutating func close(
-    _ id: Int, tellOpener: Bool, tellAcceptor: Bool, refused: Bool = false, time: UInt64
+    _ id: Int, notifyOpener: Bool, notifyAcceptor: Bool, refused: Bool = false, time: UInt64
   ) {
     guard connections[id].isOpen else { return }
     connections[id].isOpen = false
-    if connections[id].holds {
+    if connections[id].hasHeldItems {
       counts.lostWithConnection += UInt64(held[2 * id].count + held[2 * id + 1].count)
       held[2 * id] = []
       held[2 * id + 1] = []
-      connections[id].holds = false
+      connections[id].hasHeldItems = false
     }
     if let at = open.firstIndex(of: id) { open.remove(at: at) }
-    for toOpener in [true, false] where toOpener ? tellOpener : tellAcceptor {
+    for toOpener in [true, false] where toOpener ? notifyOpener : notifyAcceptor {
       guard !hasLeft(id, opener: toOpener) else { continue }
       let (from, to) = Self.ends(connections[id], toOpener: toOpener)
       var delay = delay(links[at(from, to)])
@@ -321,9 +321,9 @@ struct SimulatedNetwork {
   /// meanwhile.
   mutating func stalled(_ id: Int, time: UInt64) {
     connections[id].isStallScheduled = false
-    guard connections[id].holds else { return }
+    guard connections[id].hasHeldItems else { return }
     counts.connectionsBroken += 1
-    close(id, tellOpener: true, tellAcceptor: true, time: time)
+    close(id, notifyOpener: true, notifyAcceptor: true, time: time)
   }
 
   /// Breaks the connections selected by `isChosen` and notifies both sides. Returns their number.
@@ -333,7 +333,7 @@ struct SimulatedNetwork {
     let chosen = open.filter { isChosen(connections[$0].opener, connections[$0].acceptor) }
     for id in chosen {
       counts.connectionsBroken += 1
-      close(id, tellOpener: true, tellAcceptor: true, time: time)
+      close(id, notifyOpener: true, notifyAcceptor: true, time: time)
     }
     return chosen.count
   }
@@ -344,19 +344,19 @@ struct SimulatedNetwork {
   ) -> Int {
     var count = 0
     for id in open where isChosen(connections[id].opener, connections[id].acceptor) {
-      let told = random.below(3)
-      halfOpen(id, tellOpener: told == 1, tellAcceptor: told == 2, time: time)
+      let notified = random.below(3)
+      halfOpen(id, notifyOpener: notified == 1, notifyAcceptor: notified == 2, time: time)
       count += 1
     }
     return count
   }
 
   private mutating func halfOpen(
-    _ id: Int, tellOpener: Bool, tellAcceptor: Bool, time: UInt64
+    _ id: Int, notifyOpener: Bool, notifyAcceptor: Bool, time: UInt64
   ) {
     counts.halfOpened += 1
     connections[id].isHalfOpen = true
-    close(id, tellOpener: tellOpener, tellAcceptor: tellAcceptor, time: time)
+    close(id, notifyOpener: notifyOpener, notifyAcceptor: notifyAcceptor, time: time)
   }
 
   /// Whether an established connection from `opener` to `acceptor` exists.
@@ -377,19 +377,19 @@ struct SimulatedNetwork {
     for id in chosen {
       let isOpener = connections[id].opener == endpoint
       if losesPower, random.chance(1, in: 2) {
-        halfOpen(id, tellOpener: false, tellAcceptor: false, time: time)
+        halfOpen(id, notifyOpener: false, notifyAcceptor: false, time: time)
         forgotten[endpoint].append(id)
         continue
       }
-      let told = time + (losesPower ? 200_000_000 + random.below(800_000_000) : 0)
-      close(id, tellOpener: !isOpener, tellAcceptor: isOpener, time: told)
+      let notified = time + (losesPower ? 200_000_000 + random.below(800_000_000) : 0)
+      close(id, notifyOpener: !isOpener, notifyAcceptor: isOpener, time: notified)
     }
   }
 
   /// Restores an endpoint's power. It will reset the connections that the power loss left
   /// half-open.
   mutating func endpointIsBack(_ endpoint: Int) {
-    for id in forgotten[endpoint] { connections[id].isAnsweredByReset = true }
+    for id in forgotten[endpoint] { connections[id].resetsOnNextFrame = true }
     forgotten[endpoint] = []
   }
 }

@@ -108,7 +108,7 @@ struct Transports {
 
   mutating func close(_ connection: ConnectionID, of node: Int, time: UInt64) {
     guard let (id, isOpener) = release(connection, of: node) else { return }
-    network.close(id, tellOpener: !isOpener, tellAcceptor: isOpener, time: time)
+    network.close(id, notifyOpener: !isOpener, notifyAcceptor: isOpener, time: time)
   }
 
   mutating func closeWhenSent(_ connection: ConnectionID, of node: Int, time: UInt64) {
@@ -163,7 +163,7 @@ struct Transports {
       time, 1, UInt64(id) << 1 | (toOpener ? 1 : 0), XXH3.hash(item.payload),
       "\(name(to)) gets from \(name(from)): \(item.text)")
     if case .end = item {
-      network.close(id, tellOpener: false, tellAcceptor: false, time: time)
+      network.close(id, notifyOpener: false, notifyAcceptor: false, time: time)
       return ended(id, toOpener: toOpener, isRefused: false, time: time, &observer)
     }
     guard to < machines.count else {
@@ -176,7 +176,7 @@ struct Transports {
     guard machines[to].isRunning else {
       // A powered machine without a process refuses the connection; one without power stays silent.
       if machines[to].hasPower {
-        network.close(id, tellOpener: true, tellAcceptor: false, refused: true, time: time)
+        network.close(id, notifyOpener: true, notifyAcceptor: false, refused: true, time: time)
       }
       return nil
     }

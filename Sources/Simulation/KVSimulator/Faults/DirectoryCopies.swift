@@ -26,7 +26,7 @@ extension SimulatedNode {
   func recordStart(_ recovery: NodeRecovery, _ options: SimulationOptions) {
     guard options.comparesStarts else { return }
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
-    configuration.history.starts.begin(nonce: UInt64(process.life), logEnd: log.endPosition)
+    configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: log.endPosition)
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
   }
 
@@ -54,7 +54,7 @@ extension SimulatedNode {
   /// Starts the node on its restored copy. Returns false if the node has its own directory.
   func startCopy(_ world: inout World) -> Bool {
     guard var copy = copies.restored else { return false }
-    copy.configuration.history.starts.begin(nonce: UInt64(process.life), logEnd: copy.logEnd)
+    copy.configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: copy.logEnd)
     copies.restored = copy
     process.run(
       NodeCore(
@@ -67,7 +67,7 @@ extension SimulatedNode {
 
   /// Executes the outputs of a node that runs on a copy. Always returns false, because the core
   /// gets no input in return.
-  func carryOutOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
+  func executeOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
     if !carried.peerFrames.isEmpty {
       world.violate(.admission, "\(id) sent replica messages from a rolled-back data directory")
     }
@@ -102,14 +102,14 @@ extension SimulatedNode {
   /// Saves the gossip incarnation number and the start history, which are stored outside the log
   /// and the state.
   func saveFiles(_ carried: NodeOutputs, _ world: inout World) {
-    if let number = carried.announcement {
-      configuration.announcement = number
+    if let number = carried.incarnation {
+      configuration.incarnation = number
       world.schedule(
-        .answer(life, .core(.announced(number))), at: machine.disk.readEnds(world.time))
+        .input(life, .core(.gossipNumberSaved(number))), at: machine.disk.readEnds(world.time))
     }
     if let history = carried.history {
       configuration.history = history
-      world.schedule(.answer(life, .core(.historySaved)), at: machine.disk.readEnds(world.time))
+      world.schedule(.input(life, .core(.historySaved)), at: machine.disk.readEnds(world.time))
     }
   }
 }

@@ -95,7 +95,7 @@ struct FaultInjector {
       beginPartition(planned.fault, index, &active, &world)
     case .muteNewLeaders(let longest): world.muting.begin(index, longestMilliseconds: longest)
     case .unruly(let loss, let duplicate, let reorder):
-      makeUnruly(loss, duplicate, reorder, &world)
+      makeUnreliable(loss, duplicate, reorder, &world)
     case .slowLinks(let node, let milliseconds):
       for other in 0..<world.transports.network.endpoints where other != node {
         active.links += [(node, other), (other, node)]
@@ -105,7 +105,7 @@ struct FaultInjector {
       active.connections = world.transports.network.breakConnections(time: time) { _, _ in
         random.chance(share, in: 1000)
       }
-      active.didBite = active.connections > 0
+      active.tookEffect = active.connections > 0
     case .halfOpen(let share):
       active.connections = world.transports.network.halfOpenConnections(time: time) { _, _ in
         random.chance(share, in: 1000)
@@ -140,10 +140,10 @@ struct FaultInjector {
       if nodes[node].restoreCopy(among: nodes, &world) { active.nodes = [node] }
     case .clockRate(let node, let partsPerMillion):
       nodes[node].machine.clock.setRate(partsPerMillion: partsPerMillion, at: time)
-      active.didBite = nodes[node].isRunning
+      active.tookEffect = nodes[node].isRunning
     case .wallJump(let node, let milliseconds):
       nodes[node].machine.clock.jumpWall(milliseconds: milliseconds)
-      active.didBite = nodes[node].isRunning
+      active.tookEffect = nodes[node].isRunning
     }
   }
 
@@ -156,11 +156,11 @@ struct FaultInjector {
     world.record(21, UInt64(index), 0, "fault ends: \(fault)")
     let seen = effect(fault, ended, world) - ended.before
     let proof = end(fault, index, &ended, seen, &world)
-    if ended.didBite { counts[fault.kind.index].bit += 1 }
+    if ended.tookEffect { counts[fault.kind.index].effective += 1 }
     injected.append(
       InjectedFault(
         kind: fault.kind, startNanoseconds: ended.startNanoseconds, victims: ended.victims,
-        reason: ended.reason, proof: proof, didBite: ended.didBite))
+        reason: ended.reason, evidence: proof, tookEffect: ended.tookEffect))
     world.drainNetwork()
   }
 
@@ -174,21 +174,21 @@ struct FaultInjector {
     switch fault {
     case .halves, .isolate, .isolateLeader, .oneWay, .deafLeader, .muteLeader, .flapping:
       unblock(&ended, &world)
-      ended.didBite = seen > 0 || ended.connections > 0
+      ended.tookEffect = seen > 0 || ended.connections > 0
       return "\(seen) frames held back on blocked links, \(ended.connections) connections broken"
     case .muteNewLeaders:
-      ended.didBite = world.muting.end(index)
-      return ended.didBite ? "a new leader was muted" : "no new leader was muted"
+      ended.tookEffect = world.muting.end(index)
+      return ended.tookEffect ? "a new leader was muted" : "no new leader was muted"
     case .unruly:
-      makeUnruly(0, 0, 0, &world)
-      ended.didBite = seen > 0
+      makeUnreliable(0, 0, 0, &world)
+      ended.tookEffect = seen > 0
       return "\(seen) frames lost, duplicated or reordered"
     case .slowLinks(let node, let milliseconds):
       slowLinks(of: node, by: -milliseconds, &world)
-      ended.didBite = seen > 0
+      ended.tookEffect = seen > 0
       return "\(seen) frames sent over the slowed links"
     case .halfOpen:
-      ended.didBite = seen > 0 && ended.connections > 0
+      ended.tookEffect = seen > 0 && ended.connections > 0
       return "\(ended.connections) connections made half-open, \(seen) frames lost as a result"
     case .breakConnections: return "\(ended.connections) connections broken"
     case .wallJump, .clockRate:
@@ -196,42 +196,43 @@ struct FaultInjector {
         nodes[node].machine.restoreClockRate(at: world.time)
       }
       // Assigning ap versions needs roughly synchronized wall clocks, so undo the jump.
-      if case .wallJump(let node, let milliseconds) = fault, world.options.profile.quorum != nil {
+      if case .wallJump(let node, let milliseconds) = fault, world.options.profile.apSettings != nil
+      {
         nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)
       }
-      return ended.didBite ? "the node was running" : "the node was not running"
+      return ended.tookEffect ? "the node was running" : "the node was not running"
     case .crash, .crashLeader, .crashMajority, .crashAll, .shutdown:
       let died = ended.ended.count { !nodes[$0.index].isRunning || nodes[$0.index].life != $0 }
-      ended.didBite = died > 0 && died == ended.ended.count
+      ended.tookEffect = died > 0 && died == ended.ended.count
       for node in ended.nodes {
         nodes[node].process.release()
         nodes[node].start(&world)
       }
       return "\(died) of \(ended.ended.count) running processes stopped"
     case .restore:
-      for node in ended.nodes { ended.didBite = nodes[node].removeCopy(among: nodes, &world) }
-      return ended.didBite ? "the rolled-back node was refused" : "the node was not refused"
+      for node in ended.nodes { ended.tookEffect = nodes[node].removeCopy(among: nodes, &world) }
+      return ended.tookEffect ? "the rolled-back node was refused" : "the node was not refused"
     case .wipe:
-      for node in ended.nodes { ended.didBite = nodes[node].giveDiskBack(&world) }
-      return ended.didBite ? "the wiped node was refused" : "the node was not refused"
+      for node in ended.nodes { ended.tookEffect = nodes[node].restoreDisk(&world) }
+      return ended.tookEffect ? "the wiped node was refused" : "the node was not refused"
     case .pause, .pauseLeader:
-      for node in ended.nodes { ended.didBite = nodes[node].resume(&world) }
-      return ended.didBite ? "inputs queued up during the pause" : "no inputs were queued"
+      for node in ended.nodes { ended.tookEffect = nodes[node].resume(&world) }
+      return ended.tookEffect ? "inputs queued up during the pause" : "no inputs were queued"
     case .slowDisk(let node, _):
       nodes[node].machine.disk.slowness = world.options.profile.diskSlowness
-      ended.didBite = seen > 0
+      ended.tookEffect = seen > 0
       return "\(seen) disk syncs were slowed"
     case .stuckDisk:
-      ended.didBite = seen > 0
+      ended.tookEffect = seen > 0
       return "\(seen) disk syncs were stalled"
     case .failedSync(let node):
-      ended.didBite = !nodes[node].machine.disk.failsNextSync
+      ended.tookEffect = !nodes[node].machine.disk.failsNextSync
       nodes[node].machine.disk.failsNextSync = false
-      return ended.didBite ? "a sync failed" : "no sync was attempted"
+      return ended.tookEffect ? "a sync failed" : "no sync was attempted"
     case .storePressure(let node):
       nodes[node].machine.disk.isStoreBehind = false
       let waiting = world.observer.raft.unappliedEntries(on: node)
-      ended.didBite = waiting > 0
+      ended.tookEffect = waiting > 0
       return "\(waiting) committed entries were waiting to be applied"
     }
   }
@@ -326,12 +327,12 @@ struct FaultInjector {
     }
   }
 
-  private func makeUnruly(
+  private func makeUnreliable(
     _ loss: UInt64, _ duplicate: UInt64, _ reorder: UInt64, _ world: inout World
   ) {
     for from in nodes.indices {
       for to in nodes.indices where to != from {
-        world.transports.network.makeUnruly(
+        world.transports.network.makeUnreliable(
           from: from, to: to, lossPerMille: loss, duplicatePerMille: duplicate,
           reorderPerMille: reorder)
       }

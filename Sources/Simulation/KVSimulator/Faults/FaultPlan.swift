@@ -92,7 +92,7 @@ package struct FaultPlan: Hashable, Sendable {
         node: node, partsPerMillion: Int64(random.below(2 * bound + 1)) - Int64(bound))
     case .wallJump:
       // A node whose clock is far off assigns no versions, so ap runs also use small jumps.
-      let most: Int64 = profile.quorum != nil && coin ? 240 : 10_000
+      let most: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
       return .wallJump(
         node: node, milliseconds: Int64(random.below(UInt64(2 * most))) - most)
     }

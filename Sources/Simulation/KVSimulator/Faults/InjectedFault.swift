@@ -8,14 +8,14 @@ package struct InjectedFault: Hashable, Sendable, CustomStringConvertible {
   /// Target nodes, numbered from 0. Empty if the fault targeted no particular node.
   package var victims: [Int]
   package var reason: String
-  package var proof: String
-  package var didBite: Bool
+  package var evidence: String
+  package var tookEffect: Bool
 
   package var description: String {
     let names = victims.map { "n\($0 + 1)" }.joined(separator: ", ")
     return "\(Trace.stamp(startNanoseconds)) \(kind.rawValue) on "
       + (names.isEmpty ? "no particular node" : names) + " (\(reason)): "
-      + (didBite ? "" : "NO EFFECT: ") + proof
+      + (tookEffect ? "" : "NO EFFECT: ") + evidence
   }
 }
 
@@ -36,5 +36,5 @@ struct ActiveFault {
   var connections = 0
   /// The value of the fault's effect counter when the fault started.
   var before: UInt64 = 0
-  var didBite = false
+  var tookEffect = false
 }

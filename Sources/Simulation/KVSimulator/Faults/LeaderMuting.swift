@@ -8,7 +8,7 @@ struct LeaderMuting {
     /// Position of the fault in the plan.
     var number: Int
     var longestMilliseconds: UInt64
-    var didBite = false
+    var tookEffect = false
   }
 
   private var random: SeededRandom
@@ -17,7 +17,7 @@ struct LeaderMuting {
   /// For each node, the number of mutes currently in force.
   private var muted: [Int]
   /// New leaders that will be muted at their first commit in the given group.
-  private var watched: [(node: Int, group: GroupID)] = []
+  private var awaitingCommit: [(node: Int, group: GroupID)] = []
 
   init(nodes: Int, random: SeededRandom) {
     self.random = random
@@ -32,34 +32,34 @@ struct LeaderMuting {
   /// Ends a fault and returns whether it took effect.
   mutating func end(_ number: Int) -> Bool {
     guard let at = faults.firstIndex(where: { $0.number == number }) else { return false }
-    return faults.remove(at: at).didBite
+    return faults.remove(at: at).tookEffect
   }
 
   /// Cancels the pending mutes of a node whose process has ended.
-  mutating func forget(_ node: Int) { watched.removeAll { $0.node == node } }
+  mutating func forget(_ node: Int) { awaitingCommit.removeAll { $0.node == node } }
 
   /// Called when a node becomes leader. Returns the nanoseconds to mute it for, or `nil` if it is
   /// not muted now.
   mutating func nodeLeads(_ node: Int, _ group: GroupID) -> UInt64? {
     guard !faults.isEmpty else { return nil }
     if random.chance(1, in: 2) { return length() }
-    watched.append((node, group))
+    awaitingCommit.append((node, group))
     return nil
   }
 
   /// Called when a node commits. Returns the nanoseconds to mute it for, or `nil` if it is not
   /// muted now.
   mutating func nodeCommits(_ node: Int, _ group: GroupID) -> UInt64? {
-    guard let at = watched.firstIndex(where: { $0.node == node && $0.group == group }) else {
+    guard let at = awaitingCommit.firstIndex(where: { $0.node == node && $0.group == group }) else {
       return nil
     }
-    watched.remove(at: at)
+    awaitingCommit.remove(at: at)
     return length()
   }
 
   private mutating func length() -> UInt64? {
     guard !faults.isEmpty else { return nil }
-    faults[0].didBite = true
+    faults[0].tookEffect = true
     return (1 + random.below(faults[0].longestMilliseconds)) * 1_000_000
   }
 
@@ -75,7 +75,7 @@ struct LeaderMuting {
 
 extension World {
   /// Traces an event that a node emitted and mutes the node if a fault calls for it.
-  mutating func announced(_ event: NodeEvent, by node: Int) {
+  mutating func observe(_ event: NodeEvent, by node: Int) {
     record(9, UInt64(node), 0, "n\(node + 1): \(event)")
     switch event {
     case .role(let group, .leader, _, _):
@@ -85,7 +85,7 @@ extension World {
     // In an ap run, an error note means that a replica found an inconsistency. The exception is
     // `APMonitor`'s note about clock skew, which clock faults are expected to cause.
     case .note(.error, let sentence)
-    where options.profile.quorum != nil && !sentence.hasPrefix("clock skew: refusing"):
+    where options.profile.apSettings != nil && !sentence.hasPrefix("clock skew: refusing"):
       violate(.stableTime, "n\(node + 1) logged an error: \(sentence)")
     default: break
     }

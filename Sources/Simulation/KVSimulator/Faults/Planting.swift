@@ -190,7 +190,7 @@ extension SimulationOptions {
     #endif
   }
 
-  var saysPersistedBeforeSync: Bool {
+  var reportsPersistedBeforeSync: Bool {
     #if PlantedFaults
       return plant == PlantedFault.persistedBeforeSync.rawValue
     #else
@@ -204,7 +204,7 @@ extension SimulatedNode {
   /// replayed.
   func plantInState(_ options: SimulationOptions) {
     #if PlantedFaults
-      state.quorums.plantedFault = options.plantedFault(of: id)
+      state.apStates.plantedFault = options.plantedFault(of: id)
     #endif
   }
 

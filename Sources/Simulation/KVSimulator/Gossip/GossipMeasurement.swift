@@ -30,7 +30,7 @@ package struct GossipMeasurement: Sendable {
     start = run.milliseconds { $0.allKnowAll }
     // Wait until the updates from the cluster start are no longer being gossiped.
     run.run(seconds: 20)
-    run.forgetTraffic()
+    run.resetTrafficCounters()
     run.run(seconds: 5)
     messages = Double(run.messages) / 5 / Double(nodes)
     bytes = Double(run.bytes) / 5 / Double(nodes)

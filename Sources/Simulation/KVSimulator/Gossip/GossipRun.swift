@@ -32,7 +32,7 @@ package struct GossipRun {
     var core: GossipCore?
     var life: UInt32 = 0
     var address: String
-    var announcement: UInt64 = 0
+    var incarnation: UInt64 = 0
     var nextTick = UInt64.max
     var isPaused = false
     var inbox: [(Bytes, GossipOutputs.Transport)] = []
@@ -77,13 +77,13 @@ package struct GossipRun {
     var settings = GossipSettings()
     settings.usesLifeguard = options.usesLifeguard
     var core = GossipCore(
-      node: Self.id(node), incarnation: UInt64(node + 1), address: processes[node].address,
-      software: "kvnode", announcement: processes[node].announcement, settings: settings,
+      node: Self.id(node), directoryID: UInt64(node + 1), address: processes[node].address,
+      software: "kvnode", incarnation: processes[node].incarnation, settings: settings,
       random: random.fork())
     core.set(
       clusterID: 1,
       processes.indices.filter { $0 != node }.map {
-        GossipMember(node: Self.id($0), incarnation: UInt64($0 + 1), address: "n\($0):1")
+        GossipMember(node: Self.id($0), directoryID: UInt64($0 + 1), address: "n\($0):1")
       }, now: Instant(nanoseconds: now))
     processes[node].core = core
     processes[node].life += 1
@@ -121,7 +121,7 @@ package struct GossipRun {
   private mutating func run(until end: UInt64) {
     while let next = queue.nextTime, next <= end, let (time, event) = queue.popFirst() {
       now = time
-      carryOut(event)
+      execute(event)
     }
     now = end
   }
@@ -139,7 +139,7 @@ package struct GossipRun {
     return nil
   }
 
-  private mutating func carryOut(_ event: Event) {
+  private mutating func execute(_ event: Event) {
     switch event {
     case .tick(let node, let life):
       guard processes[node].life == life, !processes[node].isPaused else { return }
@@ -152,8 +152,8 @@ package struct GossipRun {
       }
     case .persisted(let node, let life, let number):
       guard processes[node].life == life else { return }
-      processes[node].announcement = max(processes[node].announcement, number)
-      processes[node].core?.persisted(announcement: number)
+      processes[node].incarnation = max(processes[node].incarnation, number)
+      processes[node].core?.persisted(incarnation: number)
       tick(node)
     case .pause(let node):
       processes[node].isPaused = true
@@ -201,7 +201,7 @@ package struct GossipRun {
 
   private mutating func finish(_ node: Int) {
     for message in outputs.messages { send(message, from: node) }
-    if let number = outputs.announcement {
+    if let number = outputs.incarnation {
       queue.schedule(
         .persisted(node, life: processes[node].life, number), at: now + 2_000_000)
     }
@@ -259,7 +259,7 @@ package struct GossipRun {
   /// Whether every node considers every other node up. Valid only until a node is first stopped.
   package var allKnowAll: Bool { upPairs == options.nodes * (options.nodes - 1) }
 
-  package mutating func forgetTraffic() {
+  package mutating func resetTrafficCounters() {
     messages = 0
     bytes = 0
   }

@@ -35,7 +35,7 @@ struct AddressOperator {
   private var next: SimulatedNode { nodes[changes % nodes.count] }
 
   mutating func act(_ world: inout World) {
-    world.schedule(.addressTurn, at: world.time + NodeCore.tickInterval.nanoseconds)
+    world.schedule(.addressOperatorStep, at: world.time + NodeCore.tickInterval.nanoseconds)
     if foreign != nil {
       foreign?.step(.tick(NodeGauges()), &world)
       if world.time >= changedAt + Self.foreignStay { startAtNewAddress(&world) }

@@ -40,7 +40,9 @@ struct ForeignNode {
     let now = clock.now(at: startedAt + world.time - arrivedAt)
     var outputs = NodeOutputs()
     core.step(input, now: now, into: &outputs)
-    if let number = outputs.announcement { core.step(.announced(number), now: now, into: &outputs) }
+    if let number = outputs.incarnation {
+      core.step(.gossipNumberSaved(number), now: now, into: &outputs)
+    }
     if outputs.history != nil { core.step(.historySaved, now: now, into: &outputs) }
     core.finishTurn(now: now, into: &outputs)
     if !outputs.peerFrames.isEmpty { report("sent replica messages", &world) }
@@ -52,7 +54,7 @@ struct ForeignNode {
         Frame(type: frame.type, stream: frame.stream, payload: frame.payload),
         on: frame.connection, of: index, time: world.time)
     }
-    for order in outputs.connections { world.carryOut(order, of: index) }
+    for action in outputs.connections { world.execute(action, of: index) }
     for datagram in outputs.datagrams { world.send(datagram, of: index) }
     world.drainNetwork()
   }

@@ -11,7 +11,7 @@ import KVNodeCore
 struct MemberOperator {
   private static let pause: UInt64 = 100_000_000
 
-  private enum Place: Equatable {
+  private enum MemberState: Equatable {
     case member
     /// The node is being added. It starts once the cluster map has assigned it a meta group
     /// replica.
@@ -21,7 +21,7 @@ struct MemberOperator {
   }
 
   private let nodes: [SimulatedNode]
-  private var places: [Place]
+  private var states: [MemberState]
   private var random: SeededRandom
   /// The highest cluster map epoch seen. An older map, which a node may have after a crash, is
   /// ignored.
@@ -31,7 +31,7 @@ struct MemberOperator {
   private let onlyChange: MoveScenario?
   /// Index of the node that `onlyChange` applies to.
   private let subject: Int
-  private var hasBegun = false
+  private var hasStarted = false
   private var hasSeenAbort = false
   /// Whether the scenario's abort or replacement after the join is still pending.
   private var awaitsFollowUp: Bool
@@ -42,51 +42,51 @@ struct MemberOperator {
     if options.profile.interferesWithMoves { interference = MoveInterference(seed: options.seed) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
-    let forming = options.profile.formingNodes
+    let forming = options.profile.bootstrapNodes
     subject = onlyChange?.addsNode ?? false ? forming : Int(options.seed % UInt64(forming))
-    places = nodes.indices.map { $0 < forming ? .member : .outside }
+    states = nodes.indices.map { $0 < forming ? .member : .outside }
   }
 
   /// Whether all membership changes are complete and no replica is moving.
-  var isSettled: Bool {
+  var isComplete: Bool {
     guard let map = nodes.newestMap else { return false }
     let gone = onlyChange?.removesNode ?? false ? subject : nil
     if onlyChange != nil {
-      guard hasBegun, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
+      guard hasStarted, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
       else { return false }
     }
     return MovePlan.isSettled(map)
       && nodes.indices.allSatisfy { at in
         at == gone
-          ? places[at] == .outside
-          : places[at] == .member && nodes[at].process.map?.epoch == map.epoch
+          ? states[at] == .outside
+          : states[at] == .member && nodes[at].process.map?.epoch == map.epoch
       }
   }
 
   /// Describes the unfinished changes, for violation messages.
-  var unsettled: String {
+  var pendingChanges: String {
     guard let map = nodes.newestMap else { return "no node has a cluster map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
       set.move.map { "g\(at) from \(set.voters) to \($0.voters), \($0.stage)" }
     }
-    let others = places.indices.filter { places[$0] != .member }.map { "\(nodes[$0].id)" }
+    let others = states.indices.filter { states[$0] != .member }.map { "\(nodes[$0].id)" }
     return "nodes that are not members: \(others), map epoch \(map.epoch), moves \(moves)"
   }
 
   mutating func act(_ world: inout World) {
-    world.schedule(.operatorTurn, at: world.time + Self.pause)
-    guard let map = nodes.newestMap, map.isFormed, map.epoch >= seen else { return }
+    world.schedule(.memberOperatorStep, at: world.time + Self.pause)
+    guard let map = nodes.newestMap, map.isBootstrapped, map.epoch >= seen else { return }
     seen = map.epoch
     if !hasSeenAbort, map.replicaSets.dropFirst().contains(where: \.isMovingBack) {
       hasSeenAbort = true
       world.observer.counts.runsWithAborts += 1
     }
-    for at in nodes.indices { goOn(at, map, &world) }
+    for at in nodes.indices { advance(at, map, &world) }
     if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
       propose(command, &world)
     }
     if let onlyChange { return make(onlyChange, map, &world) }
-    guard !map.isChangingMembers, places.allSatisfy({ $0 == .member || $0 == .outside }),
+    guard !map.isChangingMembers, states.allSatisfy({ $0 == .member || $0 == .outside }),
       world.time > 2_000_000_000
     else { return }
     begin(map, &world)
@@ -97,16 +97,16 @@ struct MemberOperator {
       awaitsFollowUp = false
       if !map.isChangingMembers { propose(.pauseMoves(false), &world) }
     }
-    if places[subject] == .member, map.holdsPartition(nodes[subject].id) {
+    if states[subject] == .member, map.holdsPartition(nodes[subject].id) {
       followJoin(change, map, &world)
     }
-    guard !hasBegun, map.members.allSatisfy({ $0.incarnation != 0 }) else { return }
-    hasBegun = true
+    guard !hasStarted, map.members.allSatisfy({ $0.directoryID != 0 }) else { return }
+    hasStarted = true
     world.observer.counts.memberChanges += 1
     world.observer.moveSteps.begin()
     switch change {
-    case .join, .joinAndRemove, .joinAndAbort, .joinAndReplace: places[subject] = .joining
-    case .remove: places[subject] = .leaving
+    case .join, .joinAndRemove, .joinAndAbort, .joinAndReplace: states[subject] = .joining
+    case .remove: states[subject] = .leaving
     case .replace: replace(subject, &world)
     }
   }
@@ -115,7 +115,7 @@ struct MemberOperator {
   private mutating func followJoin(
     _ change: MoveScenario, _ map: ClusterMap, _ world: inout World
   ) {
-    if change == .joinAndRemove { places[subject] = .leaving }
+    if change == .joinAndRemove { states[subject] = .leaving }
     if change == .joinAndAbort, awaitsFollowUp,
       !map.replicaSets.contains(where: { [.announced, .copying].contains($0.move?.stage) })
     {
@@ -132,42 +132,42 @@ struct MemberOperator {
 
   private mutating func replace(_ at: Int, _ world: inout World) {
     nodes[at].process.holdDown()
-    nodes[at].giveDiskUp(&world)
-    places[at] = .joining
+    nodes[at].replaceDisk(&world)
+    states[at] = .joining
   }
 
   private mutating func begin(_ map: ClusterMap, _ world: inout World) {
-    let outside = places.indices.filter { places[$0] == .outside }
-    let members = places.indices.filter { places[$0] == .member }
+    let outside = states.indices.filter { states[$0] == .outside }
+    let members = states.indices.filter { states[$0] == .member }
     if let next = outside.first, world.time >= world.loadEnds || random.chance(1, in: 2) {
       if world.time < world.loadEnds { world.observer.counts.memberChanges += 1 }
-      places[next] = .joining
+      states[next] = .joining
       return
     }
     guard world.time < world.loadEnds, random.chance(1, in: 4) else { return }
     let chosen = members[Int(random.below(UInt64(members.count)))]
     if members.count > 3, random.chance(1, in: 2) {
       world.observer.counts.memberChanges += 1
-      places[chosen] = .leaving
+      states[chosen] = .leaving
     } else if nodes[chosen].isRunning,
-      map.member(nodes[chosen].id)?.incarnation == nodes[chosen].configuration.incarnation
+      map.member(nodes[chosen].id)?.directoryID == nodes[chosen].configuration.directoryID
     {
       world.observer.counts.memberChanges += 1
       replace(chosen, &world)
     }
   }
 
-  private mutating func goOn(_ at: Int, _ map: ClusterMap, _ world: inout World) {
+  private mutating func advance(_ at: Int, _ map: ClusterMap, _ world: inout World) {
     let node = nodes[at]
     let member = map.member(node.id)
-    switch places[at] {
+    switch states[at] {
     case .member, .outside: return
     case .leaving:
       guard let member else {
         if !node.hasLeft { node.process.holdDown() }
-        node.giveDiskUp(&world)
+        node.replaceDisk(&world)
         (node.isLeaving, node.hasLeft) = (false, false)
-        places[at] = .outside
+        states[at] = .outside
         return
       }
       node.isLeaving = true
@@ -175,11 +175,11 @@ struct MemberOperator {
     case .joining:
       guard let member else {
         let record = MemberRecord(
-          node: node.id, incarnation: 0, address: Transports.address(of: at))
+          node: node.id, directoryID: 0, address: Transports.address(of: at))
         return propose(.addMember(record), &world)
       }
-      if member.incarnation != 0, member.incarnation != node.configuration.incarnation {
-        return propose(.replaceMember(node.id, incarnation: member.incarnation), &world)
+      if member.directoryID != 0, member.directoryID != node.configuration.directoryID {
+        return propose(.replaceMember(node.id, directoryID: member.directoryID), &world)
       }
       guard
         let replica = map.replicaSets[0].move?.replica(on: node.id)
@@ -190,7 +190,7 @@ struct MemberOperator {
       node.configuration.recordedDigest = map.clusterID
       node.process.release()
       node.start(&world)
-      places[at] = .member
+      states[at] = .member
     }
   }
 

@@ -59,7 +59,7 @@ package struct MoveCrashSweep {
       profile.flushBytes = 1
       profile.logKeepBytes = 0
     }
-    if isAp { profile.quorum = QuorumSettings() }
+    if isAp { profile.apSettings = APSettings() }
     return SimulationOptions(seed: seed, profile: profile, seconds: isAp ? 5 : 3)
   }
 

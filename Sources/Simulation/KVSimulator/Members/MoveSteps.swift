@@ -1,7 +1,7 @@
 import KVBase
+import KVLeaderless
 import KVLog
 import KVNodeCore
-import KVQuorum
 
 /// Records the steps of a membership change. A step is a time at which a node starts a log write
 /// that contains more than client writes, or learns that such a write is durable.
@@ -40,7 +40,7 @@ struct MoveSteps {
     case .entries(let group, let entries):
       group == .meta || entries.contains { $0.kind != .command }
     case .data(_, _, let payload):
-      (try? QuorumEntries(decoding: payload))?.entries.contains {
+      (try? APEntries(decoding: payload))?.entries.contains {
         switch $0 {
         case .update, .hint, .ceiling: false
         default: true

@@ -1,7 +1,7 @@
 import KVBase
+import KVLeaderless
 import KVLog
 import KVNodeCore
-import KVQuorum
 import KVState
 
 /// Simulates a node's log thread. All writes that queue up during one sync are covered by the next
@@ -11,7 +11,7 @@ struct LogThread {
     case persist(NodeOutputs.Persist)
     case read(NodeOutputs.LogRead)
     case rewrite(GroupID)
-    case cover
+    case seal
   }
 
   /// A sync in progress.
@@ -66,16 +66,16 @@ struct LogThread {
   }
 
   func openPartitions(
-    _ recovery: inout NodeRecovery, _ states: QuorumStates<MemoryState>
+    _ recovery: inout NodeRecovery, _ states: APStates<MemoryState>
   ) throws(StorageError) {
     try recovery.openPartitions(log, states)
   }
 
   /// Returns the entries that are replayed into the ap replicas' state when they are opened.
   func replayedPartitions() throws(StorageError) -> [(
-    partition: PartitionID, entries: [QuorumEntry]
+    partition: PartitionID, entries: [APEntry]
   )] {
-    var replayed: [(partition: PartitionID, entries: [QuorumEntry])] = []
+    var replayed: [(partition: PartitionID, entries: [APEntry])] = []
     for recovered in log.recoveredPartitions {
       var next = recovered.neededFrom
       while let from = next {
@@ -84,7 +84,7 @@ struct LogThread {
         next = replay.next
         for record in replay.records {
           guard case .data(_, _, let payload) = record.record,
-            let batch = try? QuorumEntries(decoding: payload)
+            let batch = try? APEntries(decoding: payload)
           else { continue }
           replayed.append((recovered.partition, batch.entries))
         }
@@ -122,9 +122,9 @@ struct LogThread {
       switch item {
       case .persist(let persist):
         last = (persist.number, try write(persist, node, &world))
-      case .read(let read): try answer(read, node, &disk, &world)
+      case .read(let read): try serve(read, node, &disk, &world)
       case .rewrite(let group): try log.rewrite(group)
-      case .cover: try log.cover()
+      case .seal: try log.seal()
       }
     }
     guard let last else { return nil }
@@ -149,7 +149,7 @@ struct LogThread {
     return end
   }
 
-  private mutating func answer(
+  private mutating func serve(
     _ read: NodeOutputs.LogRead, _ node: SimulatedNode.Life, _ disk: inout SimulatedDisk,
     _ world: inout World
   ) throws(StorageError) {
@@ -162,7 +162,7 @@ struct LogThread {
     }
     world.observer.counts.logReads += 1
     world.schedule(
-      .answer(node, .core(.logRead(read.number, entries))), at: disk.readEnds(world.time))
+      .input(node, .core(.logRead(read.number, entries))), at: disk.readEnds(world.time))
   }
 
   /// Completes the running sync. Returns `nil` if no sync was running.

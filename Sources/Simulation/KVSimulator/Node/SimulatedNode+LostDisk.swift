@@ -7,9 +7,9 @@ import KVState
 struct LostDisk {
   var log: LogThread
   var state: StateThread
-  var incarnation: UInt64
+  var directoryID: UInt64
   var clusterID: UInt64
-  var announcement: UInt64
+  var incarnation: UInt64
   var history: DirectoryHistory
   /// Whether the cluster has refused the node since it lost this disk.
   var isRefused = false
@@ -44,8 +44,8 @@ extension SimulatedNode {
     do throws(StorageError) {
       let empty = try log.emptied()
       lostDisk = LostDisk(
-        log: log, state: state, incarnation: configuration.incarnation,
-        clusterID: configuration.clusterID, announcement: configuration.announcement,
+        log: log, state: state, directoryID: configuration.directoryID,
+        clusterID: configuration.clusterID, incarnation: configuration.incarnation,
         history: configuration.history)
       log = empty
     } catch {
@@ -53,16 +53,16 @@ extension SimulatedNode {
       return false
     }
     state = state.emptied
-    configuration.incarnation = random.next() | 1
+    configuration.directoryID = random.next() | 1
     configuration.clusterID = 0
-    configuration.announcement = 0
+    configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.record(9, UInt64(index), 0, "\(id) has an empty disk")
     return true
   }
 
   /// Stops the node and permanently replaces its disk with an empty one.
-  func giveDiskUp(_ world: inout World) {
+  func replaceDisk(_ world: inout World) {
     stop(losesPower: false, &world)
     do throws(StorageError) {
       log = try log.emptied()
@@ -70,28 +70,28 @@ extension SimulatedNode {
       world.violate(.nodeStopped, "\(id) cannot create a new log: \(error)")
     }
     state = state.emptied
-    configuration.incarnation = random.next() | 1
+    configuration.directoryID = random.next() | 1
     configuration.clusterID = 0
-    configuration.announcement = 0
+    configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
-    world.observer.quorums.forget(index, isLost: !isLeaving)
-    world.observer.quorumLogs.forget(index)
-    heldAtEnd = []
+    world.observer.ap.forget(index, isDesynchronized: !isLeaving)
+    world.observer.apLogs.forget(index)
+    recordsBeforeStop = []
     world.record(9, UInt64(index), 1, "\(id) has given its disk up")
   }
 
   /// Puts the node's original disk back, as an operator would. Returns whether the cluster had
   /// refused the node with the empty disk.
-  func giveDiskBack(_ world: inout World) -> Bool {
+  func restoreDisk(_ world: inout World) -> Bool {
     guard let lost = lostDisk else { return false }
     stop(losesPower: false, &world)
     lostDisk = nil
     log = lost.log
     state = lost.state
-    configuration.incarnation = lost.incarnation
+    configuration.directoryID = lost.directoryID
     configuration.clusterID = lost.clusterID
-    configuration.announcement = lost.announcement
+    configuration.incarnation = lost.incarnation
     configuration.history = lost.history
     do throws(StorageError) {
       try log.end(losesPower: false, &random, &machine.disk.counts)
@@ -108,7 +108,7 @@ extension SimulatedNode {
 
   /// Checks that a node that has lost its disk writes nothing to its log. Any write would be for a
   /// vote or an acknowledgement.
-  func checkThatItStaysOut(_ carried: NodeOutputs, _ world: inout World) {
+  func checkWipedNodeIsInactive(_ carried: NodeOutputs, _ world: inout World) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
     world.violate(.admission, "\(id) participates in the cluster although its disk was wiped")
   }

@@ -1,8 +1,8 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVLog
 import KVNodeCore
-import KVQuorum
 import KVState
 
 /// Checks that inspect a node's state directly instead of through client responses.
@@ -38,11 +38,11 @@ extension SimulatedNode {
   func checkState(
     of group: GroupID, isRead: Bool, _ world: inout World
   ) throws(StorageError) {
-    guard let image = try state.machines.image(of: group) else { return }
-    world.observer.states.compare(image, group, "\(id)", world.observer.effects)
+    guard let snapshot = try state.machines.stateSnapshot(of: group) else { return }
+    world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
     if isRead {
       world.observer.states.compare(
-        image, stored: try state.machines.storedImage(of: group), group, "\(id)")
+        snapshot, stored: try state.machines.storedSnapshot(of: group), group, "\(id)")
     }
     world.collectFindings()
   }
@@ -83,15 +83,17 @@ extension SimulatedNode {
           let set = node.process.map?.replicaSet(of: group)
           guard set?.replica(on: node.id) != nil else { continue }
           seen.append(group)
-          if let image = try node.state.machines.image(of: group) { try checks.add(image) }
+          if let snapshot = try node.state.machines.stateSnapshot(of: group) {
+            try checks.add(snapshot)
+          }
         }
       }
     } catch {
       return world.violate(.sagas, "cannot read the saga records of \(nodes[0].id): \(error)")
     }
-    for note in checks.notes {
+    for note in checks.apWrites {
       let name = KeyName(.default, note.key)
-      guard let problem = world.observer.quorums.problem(withOnlyWrite: name, at: note.time) else {
+      guard let problem = world.observer.ap.problem(withOnlyWrite: name, at: note.time) else {
         continue
       }
       world.violate(.sagas, problem)
@@ -102,8 +104,8 @@ extension SimulatedNode {
   }
 
   /// Checks that every vote and acknowledgement in the outgoing peer frames is already durable.
-  func checkPromises(of carried: NodeOutputs, _ world: inout World) {
-    let readsAll = world.options.profile.quorum != nil || world.options.profile.changesMembers
+  func checkDurability(of carried: NodeOutputs, _ world: inout World) {
+    let readsAll = world.options.profile.apSettings != nil || world.options.profile.changesMembers
     guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
       return
     }
@@ -118,7 +120,7 @@ extension SimulatedNode {
         case .group(let message):
           world.observer.raft.sends(message, from: index)
           world.observer.votes.sent(message)
-        case .partition(let message): world.observer.quorumLogs.sends(message, from: index)
+        case .partition(let message): world.observer.apLogs.sends(message, from: index)
         case .clock, .saga, .move: continue
         }
       }
@@ -130,7 +132,7 @@ extension SimulatedNode {
   func observe(_ carried: NodeOutputs, _ world: inout World) {
     world.observer.raft.turn(
       of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
-    for event in carried.events { world.announced(event, by: index) }
+    for event in carried.events { world.observe(event, by: index) }
     world.collectFindings()
     guard world.options.profile.changesMembers else { return }
     world.observer.moveSteps.written(carried.persists, by: index, at: world.time)

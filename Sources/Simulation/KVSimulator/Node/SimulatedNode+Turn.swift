@@ -54,7 +54,7 @@ extension SimulatedNode {
       world.record(4, UInt64(index), number, "\(id) wrote \(number) durably")
       if log.isSynced { world.observer.raft.synced(number, by: id) }
       startLogWork(&world)
-      if !world.options.saysPersistedBeforeSync {
+      if !world.options.reportsPersistedBeforeSync {
         receive(.core(.persisted(number, end: end)), &world)
       }
     }
@@ -143,14 +143,14 @@ extension SimulatedNode {
   private func deliver(_ input: LoopInput, now: Now, _ world: inout World) {
     switch input {
     case .tick: process.step(.tick(gauges()), now: now, &outputs)
-    case .read(let read): answer(read, now: now, &world)
-    case .quorumLookedUp(let request): apply([request], now: now, &world)
-    case .quorumStep(let partition): takeStep(partition, now: now, &world)
+    case .read(let read): serve(read, now: now, &world)
+    case .apLookedUp(let request): apply([request], now: now, &world)
+    case .apStep(let partition): takeStep(partition, now: now, &world)
     case .lookedUp(let request): resume(request, now: now, &world)
     case .core(let input):
       if case .persisted(let number, _) = input {
         world.observer.raft.persisted(number, by: id)
-        world.observer.quorumLogs.persisted(number, by: index)
+        world.observer.apLogs.persisted(number, by: index)
         world.observer.moveSteps.persisted(number, by: index, at: world.time)
       }
       process.step(input, now: now, &outputs)
@@ -175,7 +175,7 @@ extension SimulatedNode {
     for _ in 0..<Self.maximumRounds {
       guard process.finishTurn(now: now, &outputs) else { return }
       swap(&outputs, &carried)
-      let hasInput = carryOut(carried, now: now, &world)
+      let hasInput = execute(carried, now: now, &world)
       guard isRunning, hasInput else { return }
       carried.removeAll()
     }
@@ -187,30 +187,30 @@ extension SimulatedNode {
   // MARK: Outputs
 
   /// Executes outputs, starting with the log writes. Returns true if the core received an input.
-  private func carryOut(_ carried: NodeOutputs, now: Now, _ world: inout World) -> Bool {
-    guard copies.restored == nil else { return carryOutOnCopy(carried, &world) }
+  private func execute(_ carried: NodeOutputs, now: Now, _ world: inout World) -> Bool {
+    guard copies.restored == nil else { return executeOnCopy(carried, &world) }
     if !carried.persists.isEmpty || !carried.events.isEmpty {
       observe(carried, &world)
     }
-    observeQuorums(carried, now: now, &world)
-    checkThatItStaysOut(carried, &world)
+    observeAPWrites(carried, now: now, &world)
+    checkWipedNodeIsInactive(carried, &world)
     for persist in carried.persists { log.append(.persist(persist)) }
-    if carried.coversLog, carried.persists.isEmpty { log.append(.cover) }
+    if carried.sealsLog, carried.persists.isEmpty { log.append(.seal) }
     for read in carried.logReads { log.append(.read(read)) }
     startLogWork(&world)
     guard isRunning else { return false }
     sendFrames(carried, &world)
     do {
-      try carryOutStateOrders(carried, &world)
+      try executeStateCommands(carried, &world)
       let hasApplied = try apply(carried.applies, now: now, &world)
       let hasRead = try read(carried.reads, now: now, &world)
-      let hasQuorum = try carryOutQuorums(carried, now: now, &world)
+      let hasQuorum = try executeAPOutputs(carried, now: now, &world)
       for (group, through) in carried.compactions {
         try log.compact(group, through: through)
         world.observer.counts.compactions += 1
       }
       for group in carried.rewrites { log.append(.rewrite(group)) }
-      carryOutOthers(carried, &world)
+      executeRemainingOutputs(carried, &world)
       return hasApplied || hasRead || hasQuorum
     } catch {
       stop(because: error, &world)
@@ -223,7 +223,7 @@ extension SimulatedNode {
     guard !process.isPaused else { return }
     do throws(StorageError) {
       guard let sync = try log.start(life, &machine.disk, &random, &world) else { return }
-      if world.options.saysPersistedBeforeSync {
+      if world.options.reportsPersistedBeforeSync {
         enqueue(.core(.persisted(sync.number, end: sync.end)), &world)
       }
       world.schedule(.syncDone(life), at: sync.endsAt)
@@ -240,7 +240,7 @@ extension SimulatedNode {
         Frame(type: frame.type, stream: frame.stream, payload: frame.payload),
         on: frame.connection, of: index, time: world.time)
     }
-    checkPromises(of: carried, &world)
+    checkDurability(of: carried, &world)
     carried.peerFrames.forEach { connection, writer, range in
       let payload = Bytes(Array(writer.bytes[range]))
       world.transports.send(
@@ -253,7 +253,7 @@ extension SimulatedNode {
         Frame(type: .response, stream: reply.stream, payload: payload), on: reply.connection,
         of: index, time: world.time)
     }
-    for order in carried.connections { world.carryOut(order, of: index) }
+    for action in carried.connections { world.execute(action, of: index) }
     for datagram in carried.datagrams { world.send(datagram, of: index) }
     world.drainNetwork()
   }
@@ -270,7 +270,7 @@ extension SimulatedNode {
 
   /// Executes removals, creations and snapshot commands. Must run before applies and reads, which
   /// may need a newly created or activated generation.
-  private func carryOutStateOrders(
+  private func executeStateCommands(
     _ carried: NodeOutputs, _ world: inout World
   ) throws(StorageError) {
     for group in carried.removals { try state.machines.remove(group) }
@@ -279,11 +279,11 @@ extension SimulatedNode {
         creation.group, generation: creation.generation, configuration: creation.configuration,
         meta: creation.map)
     }
-    for order in carried.snapshots {
+    for action in carried.snapshots {
       let maximum = world.options.profile.snapshotChunkBytes
-      let answer = try state.carryOut(
-        order, maximumChunkBytes: maximum, &world.observer.counts)
-      try checkState(after: order, &world)
+      let answer = try state.execute(
+        action, maximumChunkBytes: maximum, &world.observer.counts)
+      try checkState(after: action, &world)
       guard let answer else { continue }
       switch answer {
       case .flush(let flush): self.flush(flush, &world)
@@ -292,7 +292,7 @@ extension SimulatedNode {
           world.violate(.nodeStopped, "\(id) rejected a leader's snapshot chunk: \(problem)")
         }
         world.schedule(
-          .answer(life, .core(.snapshot(transfer, step))), at: machine.disk.readEnds(world.time))
+          .input(life, .core(.snapshot(transfer, step))), at: machine.disk.readEnds(world.time))
       }
     }
   }
@@ -310,7 +310,7 @@ extension SimulatedNode {
       var request = parked.request
       request.records = try state.machines.lookUp(parked.keys[...])
       world.observer.counts.parkedApplies += 1
-      world.schedule(.answer(life, .lookedUp(request)), at: machine.disk.readEnds(world.time))
+      world.schedule(.input(life, .lookedUp(request)), at: machine.disk.readEnds(world.time))
     }
     let results = outcome.results
     for result in results {
@@ -360,16 +360,16 @@ extension SimulatedNode {
     for read in reads {
       // Most gets complete inline. Other reads and simulated cache misses go to the read thread.
       if case .get = read.command, !random.chance(1, in: 16) {
-        answer(read, now: now, &world)
+        serve(read, now: now, &world)
         hasRead = true
       } else {
-        world.schedule(.answer(life, .read(read)), at: machine.disk.readEnds(world.time))
+        world.schedule(.input(life, .read(read)), at: machine.disk.readEnds(world.time))
       }
     }
     return hasRead
   }
 
-  private func answer(_ read: NodeOutputs.Read, now: Now, _ world: inout World) {
+  private func serve(_ read: NodeOutputs.Read, now: Now, _ world: inout World) {
     do {
       // The result is `nil` if the group was removed in the meantime.
       let found = try state.machines.beginRead(read.group, read.command)?.finish()
@@ -381,11 +381,11 @@ extension SimulatedNode {
 
   // MARK: Flushes, identity, fatal errors
 
-  private func carryOutOthers(_ carried: NodeOutputs, _ world: inout World) {
+  private func executeRemainingOutputs(_ carried: NodeOutputs, _ world: inout World) {
     if carried.flushState { flush(.retention, &world) }
     // The identity may record the cluster ID only after the cluster map is durable.
     if let id = carried.clusterID {
-      formedClusterID = id
+      learnedClusterID = id
       flush(.identity(id), &world)
     }
     saveFiles(carried, &world)

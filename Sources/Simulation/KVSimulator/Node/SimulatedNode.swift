@@ -1,8 +1,8 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVLog
 import KVNodeCore
-import KVQuorum
 import KVState
 
 /// One simulated node: its `NodeCore`, its machine, and its log and state threads.
@@ -23,7 +23,7 @@ final class SimulatedNode {
   var configuration: NodeConfiguration
   /// The cluster ID that this process has learned. It is stored in the node's identity after the
   /// next flush.
-  var formedClusterID: UInt64?
+  var learnedClusterID: UInt64?
   var random: SeededRandom
   var machine: SimulatedMachine
   var log: LogThread
@@ -40,7 +40,7 @@ final class SimulatedNode {
   /// A cleared output buffer, kept for reuse.
   var spareOutputs = NodeOutputs()
   /// The status and records of the ap replicas when the previous process ended.
-  var heldAtEnd: [(status: QuorumStatus, records: [KeyedRecord])] = []
+  var recordsBeforeStop: [(status: APStatus, records: [KeyedRecord])] = []
 
   init(
     index: Int, configuration: NodeConfiguration, log: MemoryLog, clock: SimulatedClock,
@@ -61,7 +61,7 @@ final class SimulatedNode {
   var isRunning: Bool { process.isRunning }
   /// Whether the node has applied the first cluster map, either in this process or durably in an
   /// earlier one.
-  var knowsCluster: Bool { formedClusterID != nil || configuration.clusterID != 0 }
+  var knowsCluster: Bool { learnedClusterID != nil || configuration.clusterID != 0 }
 
   func now(_ time: UInt64) -> Now { machine.clock.now(at: time) }
 
@@ -71,8 +71,8 @@ final class SimulatedNode {
   /// `LogThread.end` decides which log writes are lost.
   func stop(losesPower: Bool, _ world: inout World) {
     guard isRunning else { return }
-    if copies.restored == nil { noteAtEnd(&world) }
-    formedClusterID = nil
+    if copies.restored == nil { saveRecordsBeforeStop(&world) }
+    learnedClusterID = nil
     let unflushed = state.machines.store.unflushedBatches
     let kept = Int(random.below(UInt64(unflushed + 1)))
     machine.disk.counts.stateBatchesLost += UInt64(unflushed - kept)
@@ -117,10 +117,10 @@ final class SimulatedNode {
           group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
           configuration: log.configurations.first?.configuration)
       }
-      recovery.left = try state.machines.removeLeft(besides: recovery.groups.map(\.group))
+      recovery.left = try state.machines.removeOrphanedState(besides: recovery.groups.map(\.group))
       let replayed = try log.replayedPartitions()
       plantInState(world.options)
-      try log.openPartitions(&recovery, state.quorums)
+      try log.openPartitions(&recovery, state.apStates)
       try recovered(replayed, recovery.partitions, &world)
       if lostDisk == nil {
         world.observer.raft.recovered(id, only: recovery.groups.map(\.group))
@@ -166,7 +166,7 @@ final class SimulatedNode {
   ) -> NodeConfiguration {
     let meta = recovery.groups.first { $0.group == .meta }
     guard options.changesPeersAtRestart, process.life % 2 == 0,
-      meta?.status.meta?.isFormed ?? false
+      meta?.status.meta?.isBootstrapped ?? false
     else { return configuration }
     var changed = configuration
     changed.members = changed.members.filter { $0.node == id }

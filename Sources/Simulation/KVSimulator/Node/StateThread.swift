@@ -17,7 +17,7 @@ struct StateThread {
   }
 
   /// How a snapshot command completes.
-  enum Answer {
+  enum Completion {
     /// Deliver this step to the core after a short disk delay.
     case step(TransferID, SnapshotStep)
     /// Run this flush; the command completes when the flush does.
@@ -26,7 +26,7 @@ struct StateThread {
 
   var machines: StateMachines<MemoryState>
   /// The state of the ap replicas, which shares the store of `machines`.
-  var quorums: QuorumStates<MemoryState>
+  var apStates: APStates<MemoryState>
   private var readers: [(transfer: TransferID, reader: SnapshotReader<MemoryStateView>)] = []
   /// Queued flushes. Only the first is running, and it does not cover writes made after it started.
   private var flushes: [Flush] = []
@@ -40,7 +40,7 @@ struct StateThread {
   init(sessionLimit: Int, recentKeyLimit: Int) {
     self.recentKeyLimit = recentKeyLimit
     machines = StateMachines(store: MemoryState(), sessionLimit: sessionLimit)
-    quorums = QuorumStates(store: machines.store, recentKeyLimit: recentKeyLimit)
+    apStates = APStates(store: machines.store, recentKeyLimit: recentKeyLimit)
   }
 
   /// A state thread with the same limits and an empty store.
@@ -52,7 +52,7 @@ struct StateThread {
   mutating func end(keeping kept: Int) {
     machines = StateMachines(
       store: machines.store.crash(keeping: kept), sessionLimit: machines.sessionLimit)
-    quorums = QuorumStates(store: machines.store, recentKeyLimit: recentKeyLimit)
+    apStates = APStates(store: machines.store, recentKeyLimit: recentKeyLimit)
     readers = []
     flushes = []
     flushed = []
@@ -71,7 +71,7 @@ struct StateThread {
 
   private mutating func beginFlush() {
     flushed = machines.publishedIndexes()
-    released = quorums.releasePositions()
+    released = apStates.releasePositions()
     machines.store.beginFlush()
   }
 
@@ -93,9 +93,9 @@ struct StateThread {
   // MARK: Snapshots
 
   /// Executes a snapshot command. Returns `nil` if the core expects no response.
-  mutating func carryOut(
+  mutating func execute(
     _ order: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
-  ) throws(StorageError) -> Answer? {
+  ) throws(StorageError) -> Completion? {
     switch order {
     case .open(let transfer, let group):
       // If the group was removed in the meantime, its transfers were cancelled with it.

@@ -54,7 +54,7 @@ struct ExpectedValue: CustomStringConvertible {
   }
 
   /// Compensates an addition by adding its inverse, regardless of the writes in between.
-  mutating func takeBack(_ tag: Tag, _ delta: Int64) {
+  mutating func compensateAddition(_ tag: Tag, _ delta: Int64) {
     if let at = segments.firstIndex(where: { $0.additions.contains { $0.tag == tag } }),
       at == segments.count - 1
     {

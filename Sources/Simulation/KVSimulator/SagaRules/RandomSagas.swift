@@ -54,7 +54,7 @@ struct RandomSagas {
       fill(&operation, from: operations, &random)
       operations.append(operation)
     }
-    if random.chance(1, in: 4) { operations.append(Self.quorumStep(&random)) }
+    if random.chance(1, in: 4) { operations.append(Self.apStep(&random)) }
     for at in operations.indices {
       operations[at].isReplacedLater = operations[(at + 1)...].contains {
         $0.isSameKey(as: operations[at]) && $0.mutation.kind != .add
@@ -113,11 +113,11 @@ struct RandomSagas {
     operation.value = SagaValue([.bytes("sum "), .answer(step: counter, .sum)])
   }
 
-  private static func quorumStep(_ random: inout SeededRandom) -> SagaOperation {
+  private static func apStep(_ random: inout SeededRandom) -> SagaOperation {
     let isDelete = random.chance(1, in: 3)
     var step = SagaOperation(
       KeyspaceID(2), "cart", isDelete ? .delete() : .put(value: "full"), role: .retriable)
-    step.isQuorum = true
+    step.isAP = true
     return step
   }
 }

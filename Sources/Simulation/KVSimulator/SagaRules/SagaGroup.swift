@@ -38,13 +38,13 @@ struct SagaGroup {
   var index = LogIndex(1)
   private var applied: Set<ExpectedValue.Tag> = []
   private var fenced: Set<ExpectedValue.Tag> = []
-  private(set) var undone: Set<ExpectedValue.Tag> = []
+  private(set) var compensated: Set<ExpectedValue.Tag> = []
   private var ended: Set<SagaRun> = []
 
   /// Applies a coordinator's watermark and checks that it covers none of the unfinished attempts in
   /// `live`.
-  mutating func note(_ watermark: SagaWatermark, of home: GroupID, live: [SagaRun]) throws {
-    guard watermarks.note(watermark, of: home) else { return }
+  mutating func note(_ watermark: SagaWatermark, of coordinator: GroupID, live: [SagaRun]) throws {
+    guard watermarks.note(watermark, of: coordinator) else { return }
     if let passed = live.first(where: { watermarks.hasEnded($0) }) {
       throw SagaViolation("watermark \(watermark) covers the unfinished attempt \(passed)")
     }
@@ -68,7 +68,7 @@ struct SagaGroup {
   private mutating func store(
     _ participant: SagaParticipant, _ run: SagaRun, _ number: Int, _ name: Bytes
   ) throws {
-    keys[name]?.record = participant.shown
+    keys[name]?.record = participant.visibleRecord
     // Round-trip through the encoding, as the real store does.
     var writer = ByteWriter()
     participant.key.encode(into: &writer)
@@ -83,7 +83,7 @@ struct SagaGroup {
 
   // MARK: Messages from coordinators
 
-  mutating func step(_ step: SagaStep) throws -> SagaStepAnswer {
+  mutating func step(_ step: SagaStep) throws -> SagaStepResponse {
     guard !watermarks.hasEnded(step.run) else { return .ended }
     let name = step.operation.key
     var participant = participant(step.run, step.number, step.operation)
@@ -114,8 +114,8 @@ struct SagaGroup {
 
   mutating func undo(
     _ run: SagaRun, _ number: Int, _ operation: SagaOperation,
-    _ body: (inout SagaParticipant) -> SagaUndoAnswer
-  ) throws -> SagaUndoAnswer {
+    _ body: (inout SagaParticipant) -> SagaUndoResponse
+  ) throws -> SagaUndoResponse {
     guard !watermarks.hasEnded(run) else { return .ended }
     var participant = participant(run, number, operation)
     let wasApplied = if case .applied? = participant.row?.state { true } else { false }
@@ -125,9 +125,9 @@ struct SagaGroup {
     switch answer {
     case .undone where wasApplied:
       if ended.contains(run) { throw SagaViolation("\(tag) compensated after its attempt ended") }
-      undone.insert(tag)
+      compensated.insert(tag)
       if case .mutation = operation.compensation, case .add(let add) = operation.mutation {
-        keys[operation.key]?.expected.takeBack(tag, add.delta)
+        keys[operation.key]?.expected.compensateAddition(tag, add.delta)
       } else {
         keys[operation.key]?.expected.undo(tag)
       }
@@ -149,7 +149,7 @@ struct SagaGroup {
     var participant = participant(run, -1, operation)
     participant.end(run, of: saga, isFinal: isFinal)
     keys[name]?.saga = participant.key.isEmpty ? nil : participant.key
-    keys[name]?.record = participant.shown
+    keys[name]?.record = participant.visibleRecord
     keys[name]?.noteLock()
     for number in (keys[name]?.rows[run] ?? [:]).keys {
       keys[name]?.rows[run]?[number]?.close()
@@ -160,7 +160,7 @@ struct SagaGroup {
 
   func hasApplied(_ run: SagaRun, _ number: Int) -> Bool {
     let tag = ExpectedValue.Tag(run: run, step: number)
-    return applied.contains(tag) && !undone.contains(tag)
+    return applied.contains(tag) && !compensated.contains(tag)
   }
 
   // MARK: Operations of other clients

@@ -9,19 +9,19 @@ import KVSaga
 /// nodes, so thousands of seeds take seconds.
 package struct SagaRulesRun {
   private enum Entry {
-    case answer(SagaAnswer)
+    case response(SagaResponse)
     case timedOut(SagaID, SagaRun, Int, UInt32)
-    case order(SagaID, SagaRecord.Order)
+    case command(SagaID, SagaRecord.OperatorCommand)
   }
 
   private enum Message {
     case toGroup(SagaMessage, watermark: SagaWatermark, home: Int)
-    case toHome(Int, Entry)
+    case toCoordinator(Int, Entry)
     case start(Int, SagaID, UInt64, [SagaOperation])
   }
 
-  private struct Home {
-    var sagas: SagaHome
+  private struct Coordinator {
+    var sagas: SagaCoordinator
     var index = LogIndex(0)
     /// Entries that are proposed but not committed yet.
     var pending: [Entry] = []
@@ -32,11 +32,11 @@ package struct SagaRulesRun {
     }
   }
 
-  private static let homes = 2
-  private static let bound = 12
+  private static let coordinatorCount = 2
+  private static let liveSagaLimit = 12
 
   private var random: SeededRandom
-  private var homes: [Home]
+  private var coordinators: [Coordinator]
   private var groups: [SagaGroup]
   private var messages: [Message] = []
   private var late: [Message] = []
@@ -45,19 +45,21 @@ package struct SagaRulesRun {
   private var nextSaga = 0
   private var sagas: RandomSagas
   private var started: Set<SagaID> = []
-  private var register = QuorumRegister()
+  private var register = APRegister()
   private var wasStuck = false
   /// Percentages for message loss, duplication and step timeouts, chosen by the seed.
   private let losses: UInt64
-  private let doubles: UInt64
+  private let duplicates: UInt64
   private let timeouts: UInt64
   private let drops: Bool
   package private(set) var counts: [String: Int] = [:]
 
   package init(seed: UInt64) {
     var random = SeededRandom(seed: seed)
-    homes = (0..<Self.homes).map {
-      Home(sagas: SagaHome(GroupID(UInt32($0 + 1)), liveLimit: Self.bound, keptLimit: 3))
+    coordinators = (0..<Self.coordinatorCount).map {
+      Coordinator(
+        sagas: SagaCoordinator(GroupID(UInt32($0 + 1)), liveLimit: Self.liveSagaLimit, keptLimit: 3)
+      )
     }
     groups = (0..<3).map { group in
       var made = SagaGroup()
@@ -67,7 +69,7 @@ package struct SagaRulesRun {
     }
     sagas = RandomSagas(&random)
     losses = [0, 5, 20][Int(random.below(3))]
-    doubles = [0, 10, 30][Int(random.below(3))]
+    duplicates = [0, 10, 30][Int(random.below(3))]
     timeouts = [0, 1, 4, 10][Int(random.below(4))]
     drops = random.chance(1, in: 8)
     self.random = random
@@ -84,12 +86,12 @@ package struct SagaRulesRun {
     }
     let id = SagaID(
       createdMilliseconds: now - 8 + random.below(16), name: Bytes("saga \(nextSaga)"))
-    let message = Message.start(Int(random.below(UInt64(Self.homes))), id, 7, operations)
+    let message = Message.start(Int(random.below(UInt64(Self.coordinatorCount))), id, 7, operations)
     messages.append(message)
     if random.chance(1, in: 2) { late.append(message) }
   }
 
-  private var liveRuns: [SagaRun] { homes.flatMap { $0.sagas.live.map(\.run) } }
+  private var liveRuns: [SagaRun] { coordinators.flatMap { $0.sagas.live.map(\.run) } }
 
   // MARK: Messages
 
@@ -97,14 +99,14 @@ package struct SagaRulesRun {
     guard !isFair else { return messages.append(message) }
     if random.chance(losses, in: 100) { return }
     if random.chance(losses, in: 200) { late.append(message) } else { messages.append(message) }
-    if random.chance(doubles, in: 100) { messages.append(message) }
-    if random.chance(doubles, in: 300) { late.append(message) }
+    if random.chance(duplicates, in: 100) { messages.append(message) }
+    if random.chance(duplicates, in: 300) { late.append(message) }
   }
 
-  private mutating func sendAll(of home: Int) {
-    let live = homes[home].sagas.live.map(\.run.index)
-    let watermark = SagaWatermark(live: live, applied: homes[home].index, limit: 3)
-    for record in homes[home].sagas.live {
+  private mutating func sendAll(of coordinator: Int) {
+    let live = coordinators[coordinator].sagas.live.map(\.run.index)
+    let watermark = SagaWatermark(live: live, applied: coordinators[coordinator].index, limit: 3)
+    for record in coordinators[coordinator].sagas.live {
       // A restarted saga backs off, for longer after each attempt.
       if case .running(let running) = record.state, running.step == 0, record.runs > 1, !isFair,
         !random.chance(1, in: UInt64(min(record.runs, 16)))
@@ -112,23 +114,23 @@ package struct SagaRulesRun {
         continue
       }
       for message in record.messages {
-        send(.toGroup(message, watermark: watermark, home: home))
+        send(.toGroup(message, watermark: watermark, home: coordinator))
       }
     }
   }
 
   private mutating func deliver(_ message: Message) throws {
     switch message {
-    case .toGroup(let message, let watermark, let home):
+    case .toGroup(let message, let watermark, let coordinator):
       let sent = SagaEntry.message(message, watermark)
       guard case .message(let message, let watermark) = try SagaEntry(decoding: sent.encoded),
         .message(message, watermark) == sent
       else { throw SagaViolation("message \(message.body) changed in an encoding round trip") }
-      try deliver(message, watermark, home)
-    case .toHome(let home, let entry): homes[home].pending.append(entry)
-    case .start(let home, let id, let digest, let operations):
-      let index = homes[home].next()
-      let start = homes[home].sagas.start(
+      try deliver(message, watermark, coordinator)
+    case .toCoordinator(let coordinator, let entry): coordinators[coordinator].pending.append(entry)
+    case .start(let coordinator, let id, let digest, let operations):
+      let index = coordinators[coordinator].next()
+      let start = coordinators[coordinator].sagas.start(
         id, digest: digest, operations, at: index, milliseconds: now)
       guard start == .started else { return }
       count("started")
@@ -139,25 +141,25 @@ package struct SagaRulesRun {
   }
 
   private mutating func deliver(
-    _ message: SagaMessage, _ watermark: SagaWatermark, _ home: Int
+    _ message: SagaMessage, _ watermark: SagaWatermark, _ coordinator: Int
   ) throws {
-    let body: SagaAnswer.Body
+    let body: SagaResponse.Body
     switch message.body {
     case .version: body = .version(register.reserve())
     case .write(let version, let attempt):
       body = try register.write(message, version, attempt: attempt)
-    default: body = try carryOut(message, watermark, home)
+    default: body = try execute(message, watermark, coordinator)
     }
-    let answer = SagaAnswer(message.run, message.saga, number: message.number, body)
-    send(.toHome(home, .answer(answer)))
+    let answer = SagaResponse(message.run, message.saga, number: message.number, body)
+    send(.toCoordinator(coordinator, .response(answer)))
   }
 
-  private mutating func carryOut(
-    _ message: SagaMessage, _ watermark: SagaWatermark, _ home: Int
-  ) throws -> SagaAnswer.Body {
+  private mutating func execute(
+    _ message: SagaMessage, _ watermark: SagaWatermark, _ coordinator: Int
+  ) throws -> SagaResponse.Body {
     let (run, number, operation) = (message.run, message.number, message.operation)
     let at = groups.firstIndex { $0.keys[operation.key] != nil } ?? 0
-    try groups[at].note(watermark, of: homes[home].sagas.group, live: liveRuns)
+    try groups[at].note(watermark, of: coordinators[coordinator].sagas.group, live: liveRuns)
     switch message.body {
     case .step(let age, let attempt):
       let step = SagaStep(
@@ -172,7 +174,7 @@ package struct SagaRulesRun {
     case .close: return .undo(try groups[at].undo(run, number, operation) { $0.close() })
     case .fence:
       count("fence")
-      return .fence(try groups[at].undo(run, number, operation) { $0.fence() })
+      return .fence(try groups[at].undo(run, number, operation) { $0.cancel() })
     case .end(let isFinal):
       groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
@@ -182,30 +184,35 @@ package struct SagaRulesRun {
 
   // MARK: Coordinators
 
-  private mutating func commit(_ home: Int) throws {
-    guard !homes[home].pending.isEmpty else { return }
-    let entry = homes[home].pending.removeFirst()
+  private mutating func commit(_ coordinator: Int) throws {
+    guard !coordinators[coordinator].pending.isEmpty else { return }
+    let entry = coordinators[coordinator].pending.removeFirst()
     switch entry {
-    case .answer(let answer):
-      try apply(home, answer.saga, answer.run) { $0.apply(answer) }
+    case .response(let answer):
+      try apply(coordinator, answer.saga, answer.run) { $0.apply(answer) }
     case .timedOut(let id, let run, let number, let attempt):
-      try apply(home, id, run) { $0.timedOut(number, attempt: attempt) }
-    case .order(let id, let order):
-      if homes[home].sagas.record(of: id)?.refusal(of: order) == nil { count("\(order)") }
-      try apply(home, id, nil) { $0.order(order) }
+      try apply(coordinator, id, run) { $0.timedOut(number, attempt: attempt) }
+    case .command(let id, let command):
+      if coordinators[coordinator].sagas.record(of: id)?.refusal(of: command) == nil {
+        count("\(command)")
+      }
+      try apply(coordinator, id, nil) { $0.execute(command) }
     }
   }
 
   private mutating func apply(
-    _ home: Int, _ id: SagaID, _ run: SagaRun?, _ change: (inout SagaRecord) -> Void
+    _ coordinator: Int, _ id: SagaID, _ run: SagaRun?, _ change: (inout SagaRecord) -> Void
   ) throws {
-    let before = homes[home].sagas.record(of: id)
-    let index = homes[home].next()
-    let after = homes[home].sagas.apply(id, run: run, at: index, milliseconds: now, change)
-    _ = homes[home].sagas.forget(at: now)
+    let before = coordinators[coordinator].sagas.record(of: id)
+    let index = coordinators[coordinator].next()
+    let after = coordinators[coordinator].sagas.apply(
+      id, run: run, at: index, milliseconds: now, change)
+    _ = coordinators[coordinator].sagas.purge(at: now)
     if let after { try checkStored(after) }
     guard let before, let after, after.run != before.run || after.outcome != nil else { return }
-    if homes.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) { wasStuck = true }
+    if coordinators.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) {
+      wasStuck = true
+    }
     // Starvation is allowed if a saga needed an operator, because it may have blocked the others.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
       throw SagaViolation("saga \(id) starved: it lost key conflicts for \(after.runs) attempts")
@@ -233,7 +240,7 @@ package struct SagaRulesRun {
     for (number, operation) in record.operations.enumerated() {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }
       let key = group.keys[operation.key]
-      if key?.saga?.mark(of: record.run) != nil {
+      if key?.saga?.intent(of: record.run) != nil {
         throw SagaViolation("saga \(record.id) ended but left a write intent on \(operation.key)")
       }
       if key?.isDropped ?? true { continue }
@@ -254,16 +261,18 @@ package struct SagaRulesRun {
     return self[keyPath: list].remove(at: Int(random.below(UInt64(self[keyPath: list].count))))
   }
 
-  private mutating func disturb() throws {
-    let home = Int(random.below(UInt64(Self.homes)))
+  private mutating func takeRandomStep() throws {
+    let coordinator = Int(random.below(UInt64(Self.coordinatorCount)))
     switch random.below(1000) {
     case 0..<420: if let message = pop(\.messages) { try deliver(message) }
-    case 420..<560: if messages.count < 80 { sendAll(of: home) }
-    case 560..<760: try commit(home)
+    case 420..<560: if messages.count < 80 { sendAll(of: coordinator) }
+    case 560..<760: try commit(coordinator)
     case 760..<760 + 10 * timeouts:
-      guard let record = homes[home].sagas.live.randomElement(using: &random) else { return }
+      guard let record = coordinators[coordinator].sagas.live.randomElement(using: &random) else {
+        return
+      }
       if case .running(let running) = record.state {
-        homes[home].pending.append(
+        coordinators[coordinator].pending.append(
           .timedOut(record.id, record.run, running.step, running.attempt))
       }
     case 860..<900:
@@ -280,22 +289,22 @@ package struct SagaRulesRun {
       try groups[key / 2].read(RandomSagas.key(key))
     case 930..<945:
       // The leader changes, and the uncommitted entries are lost.
-      let kept = Int(random.below(UInt64(homes[home].pending.count + 1)))
-      for _ in 0..<kept { try commit(home) }
-      homes[home].pending = []
-    case 945..<975: if homes.reduce(0, { $0 + $1.sagas.live.count }) < 6 { startSaga() }
+      let kept = Int(random.below(UInt64(coordinators[coordinator].pending.count + 1)))
+      for _ in 0..<kept { try commit(coordinator) }
+      coordinators[coordinator].pending = []
+    case 945..<975: if coordinators.reduce(0, { $0 + $1.sagas.live.count }) < 6 { startSaga() }
     case 975..<985: if let message = pop(\.late) { try deliver(message) }
-    case 985..<992: decide(home)
+    case 985..<992: decide(coordinator)
     case 992..<995:
       if random.chance(1, in: 3) {
-        register.settle()
+        register.advanceStableTime()
       } else {
         register.write(isDeleted: random.chance(1, in: 3))
       }
       guard random.chance(1, in: 4),
-        let record = homes[home].sagas.live.randomElement(using: &random)
+        let record = coordinators[coordinator].sagas.live.randomElement(using: &random)
       else { return }
-      homes[home].pending.append(.order(record.id, .abort))
+      coordinators[coordinator].pending.append(.command(record.id, .abort))
     case 995... where drops && random.chance(1, in: 20):
       let key = sagas.pick(&random)
       groups[key / 2].drop(RandomSagas.key(key))
@@ -304,45 +313,47 @@ package struct SagaRulesRun {
   }
 
   /// Simulates an operator who retries, skips or resolves a stuck saga.
-  private mutating func decide(_ home: Int) {
-    guard let record = homes[home].sagas.live.first(where: \.isStuck) else { return }
-    let order = [SagaRecord.Order.retry, .retry, .skip, .resolve][Int(random.below(4))]
-    homes[home].pending.append(.order(record.id, order))
+  private mutating func decide(_ coordinator: Int) {
+    guard let record = coordinators[coordinator].sagas.live.first(where: \.isStuck) else { return }
+    let command = [SagaRecord.OperatorCommand.retry, .retry, .skip, .resolve][Int(random.below(4))]
+    coordinators[coordinator].pending.append(.command(record.id, command))
   }
 
   /// Runs `steps` random steps, then lets all sagas finish. Throws the first violation found.
   package mutating func run(steps: Int) throws {
     for _ in 0..<steps {
       now += 1
-      try disturb()
+      try takeRandomStep()
     }
     // From here on no message is lost, so every saga must finish.
     isFair = true
-    try settle()
+    try runToCompletion()
     // Deliver the long-delayed messages. They must have no effect on finished sagas.
     let old = late
     late = []
     for message in old { try deliver(message) }
-    try settle()
+    try runToCompletion()
     try checkNothingLeft()
   }
 
-  private mutating func settle() throws {
+  private mutating func runToCompletion() throws {
     for _ in 0..<400 {
-      for home in homes.indices {
-        while !homes[home].pending.isEmpty { try commit(home) }
-        sendAll(of: home)
-        if random.chance(1, in: 4) { decide(home) }
+      for coordinator in coordinators.indices {
+        while !coordinators[coordinator].pending.isEmpty { try commit(coordinator) }
+        sendAll(of: coordinator)
+        if random.chance(1, in: 4) { decide(coordinator) }
       }
       let batch = messages.shuffled(using: &random)
-      if batch.isEmpty, homes.allSatisfy({ $0.sagas.live.isEmpty && $0.pending.isEmpty }) { return }
+      if batch.isEmpty, coordinators.allSatisfy({ $0.sagas.live.isEmpty && $0.pending.isEmpty }) {
+        return
+      }
       messages = []
       for message in batch {
         now += 1
         try deliver(message)
       }
     }
-    let record = homes.flatMap(\.sagas.live).first
+    let record = coordinators.flatMap(\.sagas.live).first
     throw SagaViolation(
       "\(record.map { "saga \($0.id) hangs in attempt \($0.runs): \($0.state)" } ?? "livelock")")
   }

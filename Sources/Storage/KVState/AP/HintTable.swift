@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// In-memory index of the hints stored for other replicas. The hinted keys are rows in the store.
 /// This table detects duplicates and tracks the totals, so a key that is written a thousand times

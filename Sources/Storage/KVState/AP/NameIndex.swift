@@ -11,12 +11,14 @@ struct NameIndex {
   private var cells: [Cell] = []
   private(set) var count = 0
 
-  private func home(_ hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (cells.count - 1) }
+  private func idealCell(_ hash: UInt64) -> Int {
+    Int(truncatingIfNeeded: hash) & (cells.count - 1)
+  }
 
   /// Returns the position that has this hash and satisfies `isSame`.
   func find(_ hash: UInt64, _ isSame: (Int) -> Bool) -> Int? {
     guard count > 0 else { return nil }
-    var at = home(hash)
+    var at = idealCell(hash)
     while cells[at].position >= 0 {
       if cells[at].hash == hash, isSame(Int(cells[at].position)) { return Int(cells[at].position) }
       at = (at + 1) & (cells.count - 1)
@@ -27,12 +29,12 @@ struct NameIndex {
   /// Inserts a position, which must not be in the index yet.
   mutating func insert(_ hash: UInt64, _ position: Int) {
     if (count + 1) * 4 > cells.count * 3 { grow() }
-    place(Cell(hash: hash, position: Int32(position)))
+    store(Cell(hash: hash, position: Int32(position)))
     count += 1
   }
 
-  private mutating func place(_ cell: Cell) {
-    var at = home(cell.hash)
+  private mutating func store(_ cell: Cell) {
+    var at = idealCell(cell.hash)
     while cells[at].position >= 0 { at = (at + 1) & (cells.count - 1) }
     cells[at] = cell
   }
@@ -40,19 +42,19 @@ struct NameIndex {
   private mutating func grow() {
     let old = cells
     cells = Array(repeating: Cell(), count: max(16, old.count * 2))
-    for cell in old where cell.position >= 0 { place(cell) }
+    for cell in old where cell.position >= 0 { store(cell) }
   }
 
   /// Removes a position, which must be in the index.
   mutating func remove(_ hash: UInt64, _ position: Int) {
-    var hole = home(hash)
+    var hole = idealCell(hash)
     while cells[hole].position != Int32(position) { hole = (hole + 1) & (cells.count - 1) }
     count -= 1
     var next = (hole + 1) & (cells.count - 1)
     while cells[next].position >= 0 {
       // An element can move back into the hole unless its ideal cell lies between the hole and its
       // current cell.
-      let distance = (next - home(cells[next].hash)) & (cells.count - 1)
+      let distance = (next - idealCell(cells[next].hash)) & (cells.count - 1)
       if distance >= (next - hole) & (cells.count - 1) {
         cells[hole] = cells[next]
         hole = next

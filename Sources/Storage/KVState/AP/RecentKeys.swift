@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// In-memory table of a replica's keys that have versions above its stable time, with a digest sum
 /// for each slot. Replicas can differ only in these keys, so an anti-entropy round compares the
@@ -58,13 +58,13 @@ struct RecentKeys {
   }
 
   func version(at position: Int) -> Version { elements[position].record.version }
-  func due(at position: Int) -> DueTime? { elements[position].record.due }
+  func due(at position: Int) -> PurgeTime? { elements[position].record.due }
   func bytes(at position: Int) -> UInt32 { elements[position].record.bytes }
 
   #if PlantedFaults
     func deletions(
       before time: HybridTime
-    ) -> [(name: KeyName, policy: ConflictPolicy, due: DueTime)] {
+    ) -> [(name: KeyName, policy: ConflictPolicy, due: PurgeTime)] {
       elements.compactMap { element in
         guard !element.isFree, let due = element.record.due, due.isDeletion, due.time < time else {
           return nil
@@ -177,7 +177,7 @@ struct RecentKeys {
 
   /// Advances the stable time to `floor`. Removes the keys that have no later version, and
   /// reassigns the remaining affected keys to their new slots.
-  mutating func raise(to floor: HybridTime, _ digests: inout QuorumDigests) {
+  mutating func raise(to floor: HybridTime, _ digests: inout APDigests) {
     let after = RecentSlot(second: floor.seconds + 1, bucket: 0)
     var changed: [Int] = []
     for slot in slots[..<firstSlot(from: after)] {
@@ -219,8 +219,8 @@ struct RecentKeys {
   }
 
   /// Returns the keys and digests in these slots, or `nil` if they do not fit in one message.
-  func outlines(_ ids: [RecentSlot]) -> [KeyOutline]? {
-    var outlines: [KeyOutline] = []
+  func outlines(_ ids: [RecentSlot]) -> [KeyDigest]? {
+    var outlines: [KeyDigest] = []
     var bytes = 0
     for id in ids {
       let at = firstSlot(from: id)
@@ -230,7 +230,7 @@ struct RecentKeys {
         let element = elements[Int(next)]
         bytes += element.name.key.count + Self.outlineBytes
         guard bytes <= Limits.pageBytes else { return nil }
-        outlines.append(KeyOutline(element.name, element.record.digest))
+        outlines.append(KeyDigest(element.name, element.record.digest))
         next = element.next
       }
     }

@@ -19,18 +19,18 @@ struct BatchWrites {
     var entry: Int
   }
 
-  private var unread: [Position] = []
+  private var unindexed: [Position] = []
   /// The latest write to each key. A `nil` value means that the key was deleted.
   private var latest: [Target: Record?] = [:]
 
   /// Clears the writes and releases the buffers that they reference.
   mutating func removeAll() {
-    unread.removeAll(keepingCapacity: true)
+    unindexed.removeAll(keepingCapacity: true)
     if !latest.isEmpty { latest.removeAll(keepingCapacity: latest.count < 4096) }
   }
 
   /// Records the write of a mutation that did not read its record.
-  mutating func note(_ position: Position) { unread.append(position) }
+  mutating func note(_ position: Position) { unindexed.append(position) }
 
   /// Records the write of a mutation that has already looked up its key in this batch.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
@@ -41,15 +41,15 @@ struct BatchWrites {
   mutating func lookup(
     _ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, in requests: [ApplyRequest]
   ) throws(WireError) -> Record?? {
-    if !unread.isEmpty {
-      for position in unread { try file(requests[position.request], position.entry) }
-      unread.removeAll(keepingCapacity: true)
+    if !unindexed.isEmpty {
+      for position in unindexed { try indexWrite(requests[position.request], position.entry) }
+      unindexed.removeAll(keepingCapacity: true)
     }
     guard !latest.isEmpty else { return .none }
     return latest[Target(group: group, keyspace: keyspace, key: key)]
   }
 
-  private mutating func file(_ request: ApplyRequest, _ position: Int) throws(WireError) {
+  private mutating func indexWrite(_ request: ApplyRequest, _ position: Int) throws(WireError) {
     let entry = request.entries[position]
     guard
       case .mutate(let keyspace, let key, let mutation) = try Command(decoding: entry.payload).body

@@ -21,10 +21,10 @@ enum SagaRowName {
   }
 
   /// The key of the row that holds a coordinator partition's watermark of ended sagas.
-  static func ofWatermark(_ home: GroupID) -> Bytes {
+  static func ofWatermark(_ coordinator: GroupID) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.watermark.rawValue)
-    writer.append(home.rawValue)
+    writer.append(coordinator.rawValue)
     return writer.take()
   }
 

@@ -5,23 +5,24 @@ package import KVSaga
 /// The saga changes caused by a group's entries. The group's leader acts on them.
 package struct SagaUpdates: Sendable {
   /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
-  package var isWhole = false
+  package var isFullState = false
   /// The sagas coordinated by this group that changed or ended.
   package var records: [SagaRecord] = []
   /// Responses to send to the coordinator partitions of sagas that use keys in this group.
-  package var answers: [SagaAnswer] = []
+  package var responses: [SagaResponse] = []
   /// Coordinator partitions that have step rows in this group, or `nil` if the list is unchanged.
-  package var remembered: [GroupID]?
+  package var trackedCoordinators: [GroupID]?
   /// Participant groups that have asked which of this group's sagas have ended.
   package var reminders: [GroupID] = []
   /// Coordinator partitions that have responded to a reminder.
-  package var reminded: [GroupID] = []
+  package var respondedCoordinators: [GroupID] = []
 
   package init() {}
 
   var isEmpty: Bool {
-    !isWhole && records.isEmpty && answers.isEmpty && remembered == nil && reminders.isEmpty
-      && reminded.isEmpty
+    !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
+      && reminders.isEmpty
+      && respondedCoordinators.isEmpty
   }
 }
 
@@ -47,27 +48,27 @@ struct SagaTable {
     var value: Bytes?
   }
 
-  private var home: SagaHome
+  private var coordinator: SagaCoordinator
   /// Write intents by key. Used only for lookups.
   private var keys: [Target: SagaKey] = [:]
   /// Step rows by coordinator partition, attempt and step number.
   private var steps: [GroupID: [SagaRun: [Int: SagaRow]]] = [:]
   private var watermarks = SagaWatermarks()
   /// Whether the set of coordinator partitions with step rows must be reported again.
-  private var haveHomesChanged = false
+  private var haveCoordinatorsChanged = false
   /// Total size of the values kept for compensation and of the values written under locks.
-  private var imageBytes = 0
+  private var retainedValueBytes = 0
   private var changes: [Change] = []
   private var updates = SagaUpdates()
 
   init(_ group: GroupID) {
-    home = SagaHome(group, liveLimit: Limits.liveSagas, keptLimit: Limits.keptSagas)
+    coordinator = SagaCoordinator(group, liveLimit: Limits.liveSagas, keptLimit: Limits.keptSagas)
   }
 
   /// Describes an unfinished saga or, if there is none, a key with write intents. `nil` if there is
   /// neither.
   var inProgress: String? {
-    if let record = home.live.first {
+    if let record = coordinator.live.first {
       return "'\(record.id)' has not ended: attempt \(record.runs), \(record.state)"
     }
     return keys.first.map { "\($0.key.key) has \($0.value)" }
@@ -99,7 +100,7 @@ struct SagaTable {
   private mutating func set(_ key: SagaKey?, at target: Target) {
     let before = keys[target]
     guard before != key else { return }
-    imageBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
+    retainedValueBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
     keys[target] = key
     let name = SagaRowName.of(target.keyspace, target.key)
     guard let key else {
@@ -117,25 +118,26 @@ struct SagaTable {
 
   /// Executes a saga message against its key. `record` is the record that readers currently see.
   /// Returns the record that they see afterwards.
-  mutating func carryOut(
+  mutating func execute(
     _ message: SagaMessage, _ watermark: SagaWatermark, record: Record?, isDropped: Bool,
     at index: LogIndex
   ) -> Record? {
-    noteEnds(watermark, of: message.run.home)
+    advanceWatermark(watermark, of: message.run.coordinator)
     let target = Target(keyspace: message.operation.keyspace, key: message.operation.key)
     let (run, number) = (message.run, message.number)
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
-      record: record, key: keys[target], row: steps[run.home]?[run]?[number], isDropped: isDropped,
+      record: record, key: keys[target], row: steps[run.coordinator]?[run]?[number],
+      isDropped: isDropped,
       at: index)
-    let body: SagaAnswer.Body
+    let body: SagaResponse.Body
     switch message.body {
     case .step(let age, let attempt):
       // Only limit compensatable steps. Sagas past their pivot must be able to continue, or the
       // stored values would never be released.
       let isFull =
-        imageBytes >= Limits.sagaImageBytes && message.operation.role == .compensatable
-        && steps[run.home]?[run]?[number] == nil
+        retainedValueBytes >= Limits.sagaSavedValueBytes && message.operation.role == .compensatable
+        && steps[run.coordinator]?[run]?[number] == nil
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
@@ -144,34 +146,34 @@ struct SagaTable {
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
-    case .fence: body = .fence(hasEnded ? .ended : participant.fence())
+    case .fence: body = .fence(hasEnded ? .ended : participant.cancel())
     case .end(let isFinal):
       if !hasEnded { participant.end(run, of: message.saga, isFinal: isFinal) }
       body = .end(isFinal: isFinal)
     // These messages are never written to a Raft log.
     case .version, .write: return record
     }
-    updates.answers.append(SagaAnswer(run, message.saga, number: number, body))
+    updates.responses.append(SagaResponse(run, message.saga, number: number, body))
     guard !hasEnded else { return record }
     set(isDropped || participant.key.isEmpty ? nil : participant.key, at: target)
     if let row = participant.row { set(row, run, number) }
     if case .end = message.body { close(run) }
-    return participant.shown
+    return participant.visibleRecord
   }
 
   private mutating func set(_ row: SagaRow, _ run: SagaRun, _ number: Int) {
-    let before = steps[run.home]?[run]?[number]
+    let before = steps[run.coordinator]?[run]?[number]
     guard before != row else { return }
-    imageBytes += row.imageBytes - (before?.imageBytes ?? 0)
-    if steps[run.home] == nil { haveHomesChanged = true }
-    steps[run.home, default: [:]][run, default: [:]][number] = row
+    retainedValueBytes += row.savedValueBytes - (before?.savedValueBytes ?? 0)
+    if steps[run.coordinator] == nil { haveCoordinatorsChanged = true }
+    steps[run.coordinator, default: [:]][run, default: [:]][number] = row
     change(SagaRowName.of(run, number)) { row.encode(into: &$0) }
   }
 
   /// Closes the step rows of an attempt that has ended, because its steps can no longer be
   /// compensated.
   private mutating func close(_ run: SagaRun) {
-    for (number, row) in (steps[run.home]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
+    for (number, row) in (steps[run.coordinator]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
       var closed = row
       closed.close()
       set(closed, run, number)
@@ -179,25 +181,25 @@ struct SagaTable {
   }
 
   /// Advances a coordinator partition's watermark and deletes the step rows of ended attempts.
-  private mutating func noteEnds(_ watermark: SagaWatermark, of home: GroupID) {
-    guard watermarks.note(watermark, of: home) else { return }
-    change(SagaRowName.ofWatermark(home)) { watermark.encode(into: &$0) }
-    for run in (steps[home] ?? [:]).keys.sorted() where watermarks.hasEnded(run) {
-      for (number, row) in (steps[run.home]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
-        imageBytes -= row.imageBytes
+  private mutating func advanceWatermark(_ watermark: SagaWatermark, of coordinator: GroupID) {
+    guard watermarks.note(watermark, of: coordinator) else { return }
+    change(SagaRowName.ofWatermark(coordinator)) { watermark.encode(into: &$0) }
+    for run in (steps[coordinator] ?? [:]).keys.sorted() where watermarks.hasEnded(run) {
+      for (number, row) in (steps[run.coordinator]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
+        retainedValueBytes -= row.savedValueBytes
         changes.append(Change(keyspace: .sagaState, key: SagaRowName.of(run, number), value: nil))
       }
-      steps[home]?[run] = nil
+      steps[coordinator]?[run] = nil
     }
-    guard steps[home]?.isEmpty ?? false else { return }
-    steps[home] = nil
-    haveHomesChanged = true
+    guard steps[coordinator]?.isEmpty ?? false else { return }
+    steps[coordinator] = nil
+    haveCoordinatorsChanged = true
   }
 
   /// Handles a coordinator partition's response to a reminder.
-  mutating func ended(_ watermark: SagaWatermark, of home: GroupID) {
-    noteEnds(watermark, of: home)
-    updates.reminded.append(home)
+  mutating func ended(_ watermark: SagaWatermark, of coordinator: GroupID) {
+    advanceWatermark(watermark, of: coordinator)
+    updates.respondedCoordinators.append(coordinator)
   }
 
   /// Handles a reminder from a participant that still stores step rows of this group's sagas.
@@ -217,29 +219,29 @@ struct SagaTable {
         return .sagaAhead(milliseconds: milliseconds)
       }
       let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
-      let start = home.start(
+      let start = coordinator.start(
         id, title: plan.title, digest: plan.digest, plan.steps, at: index,
         milliseconds: milliseconds)
-      forget(at: milliseconds)
+      purgeEnded(at: milliseconds)
       switch start {
       case .started:
-        if let record = home.record(of: id) { note(record) }
+        if let record = coordinator.record(of: id) { note(record) }
         return .written(version: index)
       case .known(let first): return .written(version: first)
-      case .otherBody: return .sagaRefused(.otherBody)
+      case .differentPlan: return .sagaRefused(.otherBody)
       case .expired: return .sagaRefused(.expired)
       case .tooMany: return .sagaRefused(.tooMany)
       }
-    case .order(let order):
+    case .command(let command):
       let id = SagaID(createdMilliseconds: 0, name: name)
-      guard let record = home.record(of: id) else { return .sagaRefused(.unknown) }
-      if let refusal = record.refusal(of: order) { return .sagaRefused(refusal) }
-      change(id, run: nil, at: index, milliseconds: milliseconds) { $0.order(order) }
+      guard let record = coordinator.record(of: id) else { return .sagaRefused(.unknown) }
+      if let refusal = record.refusal(of: command) { return .sagaRefused(refusal) }
+      change(id, run: nil, at: index, milliseconds: milliseconds) { $0.execute(command) }
       return .written(version: index)
     }
   }
 
-  mutating func apply(_ answer: SagaAnswer, at index: LogIndex, milliseconds: UInt64) {
+  mutating func apply(_ answer: SagaResponse, at index: LogIndex, milliseconds: UInt64) {
     change(answer.saga, run: answer.run, at: index, milliseconds: milliseconds) {
       $0.apply(answer)
     }
@@ -258,9 +260,9 @@ struct SagaTable {
     _ id: SagaID, run: SagaRun?, at index: LogIndex, milliseconds: UInt64,
     _ body: (inout SagaRecord) -> Void
   ) {
-    let record = home.apply(id, run: run, at: index, milliseconds: milliseconds, body)
+    let record = coordinator.apply(id, run: run, at: index, milliseconds: milliseconds, body)
     if let record { note(record) }
-    forget(at: milliseconds)
+    purgeEnded(at: milliseconds)
   }
 
   /// Stores and reports the changed record of a saga that this group coordinates.
@@ -271,9 +273,9 @@ struct SagaTable {
     updates.records.append(record)
   }
 
-  private mutating func forget(at milliseconds: UInt64) {
-    let forgotten = home.forget(at: milliseconds)
-    guard !forgotten.isEmpty, let floor = home.floorMilliseconds else { return }
+  private mutating func purgeEnded(at milliseconds: UInt64) {
+    let forgotten = coordinator.purge(at: milliseconds)
+    guard !forgotten.isEmpty, let floor = coordinator.floorMilliseconds else { return }
     for id in forgotten {
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
     }
@@ -297,17 +299,17 @@ struct SagaTable {
 
   /// Called at the first entry of a new term. The group may have a new leader, so the next update
   /// reports the full state.
-  mutating func termBegan() {
-    updates.isWhole = true
-    updates.records = home.live
-    haveHomesChanged = true
+  mutating func termStarted() {
+    updates.isFullState = true
+    updates.records = coordinator.live
+    haveCoordinatorsChanged = true
   }
 
   /// Returns and clears the updates of the current batch, or returns `nil` if there are none.
   mutating func takeUpdates() -> SagaUpdates? {
-    if haveHomesChanged {
-      updates.remembered = steps.keys.sorted()
-      haveHomesChanged = false
+    if haveCoordinatorsChanged {
+      updates.trackedCoordinators = steps.keys.sorted()
+      haveCoordinatorsChanged = false
     }
     guard !updates.isEmpty else { return nil }
     defer { updates = SagaUpdates() }
@@ -347,7 +349,7 @@ extension SagaTable {
       }
     }
     // A saga's record is last written when the saga ends, so version order is completion order.
-    table.home.restore(
+    table.coordinator.restore(
       live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), floorMilliseconds: floor)
     return table
   }
@@ -364,16 +366,16 @@ extension SagaTable {
       let key = name.readRest().detached()
       let marked = try SagaKey(from: &reader)
       keys[Target(keyspace: keyspace, key: key)] = marked
-      imageBytes += marked.pendingBytes
+      retainedValueBytes += marked.pendingBytes
     case .step:
       let run = try SagaRun(from: &name)
       let row = try SagaRow(from: &reader)
       let number = Int(try name.read(UInt8.self))
-      steps[run.home, default: [:]][run, default: [:]][number] = row
-      imageBytes += row.imageBytes
+      steps[run.coordinator, default: [:]][run, default: [:]][number] = row
+      retainedValueBytes += row.savedValueBytes
     case .watermark:
-      let home = GroupID(try name.read(UInt32.self))
-      _ = watermarks.note(try SagaWatermark(from: &reader), of: home)
+      let coordinator = GroupID(try name.read(UInt32.self))
+      _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)
     case .floor: floor = try reader.read(UInt64.self)
     case nil: throw .unknownValue(what: "saga state", value: UInt64(raw))
     }

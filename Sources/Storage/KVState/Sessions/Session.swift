@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 
 /// A cached result that the client has not acknowledged yet.
-package struct KeptResult: Hashable, Sendable {
+package struct CachedResult: Hashable, Sendable {
   package var sequence: UInt64
   /// Fingerprint of the command that produced the result. A different command with the same
   /// sequence number is a client bug and must not receive this result.
@@ -20,16 +20,16 @@ package struct Session: Sendable {
   /// Index of this client's most recent entry.
   package private(set) var lastUse: LogIndex
   /// Sorted by sequence number. All are at or above `lowestUnacknowledged`.
-  package private(set) var results: [KeptResult]
+  package private(set) var results: [CachedResult]
   /// The results added by the current batch, in entry order.
-  private(set) var fresh: [KeptResult] = []
+  private(set) var batchResults: [CachedResult] = []
   /// Whether the current batch changed this session.
   var isChanged = false
   /// Whether this session differs from its stored row. The missing changes are in the journal.
   var isDirty = false
 
   init(
-    client: ClientID, lowestUnacknowledged: UInt64, lastUse: LogIndex, results: [KeptResult] = []
+    client: ClientID, lowestUnacknowledged: UInt64, lastUse: LogIndex, results: [CachedResult] = []
   ) {
     self.client = client
     self.lowestUnacknowledged = lowestUnacknowledged
@@ -43,7 +43,7 @@ package struct Session: Sendable {
   /// Eviction priority; the lowest rank is evicted first. Ended sessions come first, then the least
   /// recently used. Log time never decreases, so ordering by entry index is the same as ordering by
   /// log time, and it has no ties.
-  var rank: UInt64 {
+  var evictionRank: UInt64 {
     lastUse.rawValue | (lowestUnacknowledged == Self.ended ? 0 : 1 << 63)
   }
 
@@ -58,23 +58,23 @@ package struct Session: Sendable {
     if forgotten > 0 { results.removeFirst(forgotten) }
   }
 
-  func kept(_ sequence: UInt64) -> KeptResult? {
+  func cachedResult(_ sequence: UInt64) -> CachedResult? {
     let found = position(of: sequence)
     return found < results.count && results[found].sequence == sequence ? results[found] : nil
   }
 
-  mutating func keep(_ kept: KeptResult) {
+  mutating func cache(_ kept: CachedResult) {
     let position = position(of: kept.sequence)
     if position == results.count {
       results.append(kept)
     } else {
       results.insert(kept, at: position)
     }
-    fresh.append(kept)
+    batchResults.append(kept)
   }
 
   mutating func batchEnded() {
-    fresh.removeAll(keepingCapacity: true)
+    batchResults.removeAll(keepingCapacity: true)
     isChanged = false
   }
 
@@ -97,5 +97,5 @@ package struct SessionChange: Hashable, Sendable {
   package var client: ClientID
   package var lowestUnacknowledged: UInt64
   package var lastUse: LogIndex
-  package var results: [KeptResult]
+  package var results: [CachedResult]
 }

@@ -12,7 +12,7 @@ internal import KVCommand
 package enum SessionFormat {
   package static let formatVersion: UInt8 = 2
   /// Minimum encoded size of a result: its sequence number, fingerprint and kind.
-  private static let smallestResult = 17
+  private static let minimumResultSize = 17
 
   package static func encode(_ session: Session, into writer: inout ByteWriter) {
     writer.append(formatVersion)
@@ -22,16 +22,17 @@ package enum SessionFormat {
     for kept in session.results { encode(kept, into: &writer) }
   }
 
-  private static func encode(_ kept: KeptResult, into writer: inout ByteWriter) {
+  private static func encode(_ kept: CachedResult, into writer: inout ByteWriter) {
     writer.append(kept.sequence)
     writer.append(kept.fingerprint)
     kept.result.encode(into: &writer)
   }
 
-  private static func keptResult(from reader: inout ByteReader) throws(WireError) -> KeptResult {
+  private static func cachedResult(from reader: inout ByteReader) throws(WireError) -> CachedResult
+  {
     let sequence = try reader.read(UInt64.self)
     let fingerprint = try reader.read(UInt64.self)
-    return KeptResult(
+    return CachedResult(
       sequence: sequence, fingerprint: fingerprint, result: try CommandResult(from: &reader))
   }
 
@@ -44,11 +45,11 @@ package enum SessionFormat {
     let lowest = try reader.read(UInt64.self)
     let lastUse = LogIndex(try reader.read(UInt64.self))
     let count = try reader.readCount(
-      limit: Limits.resultsPerSession, minimumSize: smallestResult, what: "session results")
-    var results: [KeptResult] = []
+      limit: Limits.resultsPerSession, minimumSize: minimumResultSize, what: "session results")
+    var results: [CachedResult] = []
     results.reserveCapacity(count)
     for _ in 0..<count {
-      let kept = try keptResult(from: &reader)
+      let kept = try cachedResult(from: &reader)
       guard kept.sequence >= lowest, results.last.map({ $0.sequence < kept.sequence }) ?? true
       else { throw .invalid("session: sequence numbers are not in ascending order") }
       results.append(kept)
@@ -59,13 +60,13 @@ package enum SessionFormat {
   }
 
   /// Encoded size of a session change without its results.
-  static let changeHeadSize = 36
+  static let changeHeaderSize = 36
 
   /// Encodes the current batch's changes to the session: its acknowledgement watermark, its last
   /// use, and the new results that are still unacknowledged.
   package static func encodeChange(_ session: Session, into writer: inout ByteWriter) {
     let countOffset = writer.count + 32
-    unsafe writer.append(fixed: changeHeadSize) { head in
+    unsafe writer.append(fixed: changeHeaderSize) { head in
       unsafe head.storeBytes(of: session.client.createdMilliseconds.bigEndian, as: UInt64.self)
       unsafe head.storeBytes(
         of: session.client.random.bigEndian, toByteOffset: 8, as: UInt64.self)
@@ -76,7 +77,7 @@ package enum SessionFormat {
       unsafe head.storeBytes(of: UInt32(0), toByteOffset: 32, as: UInt32.self)
     }
     var count: UInt32 = 0
-    for kept in session.fresh where kept.sequence >= session.lowestUnacknowledged {
+    for kept in session.batchResults where kept.sequence >= session.lowestUnacknowledged {
       encode(kept, into: &writer)
       count += 1
     }
@@ -91,11 +92,11 @@ package enum SessionFormat {
     let lowest = try reader.read(UInt64.self)
     let lastUse = LogIndex(try reader.read(UInt64.self))
     let count = try reader.readCount(
-      limit: Limits.resultsPerSession, minimumSize: smallestResult, what: "session results")
-    var results: [KeptResult] = []
+      limit: Limits.resultsPerSession, minimumSize: minimumResultSize, what: "session results")
+    var results: [CachedResult] = []
     results.reserveCapacity(count)
     for _ in 0..<count {
-      let kept = try keptResult(from: &reader)
+      let kept = try cachedResult(from: &reader)
       guard kept.sequence >= lowest else {
         throw .invalid("session change: a result is below the lowest unacknowledged sequence")
       }

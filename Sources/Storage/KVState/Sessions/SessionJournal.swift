@@ -30,7 +30,7 @@ struct SessionJournal {
       if sessions.markDirty(at: position) { dirty.append(client) }
     }
     // The journal cannot record an eviction, so an eviction forces a checkpoint.
-    let isCheckpoint = slot + 1 >= Self.slots || !sessions.forgotten.isEmpty
+    let isCheckpoint = slot + 1 >= Self.slots || !sessions.evicted.isEmpty
     if isCheckpoint {
       writeRows(&sessions, key, into: &batch, scratch: &scratch)
       sessionsThrough = progress.index
@@ -58,7 +58,7 @@ struct SessionJournal {
     _ sessions: inout SessionTable, _ key: StateKey, into batch: inout Batch,
     scratch: inout RowScratch
   ) {
-    for client in sessions.forgotten { batch.delete(key: key.session(client)) }
+    for client in sessions.evicted { batch.delete(key: key.session(client)) }
     for client in dirty {
       guard let position = sessions.index(of: client) else { continue }
       sessions.markClean(at: position)

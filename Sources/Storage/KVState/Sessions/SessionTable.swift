@@ -15,7 +15,7 @@ enum Admission {
   /// Execute the command. `position` is the session's position in the table.
   case execute(position: Int)
   /// Do not execute the command, because it is a retry or is rejected. Return this result instead.
-  case answer(CommandResult)
+  case respond(CommandResult)
 }
 
 /// The client sessions of one group, and which of them the current batch changed. The table depends
@@ -56,7 +56,7 @@ struct SessionTable {
   /// evicted some of them.
   private(set) var changed: [ClientID] = []
   /// Clients that the current batch evicted.
-  private(set) var forgotten: [ClientID] = []
+  private(set) var evicted: [ClientID] = []
 
   init(limit: Int = Limits.sessionsPerGroup, resultLimit: Int = Limits.resultsPerGroup) {
     precondition(limit >= 2, "the session limit must be at least 2, got \(limit)")
@@ -96,18 +96,18 @@ struct SessionTable {
     guard let position = index(of: stamp.client) else { return admitUnknown(use) }
     noteUse(position, at: use.index, acknowledgingBelow: stamp.lowestUnacknowledged)
     guard stamp.sequence >= sessions[position].lowestUnacknowledged else {
-      return .answer(.sequenceTooLow)
+      return .respond(.sequenceTooLow)
     }
-    if let kept = sessions[position].kept(stamp.sequence) {
-      return .answer(isSame(kept, use) ? kept.result : .sequenceReused)
+    if let kept = sessions[position].cachedResult(stamp.sequence) {
+      return .respond(isSame(kept, use) ? kept.result : .sequenceReused)
     }
     guard sessions[position].results.count < Limits.resultsPerSession else {
-      return .answer(.tooManyUnacknowledged)
+      return .respond(.tooManyUnacknowledged)
     }
     return .execute(position: position)
   }
 
-  private func isSame(_ kept: KeptResult, _ use: SessionUse) -> Bool {
+  private func isSame(_ kept: CachedResult, _ use: SessionUse) -> Bool {
     #if PlantedFaults
       if plantedFault == .fingerprintIgnored { return true }
     #endif
@@ -120,14 +120,14 @@ struct SessionTable {
     let logTime = use.logTimeMilliseconds
     // A creation time that is above the floor and, if possible, not ahead of log time.
     let renewAt = max(floorMilliseconds &+ 1, logTime)
-    guard created > floorMilliseconds else { return .answer(.sessionExpired(renewAt: renewAt)) }
-    guard stamp.sequence >= stamp.lowestUnacknowledged else { return .answer(.sequenceTooLow) }
+    guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
+    guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
     if created > logTime, count - countCreated(through: logTime) >= Limits.sessionsAhead(of: limit)
     {
-      return .answer(.createdAhead(renewAt: renewAt))
+      return .respond(.createdAhead(renewAt: renewAt))
     }
     while clients.count >= limit {
-      guard evictFirst(asOf: logTime) else { return .answer(.createdAhead(renewAt: renewAt)) }
+      guard evictFirst(asOf: logTime) else { return .respond(.createdAhead(renewAt: renewAt)) }
     }
     let session = Session(
       client: stamp.client, lowestUnacknowledged: stamp.lowestUnacknowledged, lastUse: use.index)
@@ -136,14 +136,14 @@ struct SessionTable {
 
   /// Caches the result of a command that was admitted at `position`. Caches nothing if the command
   /// expired its own session.
-  mutating func keep(_ result: CommandResult, of use: SessionUse, admittedAt position: Int) {
+  mutating func cache(_ result: CommandResult, of use: SessionUse, admittedAt position: Int) {
     var position = position
     if position >= clients.count || clients[position] != use.stamp.client {
       guard let found = index(of: use.stamp.client) else { return }
       position = found
     }
-    sessions[position].keep(
-      KeptResult(
+    sessions[position].cache(
+      CachedResult(
         sequence: use.stamp.sequence, fingerprint: use.fingerprint, result: result))
     resultCount += 1
     noteChange(position)
@@ -186,7 +186,7 @@ struct SessionTable {
     let client = clients.remove(at: position)
     resultCount -= sessions.remove(at: position).results.count
     ranks.remove(at: position)
-    forgotten.append(client)
+    evicted.append(client)
     #if PlantedFaults
       if plantedFault == .evictedWithoutFloor { return }
     #endif
@@ -198,7 +198,7 @@ struct SessionTable {
   ) {
     sessions[position].use(at: index)
     acknowledge(position, below: watermark)
-    ranks[position] = sessions[position].rank
+    ranks[position] = sessions[position].evictionRank
     noteChange(position)
   }
 
@@ -231,14 +231,14 @@ struct SessionTable {
       if let position = index(of: client) { sessions[position].batchEnded() }
     }
     changed.removeAll(keepingCapacity: true)
-    forgotten.removeAll(keepingCapacity: true)
+    evicted.removeAll(keepingCapacity: true)
   }
 
   #if PlantedFaults
     mutating func forgetLastUses() {
       for position in ranks.indices {
         sessions[position].use(at: .zero)
-        ranks[position] = sessions[position].rank
+        ranks[position] = sessions[position].evictionRank
       }
     }
   #endif
@@ -254,13 +254,13 @@ struct SessionTable {
           lastUse: change.lastUse))
     sessions[position].use(at: change.lastUse)
     acknowledge(position, below: change.lowestUnacknowledged)
-    ranks[position] = sessions[position].rank
+    ranks[position] = sessions[position].evictionRank
     for kept in change.results {
       guard kept.sequence >= sessions[position].lowestUnacknowledged,
-        sessions[position].kept(kept.sequence) == nil,
+        sessions[position].cachedResult(kept.sequence) == nil,
         sessions[position].results.count < Limits.resultsPerSession
       else { throw .invalid("session change: inconsistent with the stored session") }
-      sessions[position].keep(kept)
+      sessions[position].cache(kept)
       resultCount += 1
     }
     sessions[position].batchEnded()
@@ -273,7 +273,7 @@ struct SessionTable {
     clients.insert(session.client, at: position)
     sessions.insert(session, at: position)
     resultCount += session.results.count
-    ranks.insert(session.rank, at: position)
+    ranks.insert(session.evictionRank, at: position)
     return position
   }
 }

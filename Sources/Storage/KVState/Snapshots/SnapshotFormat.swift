@@ -3,7 +3,7 @@ package import KVCommand
 
 /// The header of a snapshot: the group's status without the generation, which is local to each
 /// node.
-package struct SnapshotHead: Hashable, Sendable {
+package struct SnapshotHeader: Hashable, Sendable {
   package var progress: GroupProgress
   package var configuration: GroupConfiguration
   package var dropped: KeyspaceIDSet
@@ -23,7 +23,7 @@ package struct SnapshotChunk: Sendable {
   /// state.
   package var digestBefore: UInt64
   /// Present only in the first chunk.
-  package var head: SnapshotHead?
+  package var header: SnapshotHeader?
   package var records: [(suffix: Bytes, value: Bytes)]
   /// Total number of records in the snapshot. Present only in the last chunk.
   package var total: UInt64?
@@ -43,7 +43,7 @@ package struct SnapshotChunk: Sendable {
 ///   also the chained digest through this chunk.
 package enum SnapshotFormat {
   package static let formatVersion: UInt8 = 1
-  private static let hasHead: UInt8 = 1
+  private static let hasHeader: UInt8 = 1
   private static let isLast: UInt8 = 2
 
   /// Encodes a chunk incrementally as its records are read.
@@ -55,11 +55,11 @@ package enum SnapshotFormat {
 
     package init(
       group: GroupID, index: LogIndex, term: Term, sequence: UInt32, digestBefore: UInt64,
-      head: SnapshotHead?, capacity: Int
+      head: SnapshotHeader?, capacity: Int
     ) {
       writer = ByteWriter(capacity: capacity)
       writer.append(formatVersion)
-      writer.append(head == nil ? 0 : hasHead)
+      writer.append(head == nil ? 0 : hasHeader)
       writer.append(group.rawValue)
       writer.append(index.rawValue)
       writer.append(term.rawValue)
@@ -114,7 +114,7 @@ package enum SnapshotFormat {
       throw .unknownValue(what: "snapshot version", value: UInt64(format))
     }
     let flags = try reader.read(UInt8.self)
-    guard flags & ~(hasHead | isLast) == 0 else {
+    guard flags & ~(hasHeader | isLast) == 0 else {
       throw .unknownValue(what: "snapshot flags", value: UInt64(flags))
     }
     var chunk = SnapshotChunk(
@@ -122,7 +122,7 @@ package enum SnapshotFormat {
       term: Term(try reader.read(UInt64.self)), sequence: try reader.read(UInt32.self),
       digestBefore: try reader.read(UInt64.self), records: [], digest: 0)
     try checkDigest(bytes, &chunk)
-    if flags & hasHead != 0 { chunk.head = try head(from: &reader) }
+    if flags & hasHeader != 0 { chunk.header = try header(from: &reader) }
     let count = try reader.readCount(
       limit: Int(UInt32.max), minimumSize: 6, what: "snapshot records")
     chunk.records.reserveCapacity(count)
@@ -150,7 +150,7 @@ package enum SnapshotFormat {
     chunk.digest = found
   }
 
-  package static func encode(_ head: SnapshotHead, into writer: inout ByteWriter) {
+  package static func encode(_ head: SnapshotHeader, into writer: inout ByteWriter) {
     GroupMetaFormat.encode(head.progress, into: &writer)
     head.configuration.encode(into: &writer)
     GroupMetaFormat.encode(dropped: head.dropped, into: &writer)
@@ -159,12 +159,12 @@ package enum SnapshotFormat {
     writer.append(head.sessionCount)
   }
 
-  private static func head(from reader: inout ByteReader) throws(WireError) -> SnapshotHead {
+  private static func header(from reader: inout ByteReader) throws(WireError) -> SnapshotHeader {
     let progress = try GroupMetaFormat.progress(from: &reader)
     let configuration = try GroupConfiguration(from: &reader)
     let dropped = try GroupMetaFormat.dropped(from: &reader)
     let meta = try reader.readBool() ? try ClusterMap(from: &reader) : nil
-    return SnapshotHead(
+    return SnapshotHeader(
       progress: progress, configuration: configuration, dropped: dropped, meta: meta,
       sessionCount: try reader.read(UInt32.self))
   }

@@ -8,7 +8,7 @@ package final class SnapshotReader<View: StateView> {
   package let status: GroupStatus
   private let view: View
   private let key: StateKey
-  private let head: SnapshotHead
+  private let header: SnapshotHeader
   /// Sessions are read from this table, in client order, because the stored session rows may lack
   /// changes that are in the journal.
   private let sessions: SessionTable
@@ -22,7 +22,7 @@ package final class SnapshotReader<View: StateView> {
     key = state.key
     self.view = view
     sessions = forgettingSessions ? SessionTable() : state.sessions
-    head = SnapshotHead(
+    header = SnapshotHeader(
       progress: state.progress, configuration: state.configuration, dropped: state.dropped,
       meta: state.meta, sessionCount: UInt32(sessions.count))
   }
@@ -41,9 +41,9 @@ package final class SnapshotReader<View: StateView> {
       throw .misuse("invalid cursor for a snapshot of \(group): \(error)")
     }
     var writer = SnapshotFormat.Writer(
-      group: group, index: head.progress.index, term: head.progress.term,
+      group: group, index: header.progress.index, term: header.progress.term,
       sequence: from.sequence, digestBefore: from.digest,
-      head: from.sequence == 0 ? firstHead : nil, capacity: min(maxBytes, Limits.frameBytes))
+      head: from.sequence == 0 ? firstChunkHeader : nil, capacity: min(maxBytes, Limits.frameBytes))
     var following = try appendSessions(from: from.suffix, to: &writer, maxBytes: maxBytes)
     if following == nil {
       following = try appendRecords(from: from.suffix, to: &writer, maxBytes: maxBytes)
@@ -60,17 +60,17 @@ package final class SnapshotReader<View: StateView> {
   }
 
   /// The header to send in the first chunk.
-  private var firstHead: SnapshotHead {
+  private var firstChunkHeader: SnapshotHeader {
     #if PlantedFaults
       if plantedFault == .snapshotLacksVoter {
-        var other = head
+        var other = header
         other.configuration = GroupConfiguration(
-          voters: head.configuration.voters.dropLast(), learners: head.configuration.learners,
-          move: head.configuration.move)
+          voters: header.configuration.voters.dropLast(), learners: header.configuration.learners,
+          move: header.configuration.move)
         return other
       }
     #endif
-    return head
+    return header
   }
 
   /// Appends sessions starting at `suffix`. Returns the suffix of the first session that did not

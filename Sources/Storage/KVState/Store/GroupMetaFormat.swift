@@ -73,7 +73,7 @@ package enum GroupMetaFormat {
     let progress = try progress(from: &reader)
     let through = LogIndex(try reader.read(UInt64.self))
     let count = try reader.readCount(
-      limit: Int(UInt32.max), minimumSize: SessionFormat.changeHeadSize, what: "session changes")
+      limit: Int(UInt32.max), minimumSize: SessionFormat.changeHeaderSize, what: "session changes")
     var changes: [SessionChange] = []
     changes.reserveCapacity(count)
     for _ in 0..<count { changes.append(try SessionFormat.decodeChange(from: &reader)) }

@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// Builds and parses the keys of the state store (format 1). All integers are big-endian, so that
 /// byte order matches numeric order:

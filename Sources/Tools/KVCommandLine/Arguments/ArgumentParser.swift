@@ -7,7 +7,7 @@ package struct ParsedArguments: Sendable, Equatable {
   package var flags: [String: [String]] = [:]
   package var positionals: [String] = []
   /// Whether `--help` or `-h` was given. If so, the remaining arguments were not checked.
-  package var asksForHelp = false
+  package var helpRequested = false
 }
 
 extension CommandSpec {
@@ -22,7 +22,7 @@ extension CommandSpec {
         break
       }
       if argument == "--help" || argument == "-h" {
-        parsed.asksForHelp = true
+        parsed.helpRequested = true
         return parsed
       }
       guard Self.looksLikeFlag(argument) else {

@@ -6,7 +6,7 @@ package struct Flag: Sendable {
   package var value: String?
   package var help: String
   /// The default value as text, or `nil` if the flag has no default.
-  package var standard: String?
+  package var defaultValue: String?
   /// Whether the flag may be given more than once.
   package var repeats = false
   /// Whether the flag can also be set by an environment variable or in the config file.
@@ -21,7 +21,7 @@ package struct Flag: Sendable {
     self.short = short
     self.value = value
     self.help = help
-    self.standard = standard
+    self.defaultValue = standard
     self.repeats = repeats
     self.isSetting = isSetting
   }

@@ -52,7 +52,7 @@ extension Flag {
   }
 
   var explanation: String {
-    standard.map { "\(help) (default: \($0))" } ?? help
+    defaultValue.map { "\(help) (default: \($0))" } ?? help
   }
 }
 

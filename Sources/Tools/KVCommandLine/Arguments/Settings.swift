@@ -7,7 +7,7 @@ package struct Settings: Sendable {
     case flag
     case environment(variable: String)
     case file(path: String, line: Int)
-    case standard
+    case defaultValue
     case unset
 
     package var description: String {
@@ -15,7 +15,7 @@ package struct Settings: Sendable {
       case .flag: "flag"
       case .environment(let variable): "environment, \(variable)"
       case .file(let path, let line): "\(path), line \(line)"
-      case .standard: "default"
+      case .defaultValue: "default"
       case .unset: "not set"
       }
     }
@@ -63,9 +63,9 @@ package struct Settings: Sendable {
       } else if flag.isSetting, let (value, line) = file[flag.name] {
         setting.values = flag.repeats ? Self.list(value) : [value]
         setting.origin = .file(path: path, line: line)
-      } else if let standard = flag.standard {
+      } else if let standard = flag.defaultValue {
         setting.values = [standard]
-        setting.origin = .standard
+        setting.origin = .defaultValue
       }
       if flag.value == nil, let value = setting.values.first, Self.boolean(value) == nil {
         throw UsageError(
@@ -168,9 +168,9 @@ extension Settings {
   package func has(_ name: String) -> Bool { !setting(name).values.isEmpty }
 
   /// Whether the user set the value by a flag, an environment variable or the config file.
-  package func isGiven(_ name: String) -> Bool {
+  package func isExplicit(_ name: String) -> Bool {
     let origin = setting(name).origin
-    return origin != .standard && origin != .unset
+    return origin != .defaultValue && origin != .unset
   }
 
   package func isOn(_ name: String) -> Bool {
@@ -190,7 +190,7 @@ extension Settings {
       let bounds =
         range.upperBound == T.max
         ? "of at least \(range.lowerBound)" : "from \(range.lowerBound) to \(range.upperBound)"
-      throw wrong(name, "an integer \(bounds)")
+      throw invalidValue(name, "an integer \(bounds)")
     }
     return value
   }
@@ -199,7 +199,8 @@ extension Settings {
   package func duration(_ name: String) throws(UsageError) -> Duration? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.duration(text), value > .zero else {
-      throw wrong(name, "a positive duration such as 500ms, 2s or 1m (a bare number is seconds)")
+      throw invalidValue(
+        name, "a positive duration such as 500ms, 2s or 1m (a bare number is seconds)")
     }
     return value
   }
@@ -208,7 +209,7 @@ extension Settings {
   package func bytes(_ name: String) throws(UsageError) -> Int? {
     guard let text = text(name) else { return nil }
     guard let value = Measure.bytes(text) else {
-      throw wrong(name, "a size in bytes such as 4096, 64KiB or 1GiB")
+      throw invalidValue(name, "a size in bytes such as 4096, 64KiB or 1GiB")
     }
     return value
   }
@@ -220,12 +221,13 @@ extension Settings {
     if let found = choices.first(where: { $0.name == text }) { return found.value }
     let names = choices.map(\.name)
     throw UsageError(
-      wrong(name, (names.count == 1 ? "" : "one of ") + names.joined(separator: ", ")).description
+      invalidValue(name, (names.count == 1 ? "" : "one of ") + names.joined(separator: ", "))
+        .description
         + Suggestion.sentence(for: text, among: names))
   }
 
   /// Returns the error for an invalid value of the setting `name`.
-  package func wrong(_ name: String, _ expected: String) -> UsageError {
+  package func invalidValue(_ name: String, _ expected: String) -> UsageError {
     let setting = setting(name)
     let source = setting.origin == .flag ? "--\(name)" : "\(name) (\(setting.origin))"
     return UsageError(

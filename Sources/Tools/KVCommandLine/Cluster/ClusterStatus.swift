@@ -49,7 +49,7 @@ package struct ClusterStatus: Sendable {
   }
 
   /// The members that did not respond.
-  package var silent: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
+  package var unresponsive: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
 
   /// The size of one replica of `group`, in bytes. Uses the smallest nonzero size that a voter
   /// reports, because other voters may still hold overwritten values.
@@ -117,7 +117,7 @@ package struct ClusterStatus: Sendable {
     return report.groups.contains { $0.leader.rawValue == 0 } ? "waits" : "up"
   }
 
-  private var hasQuorums: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
+  private var hasAPKeyspaces: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
 
   /// The replication factor: the number of replicas of each partition.
   private var replication: Int { view.map.replicaSets.last?.voters.count ?? 0 }
@@ -151,8 +151,8 @@ package struct ClusterStatus: Sendable {
     lines += TextLayout.wrapped(summary, width: width)
     for row in rows {
       if let report = row.report {
-        let quorums = hasQuorums && !report.quorum.isQuiet ? report.quorum.sentence : ""
-        for text in [report.waitsFor, quorums] where !text.isEmpty {
+        let apReports = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
+        for text in [report.waitsFor, apReports] where !text.isEmpty {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {
@@ -212,7 +212,7 @@ package struct ClusterStatus: Sendable {
         .init("uptime_ms", .unsigned(report.uptimeMilliseconds)),
         .init("version", .text(report.version)),
       ]
-      if hasQuorums { members.append(.init("ap", report.quorum.json())) }
+      if hasAPKeyspaces { members.append(.init("ap", report.apReport.json())) }
       if !report.waitsFor.isEmpty { members.append(.init("waits_for", .text(report.waitsFor))) }
       return .object(members)
     }

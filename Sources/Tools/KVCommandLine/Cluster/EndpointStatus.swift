@@ -30,7 +30,7 @@ package struct EndpointStatus: Sendable {
   package init(rows: [Row]) { self.rows = rows }
 
   /// Whether at least one endpoint responded.
-  package var hasAnswer: Bool { rows.contains { $0.report != nil } }
+  package var hasResponse: Bool { rows.contains { $0.report != nil } }
 
   package func text(width: Int = 80) -> String {
     var table = Table([.left("ID"), .elastic("ADDRESS"), .left("STATE")])

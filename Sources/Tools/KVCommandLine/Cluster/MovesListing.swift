@@ -13,7 +13,7 @@ package struct MovesListing: ClusterListing {
     var stage: String
     var bytes: UInt64
     /// The fraction copied so far, from 0 to 1.
-    var share: Double
+    var fraction: Double
   }
 
   private let status: ClusterStatus
@@ -52,7 +52,7 @@ package struct MovesListing: ClusterListing {
       return Row(
         group: group, from: set.voters.filter { !set.nextVoters.contains($0) }.map(\.node), to: to,
         stage: stage, bytes: bytes,
-        share: isCopying ? min(0.99, Double(arrived) / Double(max(1, bytes))) : 0)
+        fraction: isCopying ? min(0.99, Double(arrived) / Double(max(1, bytes))) : 0)
     }
   }
 
@@ -72,7 +72,7 @@ package struct MovesListing: ClusterListing {
   /// The conditions that block moves and need an operator.
   package var obstacles: [String] {
     (map.movePolicy.isPaused ? ["Moves are paused; run 'kvctl moves resume' to continue."] : [])
-      + plan.waits(for: status.silent)
+      + plan.blockedMoveAdvice(for: status.unresponsive)
   }
 
   package func text(width: Int) -> String {
@@ -83,7 +83,8 @@ package struct MovesListing: ClusterListing {
     let rows = rows
     for row in rows {
       let size =
-        row.bytes == 0 ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.share)]
+        row.bytes == 0
+        ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.fraction)]
       table.add([row.group.label, row.from.listed, row.to.listed, row.stage] + size)
     }
     let time = "; about \(Measure.show(milliseconds: plan.milliseconds)) at the current rate"
@@ -105,7 +106,7 @@ package struct MovesListing: ClusterListing {
       JSON.object([
         "partition": row.group.partitionJSON, "from": row.from.json, "to": row.to.json,
         "stage": .text(row.stage), "bytes": .unsigned(row.bytes),
-        "percent": .integer(Int64(row.share * 100)),
+        "percent": .integer(Int64(row.fraction * 100)),
       ])
     }
     let nodes = status.rows.compactMap(\.report).map { report in

@@ -56,12 +56,13 @@ package struct PlanListing: ClusterListing {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
     return max(
-      copying, batches * (map.hasHadQuorums ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
+      copying,
+      batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
   }
 
   /// The members that did not respond. A node that was added but has not joined yet is assumed to
   /// start, so it does not count as down.
-  private var down: [NodeID] { status.silent.filter { map.member($0)?.isExpected == false } }
+  private var down: [NodeID] { status.unresponsive.filter { map.member($0)?.isExpected == false } }
 
   /// The redundancy of each group during the change, indexed by group ID.
   private var redundancy: [Redundancy] { forecast.redundancy(without: down) }
@@ -85,7 +86,7 @@ package struct PlanListing: ClusterListing {
   package static func objection(toDraining node: NodeID, _ status: ClusterStatus) -> String? {
     let map = status.view.map
     let down = map.members.filter {
-      $0.node == node || $0.state == .drained || status.silent.contains($0.node)
+      $0.node == node || $0.state == .drained || status.unresponsive.contains($0.node)
     }.map(\.node)
     return lostMajorities(map.redundancy(without: down), down: down)
   }
@@ -99,14 +100,14 @@ package struct PlanListing: ClusterListing {
   }
 
   /// Returns advice for each of `nodes` that blocks a move by being down.
-  package func waits(for nodes: [NodeID]) -> [String] {
+  package func blockedMoveAdvice(for nodes: [NodeID]) -> [String] {
     nodes.compactMap { node in
       let count = moves.count { $0.needs.contains(node) }
       guard count > 0, let member = map.member(node) else { return nil }
       let id = node.rawValue
       let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
       return member.isExpected
-        ? "\(head). Start it with an empty --data-dir and --join, or run \(doingWithout(node))."
+        ? "\(head). Start it with an empty --data-dir and --join, or run \(cancelJoinCommands(node))."
         : "\(head), which is not responding. Start it. If its disk is lost, run 'kvctl members "
           + "replace \(id)', or 'kvctl members remove \(id) --lost' to continue without the node."
     }
@@ -114,7 +115,7 @@ package struct PlanListing: ClusterListing {
 
   /// Returns the commands that cancel the join of `node`. If too few nodes would remain, the
   /// commands first cancel the removal of a leaving node.
-  private func doingWithout(_ node: NodeID) -> String {
+  private func cancelJoinCommands(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
     guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,
       let leaver = map.members.first(where: { $0.isLeaving && !$0.isExpected })
@@ -160,7 +161,8 @@ package struct PlanListing: ClusterListing {
       "\(moves.count) of \(map.partitions) partitions move (\(Measure.show(bytes: totalBytes))), "
       + "taking about \(Measure.show(milliseconds: milliseconds)) at the current rate."
     return table.text() + "\n"
-      + TextLayout.sentences([summary] + risks + warnings + waits(for: down), width: width)
+      + TextLayout.sentences(
+        [summary] + risks + warnings + blockedMoveAdvice(for: down), width: width)
   }
 
   private var risks: [String] {

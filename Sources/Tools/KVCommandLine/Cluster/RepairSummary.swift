@@ -13,7 +13,7 @@ package struct RepairSummary: Sendable {
 
   /// The exit code. Unreachable nodes take precedence over undecided records, because rerunning the
   /// repair reports those records again.
-  package var ending: ExitCode {
+  package var exitCode: ExitCode {
     guard total.absent.isEmpty else { return .unavailable }
     return total.undecided == 0 ? .ok : .other
   }
@@ -37,7 +37,7 @@ package struct RepairSummary: Sendable {
   }
 
   /// Counts a record that `--restore` has rewritten.
-  package mutating func restoredOne() { restored += 1 }
+  package mutating func countRestoredRecord() { restored += 1 }
 
   package func text(seconds: Double) -> String {
     var text =

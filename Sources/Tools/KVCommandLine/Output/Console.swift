@@ -8,17 +8,17 @@ package enum Console {
   package static func out(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
   package static func out(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
   /// Writes a line to standard error.
-  package static func say(_ line: String) { write(Array("\(line)\n".utf8), to: STDERR_FILENO) }
-  static func show(_ text: String) { write(Array(text.utf8), to: STDERR_FILENO) }
+  package static func err(_ line: String) { write(Array("\(line)\n".utf8), to: STDERR_FILENO) }
+  static func errRaw(_ text: String) { write(Array(text.utf8), to: STDERR_FILENO) }
 
   /// Writes an error message to standard error. The message is prefixed with the tool's name unless
   /// it already starts with that name.
-  package static func complain(_ tool: String, _ problem: String) {
-    let text = complaint(tool, problem)
-    say(isErrorTerminal ? TextLayout.wrapped(text, width: 80).joined(separator: "\n") : text)
+  package static func reportError(_ tool: String, _ problem: String) {
+    let text = errorText(tool, problem)
+    err(isErrorTerminal ? TextLayout.wrapped(text, width: 80).joined(separator: "\n") : text)
   }
 
-  static func complaint(_ tool: String, _ problem: String) -> String {
+  static func errorText(_ tool: String, _ problem: String) -> String {
     problem.hasPrefix("\(tool) ") ? problem : "\(tool): \(problem)"
   }
 

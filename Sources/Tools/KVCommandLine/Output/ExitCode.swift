@@ -41,7 +41,7 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
 
   /// Exits without running exit handlers, so that no state is torn down while other threads may
   /// still use it.
-  package func exitAtOnce() -> Never {
+  package func exitImmediately() -> Never {
     fflush(nil)
     _exit(rawValue)
   }

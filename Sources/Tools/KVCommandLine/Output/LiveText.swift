@@ -2,7 +2,7 @@
 /// not a terminal.
 package struct LiveText: Sendable {
   /// The maximum height. Lines that have scrolled off a 24-line terminal cannot be erased.
-  private static let mostLines = 22
+  private static let maximumLines = 22
 
   private var shownLines = 0
 
@@ -13,10 +13,12 @@ package struct LiveText: Sendable {
   package mutating func show(_ text: String) {
     guard Console.isErrorTerminal else { return }
     var lines = Array(text.split(separator: "\n", omittingEmptySubsequences: false).dropLast())
-    let half = Self.mostLines / 2
-    if lines.count > Self.mostLines { lines = lines.prefix(half) + ["…"] + lines.suffix(half - 1) }
+    let half = Self.maximumLines / 2
+    if lines.count > Self.maximumLines {
+      lines = lines.prefix(half) + ["…"] + lines.suffix(half - 1)
+    }
     let erase = String(repeating: "\u{1B}[A\u{1B}[2K", count: shownLines)
-    Console.show(erase + lines.map { $0 + "\n" }.joined())
+    Console.errRaw(erase + lines.map { $0 + "\n" }.joined())
     shownLines = lines.count
   }
 }

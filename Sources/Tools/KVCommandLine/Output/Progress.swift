@@ -34,12 +34,12 @@ package struct Progress: Sendable {
     guard now - shownAt >= Self.interval else { return }
     shownAt = now
     hasShown = true
-    Console.show("\r" + Self.bar(name, count: count, share: share, seconds: seconds) + "\u{1B}[K")
+    Console.errRaw("\r" + Self.bar(name, count: count, share: share, seconds: seconds) + "\u{1B}[K")
   }
 
   /// Erases the bar.
   package mutating func clear() {
-    if hasShown { Console.show("\r\u{1B}[K") }
+    if hasShown { Console.errRaw("\r\u{1B}[K") }
     hasShown = false
   }
 

@@ -6,11 +6,11 @@ package struct ImportFailures: Sendable {
   package struct Problem: Hashable, Sendable {
     package var text: String
     /// Whether the failure is permanent, so that the line must be corrected before a retry.
-    package var isFinal: Bool
+    package var isPermanent: Bool
 
-    package init(_ text: String, isFinal: Bool) {
+    package init(_ text: String, isPermanent: Bool) {
       self.text = text
-      self.isFinal = isFinal
+      self.isPermanent = isPermanent
     }
   }
 
@@ -26,7 +26,7 @@ package struct ImportFailures: Sendable {
   private var first = 0
   package private(set) var count = 0
   /// The number of permanent failures, which are included in `count`.
-  private var finals = 0
+  private var permanentCount = 0
   /// The failed lines, to be written to a file.
   package private(set) var lines: [[UInt8]] = []
 
@@ -47,16 +47,16 @@ package struct ImportFailures: Sendable {
       at < entries.count && entries[at].number == number,
       "line \(number) was never started (\(entries.count - first) lines are pending)")
     entries[at].end = (problem == nil ? nil : line, problem)
-    var said: [String] = []
+    var output: [String] = []
     while first < entries.count, let end = entries[first].end {
-      if let problem = end.problem { said += fail(entries[first].number, end.line, problem) }
+      if let problem = end.problem { output += fail(entries[first].number, end.line, problem) }
       first += 1
     }
     if first > entries.count / 2 {
       entries.removeFirst(first)
       first = 0
     }
-    return said
+    return output
   }
 
   /// Returns the index of the first entry whose line number is at least `number`, by binary search.
@@ -74,7 +74,7 @@ package struct ImportFailures: Sendable {
     _ number: Int, _ line: [UInt8]?, _ problem: Problem
   ) -> [String] {
     count += 1
-    finals += problem.isFinal ? 1 : 0
+    permanentCount += problem.isPermanent ? 1 : 0
     if let line, lines.count < Self.kept { lines.append(line) }
     if count <= Self.shown { return ["line \(number): \(problem.text)"] }
     return count == Self.shown + 1 ? ["further failures are not shown"] : []
@@ -87,18 +87,19 @@ package struct ImportFailures: Sendable {
     let failed = ", \(Measure.grouped(count)) failed"
     guard !lines.isEmpty else { return failed }
     guard let path else { return failed + "; use --failures FILE to save failed lines" }
-    switch finals {
+    switch permanentCount {
     case 0: return failed + "; retry them with '\(command)'"
     case count: return failed + "; correct them in \(path), then retry with '\(command)'"
     default:
-      return failed + "; \(finals) of them must be corrected in \(path); then retry all with"
+      return failed
+        + "; \(permanentCount) of them must be corrected in \(path); then retry all with"
         + " '\(command)'"
     }
   }
 
   /// Returns the first of `path`, `path-2`, `path-3` and so on that does not exist, so that the
   /// failures of an earlier import are never overwritten.
-  package static func free(_ path: String, exists: (String) -> Bool) -> String {
+  package static func unusedPath(_ path: String, exists: (String) -> Bool) -> String {
     var number = 1
     var name = path
     while exists(name) {

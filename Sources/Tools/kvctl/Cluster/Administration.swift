@@ -38,7 +38,7 @@ struct Administration {
     guard max(zone.utf8.count, address.utf8.count) <= Limits.addressBytes else {
       throw UsageError("address or zone too long: the limit is \(Limits.addressBytes) bytes each")
     }
-    return MemberRecord(node: node, incarnation: 0, address: address, zone: zone)
+    return MemberRecord(node: node, directoryID: 0, address: address, zone: zone)
   }
 
   /// Fetches the cluster map and every member's status report.
@@ -47,7 +47,7 @@ struct Administration {
   /// later epoch, the map is fetched again until it has caught up.
   func status() async throws -> ClusterStatus {
     var view = try await context.client.map(try context.options())
-    let options = try ClusterCommands.asking(context)
+    let options = try ClusterCommands.statusOptions(context)
     let rows = await ClusterCommands.rows(view, context.client, options)
     let newest = rows.compactMap { $0.report?.epoch }.max() ?? view.map.epoch
     guard view.map.epoch < newest else { return ClusterStatus(view: view, rows: rows) }
@@ -72,10 +72,10 @@ struct Administration {
     let began = ContinuousClock.now
     var latest = try await status()
     let hasHung = ContinuousClock.now - began > min(Self.hangTime, context.timeout / 2)
-    guard !latest.silent.isEmpty, hasHung else { return latest }
+    guard !latest.unresponsive.isEmpty, hasHung else { return latest }
     _ = try await wait(Self.longestStall) {
       latest = $0
-      return $0.silent.isEmpty
+      return $0.unresponsive.isEmpty
     }
     return latest
   }
@@ -103,13 +103,13 @@ struct Administration {
     return PlanListing(status, after: map)
   }
 
-  static func givingUpDisk(of node: NodeID, _ status: ClusterStatus) -> MetaCommand {
-    .replaceMember(node, incarnation: status.view.map.member(node)?.incarnation ?? 0)
+  static func declaringDiskLost(of node: NodeID, _ status: ClusterStatus) -> MetaCommand {
+    .replaceMember(node, directoryID: status.view.map.member(node)?.directoryID ?? 0)
   }
 
   /// Returns the commands that remove `node`. With `--lost`, they first declare its disk lost.
   func removing(_ node: NodeID, _ status: ClusterStatus) -> [MetaCommand] {
-    (context.settings.isOn("lost") ? [Self.givingUpDisk(of: node, status)] : []) + [
+    (context.settings.isOn("lost") ? [Self.declaringDiskLost(of: node, status)] : []) + [
       .removeMember(node)
     ]
   }

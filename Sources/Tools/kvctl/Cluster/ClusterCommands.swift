@@ -14,11 +14,11 @@ enum ClusterCommands {
 
   /// The maximum timeout of a status request to one node, so that a hung node does not delay the
   /// output for the full `--timeout`.
-  private static let askTimeout = TimeAmount.milliseconds(1500)
+  private static let statusTimeout = TimeAmount.milliseconds(1500)
 
-  static func asking(_ context: Context) throws(UsageError) -> CallOptions {
+  static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {
     var options = try context.options()
-    options.timeout = min(options.timeout, askTimeout)
+    options.timeout = min(options.timeout, statusTimeout)
     return options
   }
 
@@ -40,7 +40,7 @@ enum ClusterCommands {
         + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]
   ) { context in
-    let options = try asking(context)
+    let options = try statusOptions(context)
     let client = context.client
     let view: ClusterView
     switch await client.perform(.map, options) {
@@ -78,7 +78,7 @@ enum ClusterCommands {
     _ context: Context, _ options: CallOptions, _ error: KVError
   ) async throws -> ExitCode {
     let status = await endpointStatus(context, options)
-    guard status.hasAnswer else { throw error }
+    guard status.hasResponse else { throw error }
     Administration(context).show(status)
     return .unavailable
   }
@@ -138,7 +138,7 @@ enum ClusterCommands {
     let wait = try context.settings.duration("wait") ?? .zero
     let clock = ContinuousClock()
     let end = clock.now + wait
-    var said = ""
+    var output = ""
     while true {
       let states = await states(context)
       let isReady = !states.isEmpty && states.allSatisfy(\.isReady)
@@ -147,10 +147,10 @@ enum ClusterCommands {
         return isReady ? .ok : .unavailable
       }
       let line = states.filter { !$0.isReady }.map(\.text).joined(separator: "; ")
-      if line != said {
-        Console.say(TextLayout.wrapped("waiting: \(line)", width: 80).joined(separator: "\n"))
+      if line != output {
+        Console.err(TextLayout.wrapped("waiting: \(line)", width: 80).joined(separator: "\n"))
       }
-      said = line
+      output = line
       try await Task.sleep(for: .milliseconds(250))
     }
   }
@@ -162,11 +162,11 @@ enum ClusterCommands {
   }
 
   private static func states(_ context: Context) async -> [State] {
-    guard let options = try? asking(context) else { return [] }
+    guard let options = try? statusOptions(context) else { return [] }
     let map = await context.client.perform(.map, options)
     guard case .map(let view) = map else {
       let status = await endpointStatus(context, options)
-      guard status.hasAnswer else {
+      guard status.hasResponse else {
         return [State(name: "cluster", isReady: false, text: KVError(map).message)]
       }
       return status.rows.map { row in
@@ -209,7 +209,7 @@ enum ClusterCommands {
   private static func reports(
     of nodes: [NodeID], but silent: [NodeID], _ context: Context
   ) async -> [NodeReport] {
-    guard let options = try? asking(context) else { return [] }
+    guard let options = try? statusOptions(context) else { return [] }
     var reports: [NodeReport] = []
     for node in nodes where !silent.contains(node) {
       if case .status(let report) = await context.client.perform(.status(node), options) {

@@ -47,7 +47,7 @@ enum KeyspaceCommands {
       throw UsageError("--\(extra) requires --mode ap")
     }
     let outcome = await context.client.perform(
-      .createKeyspace(name: name, mode: mode, quorum: try QuorumFlags.settings(settings)),
+      .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings)),
       try context.options())
     guard case .applied(.keyspace(let made), _) = outcome else { throw KVError(outcome) }
     Console.out(context.form == .json ? json(made).line + "\n" : "OK\n")
@@ -74,11 +74,11 @@ enum KeyspaceCommands {
           "dropping '\(name)' deletes all its records on all nodes; pass --yes to confirm, because"
             + " standard input is not a terminal")
       }
-      Console.say("this deletes all records of '\(name)' on all nodes; type its name to confirm:")
+      Console.err("this deletes all records of '\(name)' on all nodes; type its name to confirm:")
       var input = try LineReader(path: "-")
       let typed = try input.next(limit: Limits.commandBytes) ?? []
       guard String(decoding: typed, as: UTF8.self) == name else {
-        Console.say("kvctl: the input does not match '\(name)'; nothing was dropped")
+        Console.err("kvctl: the input does not match '\(name)'; nothing was dropped")
         return .other
       }
     }
@@ -120,8 +120,8 @@ enum KeyspaceCommands {
   private static func members(_ keyspace: KeyspaceDescriptor) -> [(String, String)] {
     guard keyspace.mode == .ap else { return [] }
     return [
-      ("conflict", keyspace.quorum.conflict.name), ("level", keyspace.quorum.level.name),
-      ("durability", keyspace.quorum.isPeriodic ? "periodic" : "synced"),
+      ("conflict", keyspace.apSettings.conflict.name), ("level", keyspace.apSettings.level.name),
+      ("durability", keyspace.apSettings.isPeriodic ? "periodic" : "synced"),
     ]
   }
 }

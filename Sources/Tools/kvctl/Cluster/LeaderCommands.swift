@@ -46,13 +46,14 @@ enum LeaderCommands {
     else {
       throw UsageError("invalid partition '\(name)': expected 0 to \(map.partitions - 1), or meta")
     }
-    if let state = map.member(node)?.state, state != .active || status.silent.contains(node) {
+    if let state = map.member(node)?.state, state != .active || status.unresponsive.contains(node) {
       let why = state == .active ? "is not responding" : "is \(state)"
       throw KVError(.rejected, .conditionFailed, "node \(node.rawValue) \(why), so it cannot lead")
     }
     try await cluster.change(.preferLeaders([LeaderChoice(GroupID(UInt32(at)), node)]))
     guard try await cluster.wait(wait, until: { $0.leaders[at] == node }) else {
-      return notYet("node \(node.rawValue) is now the preferred leader but has not taken over yet")
+      return reportTransferTimeout(
+        "node \(node.rawValue) is now the preferred leader but has not taken over yet")
     }
     return cluster.done(
       "Node \(node.rawValue) leads \(at == 0 ? "the meta group" : "partition \(name)").")
@@ -76,8 +77,8 @@ enum LeaderCommands {
 
   /// Reports that the cluster map was changed but leadership did not transfer in time, and returns
   /// the exit code for a timeout.
-  static func notYet(_ state: String) -> ExitCode {
-    Console.complain("kvctl", "\(state); run 'kvctl leader' to see the current leaders")
+  static func reportTransferTimeout(_ state: String) -> ExitCode {
+    Console.reportError("kvctl", "\(state); run 'kvctl leader' to see the current leaders")
     return .unknown
   }
 }

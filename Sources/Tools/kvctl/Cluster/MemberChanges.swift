@@ -62,7 +62,7 @@ enum MemberChanges {
     let cluster = Administration(context)
     let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
     let commands = cluster.removing(node, status)
-    if context.settings.isOn("lost") { try refuse(answers(node, status), context) }
+    if context.settings.isOn("lost") { try refuse(objectionIfRunning(node, status), context) }
     let plan = try Administration.plan(commands, status)
     try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
@@ -72,7 +72,7 @@ enum MemberChanges {
       : "Its replicas will move to the other nodes, and then it will exit"
     return cluster.done(
       "Node \(node.rawValue) is leaving. \(next). Run 'kvctl moves' to see the progress.",
-      plan.waits(for: status.silent).joined(separator: " "),
+      plan.blockedMoveAdvice(for: status.unresponsive).joined(separator: " "),
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
@@ -90,8 +90,8 @@ enum MemberChanges {
   ) { context in
     let cluster = Administration(context)
     let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
-    let command = Administration.givingUpDisk(of: node, status)
-    try refuse(answers(node, status), context)
+    let command = Administration.declaringDiskLost(of: node, status)
+    try refuse(objectionIfRunning(node, status), context)
     try refuse(try Administration.plan([command], status).objection, context)
     try await cluster.change(command)
     return cluster.done(
@@ -116,7 +116,8 @@ enum MemberChanges {
       PlanListing.objection(toDraining: node, try await changeableStatus(cluster)), context)
     try await cluster.change(.drainMember(node))
     guard try await cluster.wait(wait, until: { !$0.leaders.contains(node) }) else {
-      return LeaderCommands.notYet("node \(node.rawValue) is drained but still leads some groups")
+      return LeaderCommands.reportTransferTimeout(
+        "node \(node.rawValue) is drained but still leads some groups")
     }
     return cluster.done(
       "Node \(node.rawValue) leads nothing now. Run 'kvctl members undrain \(node.rawValue)'"
@@ -141,19 +142,20 @@ enum MemberChanges {
   /// reach may still be up.
   private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
     let status = try await cluster.confirmedStatus()
-    guard !cluster.context.settings.isOn("force"), !status.silent.isEmpty,
-      let meta = status.view.map.redundancy(without: status.silent).first, meta.failuresSurvived < 0
+    guard !cluster.context.settings.isOn("force"), !status.unresponsive.isEmpty,
+      let meta = status.view.map.redundancy(without: status.unresponsive).first,
+      meta.failuresSurvived < 0
     else { return status }
     throw KVError(
       .rejected, .unavailable,
       "the meta group has no majority without"
-        + " \(status.silent.map { "\($0)" }.joined(separator: ", ")); start enough nodes to restore"
+        + " \(status.unresponsive.map { "\($0)" }.joined(separator: ", ")); start enough nodes to restore"
         + " the majority")
   }
 
-  private static func answers(_ node: NodeID, _ status: ClusterStatus) -> String? {
+  private static func objectionIfRunning(_ node: NodeID, _ status: ClusterStatus) -> String? {
     guard let report = status.report(of: node),
-      report.incarnation == status.view.map.member(node)?.incarnation
+      report.directoryID == status.view.map.member(node)?.directoryID
     else { return nil }
     return "node \(node.rawValue) is responding, so its disk is not lost; stop the node first"
   }

@@ -52,8 +52,8 @@ enum MembersCommand {
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
     }
-    let replaced = map.members.filter { !$0.replaced.isEmpty }.map(\.node)
-    if map.hasHadQuorums, !replaced.isEmpty {
+    let replaced = map.members.filter { !$0.lostDirectoryIDs.isEmpty }.map(\.node)
+    if map.hasHadAPKeyspace, !replaced.isEmpty {
       lines.append(
         "Data directories of \(replaced.listed) were declared lost. If one still exists, 'kvnode"
           + " export' prints its writes at level one, which may exist nowhere else.")
@@ -87,13 +87,13 @@ enum MembersCommand {
 
     var state: String {
       if node.state == .active { return liveness }
-      return isAway ? "\(node.state), \(liveness)" : "\(node.state)"
+      return isUnreachable ? "\(node.state), \(liveness)" : "\(node.state)"
     }
 
     private var liveness: String {
       guard let report else { return own == nil ? "no answer" : "up" }
       switch report.liveness {
-      case .unknown: return node.incarnation == 0 ? "not met yet" : "not heard yet"
+      case .unknown: return node.directoryID == 0 ? "not met yet" : "not heard yet"
       case .up: return "up"
       case .suspect: return "suspect"
       case .down: return "down"
@@ -101,15 +101,15 @@ enum MembersCommand {
       }
     }
 
-    var isAway: Bool { own == nil && !isHeard }
+    var isUnreachable: Bool { own == nil && !isUpOrSuspect }
 
-    private var isHeard: Bool {
+    private var isUpOrSuspect: Bool {
       report.map { $0.liveness == .up || $0.liveness == .suspect } ?? false
     }
 
     var cells: [String] {
-      let load = own?.load ?? (isHeard ? report?.load : nil)
-      let clock = isHeard ? report?.clockAheadMilliseconds : nil
+      let load = own?.load ?? (isUpOrSuspect ? report?.load : nil)
+      let clock = isUpOrSuspect ? report?.clockAheadMilliseconds : nil
       let ping = clock == nil ? nil : report?.roundTripMicroseconds
       return [
         "\(node.node)", node.address, node.zone.isEmpty ? "-" : node.zone, state,
@@ -123,9 +123,9 @@ enum MembersCommand {
       .object([
         "id": .unsigned(UInt64(node.node.rawValue)), "address": .text(node.address),
         "zone": .text(node.zone),
-        "incarnation": node.incarnation == 0
-          ? .null : .text(Encodings.hexadecimal(node.incarnation)),
-        "given_up": .array(node.replaced.map { .text(Encodings.hexadecimal($0)) }),
+        "incarnation": node.directoryID == 0
+          ? .null : .text(Encodings.hexadecimal(node.directoryID)),
+        "given_up": .array(node.lostDirectoryIDs.map { .text(Encodings.hexadecimal($0)) }),
         "state": .text(state), "version": own.map { .text($0.version) } ?? .null,
         "found": .array(
           findings.map { by, report in

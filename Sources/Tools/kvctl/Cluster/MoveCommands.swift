@@ -36,7 +36,7 @@ enum MoveCommands {
       let listing = MovesListing(status)
       screen.show(listing.text(width: 80))
       if !Console.isErrorTerminal, listing.obstacles != last?.obstacles {
-        for obstacle in listing.obstacles { Console.say(obstacle) }
+        for obstacle in listing.obstacles { Console.err(obstacle) }
       }
       last = listing
       return listing.isSettled
@@ -99,7 +99,7 @@ enum MoveCommands {
     let atOnce = try context.settings.integer("at-once", in: 0...UInt16(Limits.partitions))
     let rate = try context.settings.bytes("rate")
     if let rate, rate != 0, !Limits.transferRates.contains(rate) {
-      throw context.settings.wrong("rate", "1MiB to 4GiB, or 0 for the default")
+      throw context.settings.invalidValue("rate", "1MiB to 4GiB, or 0 for the default")
     }
     guard atOnce != nil || rate != nil else {
       throw UsageError("specify --at-once, --rate or both; 'kvctl moves' shows the current limits")

@@ -25,7 +25,7 @@ enum PlanCommands {
 
   static let replace = plan(
     "replace", "preview the copying caused by 'members replace'", example: "3"
-  ) { cluster, status in [Administration.givingUpDisk(of: try cluster.node(), status)] }
+  ) { cluster, status in [Administration.declaringDiskLost(of: try cluster.node(), status)] }
 
   static let rebalance = plan(
     "rebalance", "preview the moves needed to balance the nodes", example: "-o json",

@@ -3,7 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// The `kvctl hints` and `kvctl repair` commands, which show and drive the convergence of ap
@@ -20,7 +20,7 @@ enum RepairCommands {
         + " --hint-keep'; anti-entropy then repairs the replica automatically."
     ]
   ) { context in
-    let options = try ClusterCommands.asking(context)
+    let options = try ClusterCommands.statusOptions(context)
     let view = try await context.client.map(options)
     let rows = await ClusterCommands.rows(view, context.client, options)
     let list = HintList(rows)
@@ -30,7 +30,7 @@ enum RepairCommands {
       Console.out(list.text())
     }
     for row in rows where row.report == nil {
-      Console.say("the hints stored on \(row.node.node) are not listed: \(row.problem)")
+      Console.err("the hints stored on \(row.node.node) are not listed: \(row.problem)")
     }
     return .ok
   }
@@ -98,7 +98,7 @@ enum RepairCommands {
               summary.addBeforeRepetition(step)
               for record in step.records where !record.held.found.values.isEmpty {
                 try await restore(record, keyspace, clock: step.clock)
-                summary.restoredOne()
+                summary.countRestoredRecord()
               }
               step = try await self.step(keyspace, partition, after, &progress)
             }
@@ -115,7 +115,7 @@ enum RepairCommands {
       } else {
         Console.out(summary.text(seconds: progress.seconds) + "\n")
       }
-      return summary.ending
+      return summary.exitCode
     }
 
     private func step(

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// The time at which a value in an ap keyspace expires.
 struct Expiry: Hashable, Sendable {
@@ -14,11 +14,11 @@ struct Expiry: Hashable, Sendable {
     self.init(milliseconds: value.expiry.milliseconds)
   }
 
-  func isOver(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
+  func hasPassed(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
 
   /// Returns the remaining time to live for rewriting the value. The result is at least 1 ms.
   func timeToLive(at wallMilliseconds: UInt64) -> TimeAmount {
-    let left = isOver(at: wallMilliseconds) ? 1 : milliseconds - wallMilliseconds
+    let left = hasPassed(at: wallMilliseconds) ? 1 : milliseconds - wallMilliseconds
     return .milliseconds(min(left, Self.longest))
   }
 

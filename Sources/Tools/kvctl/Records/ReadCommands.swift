@@ -45,12 +45,12 @@ enum ReadCommands {
           "--context is not supported in cp keyspace '\(options.keyspace)'; use --meta to get the"
             + " version for 'put --if-version'")
       }
-      context.say(receipt, version: record?.version)
+      context.printReceipt(receipt, version: record?.version)
       try context.remember(receipt)
       let members = context.showsMeta ? context.members(receipt) : []
       return show(record.map { ShownRecord(key, $0) }, key, members, context)
     case .values(let found, let receipt):
-      context.say(receipt)
+      context.printReceipt(receipt)
       try context.remember(receipt, key, options)
       var members = context.showsMeta ? context.members(receipt) : []
       if context.settings.isOn("context") {
@@ -60,7 +60,7 @@ enum ReadCommands {
         }
         let token = Encodings.base64(found.context.array)
         members.append(.init("context", .text(token)))
-        if context.form != .json { Console.say("context: \(token)") }
+        if context.form != .json { Console.err("context: \(token)") }
       }
       let records = ShownRecord.all(key, found)
       if records.count > 1 { return showSiblings(records, members, context) }
@@ -77,7 +77,7 @@ enum ReadCommands {
         let members = context.members("key", key) + [.init("value", .null)]
         Console.out(JSON.object(members + more).line + "\n")
       }
-      Console.say("kvctl: key '\(context.cell(key))' not found")
+      Console.err("kvctl: key '\(context.cell(key))' not found")
       return .notFound
     }
     switch context.form {
@@ -105,7 +105,7 @@ enum ReadCommands {
       Console.out(JSON.object(members + more).line + "\n")
     case .table: Console.out(ShownRecord.table(records, context))
     }
-    Console.say(
+    Console.err(
       "\(records.count) siblings, because no write superseded the others with --context; use 'kvctl"
         + " resolve' to replace them with one value")
     return .ok
@@ -138,7 +138,7 @@ enum ReadCommands {
     }
     if context.form == .table { Console.out(ShownRecord.table(found.flatMap { $0 }, context)) }
     guard !missing.isEmpty else { return .ok }
-    Console.say("kvctl: keys not found: \(missing.joined(separator: ", "))")
+    Console.err("kvctl: keys not found: \(missing.joined(separator: ", "))")
     return .notFound
   }
 }

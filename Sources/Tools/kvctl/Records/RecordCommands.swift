@@ -83,7 +83,7 @@ enum RecordCommands {
       }
       if readsFirst {
         let found = try await SiblingCommands.read(key, options, context)
-        if found.values.isEmpty { Console.say("key '\(context.cell(key))' did not exist") }
+        if found.values.isEmpty { Console.err("key '\(context.cell(key))' did not exist") }
         options.context = found.context
       }
       let result = try await write(
@@ -183,7 +183,7 @@ enum RecordCommands {
   /// Returns the VALUE argument, or all of standard input if the argument is omitted.
   private static func value(_ context: Context) throws -> Bytes {
     if let typed = context.positional(1) { return try context.bytes(typed, "the value") }
-    if Console.isInputTerminal { Console.say("type the value, then press Ctrl-D") }
+    if Console.isInputTerminal { Console.err("type the value, then press Ctrl-D") }
     var input = try LineReader(path: "-")
     do throws(FileError) {
       return Bytes(try input.readAll(limit: Limits.valueBytes))
@@ -200,7 +200,7 @@ enum RecordCommands {
   private static func versionContext(_ context: Context) throws(UsageError) -> Bytes? {
     guard let token = context.settings.text("context") else { return nil }
     guard let bytes = Encodings.bytes(base64: token), !bytes.isEmpty else {
-      throw context.settings.wrong("context", "a token printed by 'kvctl get --context'")
+      throw context.settings.invalidValue("context", "a token printed by 'kvctl get --context'")
     }
     return Bytes(bytes)
   }
@@ -230,7 +230,9 @@ enum RecordCommands {
     _ operation: ClientOperation, _ key: Bytes, _ options: CallOptions, _ context: Context
   ) async throws -> ExitCode {
     let outcome = await context.client.perform(operation, options)
-    if case .stored(let receipt) = outcome { return try stored(receipt, key, options, context) }
+    if case .stored(let receipt) = outcome {
+      return try reportAPWrite(receipt, key, options, context)
+    }
     guard case .applied(let result, let receipt) = outcome else { throw KVError(outcome) }
     var members = context.members("key", key)
     let version: LogIndex
@@ -241,7 +243,7 @@ enum RecordCommands {
     case .deleted(let existed, let deleted):
       version = deleted
       members.append(.init("existed", .bool(existed)))
-      if !existed { Console.say("key '\(context.cell(key))' did not exist") }
+      if !existed { Console.err("key '\(context.cell(key))' did not exist") }
     case .added(let sum, let added):
       version = added
       members.append(.init("value", .integer(sum)))
@@ -254,20 +256,20 @@ enum RecordCommands {
     }
     members.append(.init("version", .unsigned(version.rawValue)))
     if context.showsMeta { members += context.members(receipt) }
-    context.say(receipt, version: version)
+    context.printReceipt(receipt, version: version)
     try context.remember(receipt)
     Console.out((context.form == .json ? JSON.object(members).line : line) + "\n")
     return .ok
   }
 
   /// Prints the result of a write to an ap keyspace and records it in the session file.
-  private static func stored(
-    _ receipt: QuorumReceipt, _ key: Bytes, _ options: CallOptions, _ context: Context
+  private static func reportAPWrite(
+    _ receipt: APReceipt, _ key: Bytes, _ options: CallOptions, _ context: Context
   ) throws -> ExitCode {
     var members = context.members("key", key)
     members.append(.init("version", .text("\(receipt.version)")))
     if context.showsMeta { members += context.members(receipt) }
-    context.say(receipt)
+    context.printReceipt(receipt)
     try context.remember(receipt, key, options)
     Console.out((context.form == .json ? JSON.object(members).line : "OK") + "\n")
     return .ok

@@ -53,7 +53,7 @@ enum ScanCommandLine {
       Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
     }
     if let token = query.token {
-      Console.say("more records remain; continue with --token \(Encodings.base64(token.array))")
+      Console.err("more records remain; continue with --token \(Encodings.base64(token.array))")
     }
     return .ok
   }
@@ -80,7 +80,7 @@ enum ScanCommandLine {
     query.limit = try settings.integer("page-size", in: 1...Limits.pageRecords) ?? 256
     if let token = settings.text("token") {
       guard let bytes = Encodings.bytes(base64: token) else {
-        throw settings.wrong("token", "a token printed by an earlier scan")
+        throw settings.invalidValue("token", "a token printed by an earlier scan")
       }
       query.token = Bytes(bytes)
     }

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// A key and one of its values, prepared for printing. Each sibling is a separate `ShownRecord`.

@@ -3,8 +3,8 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVLeaderless
 internal import KVLoop
-internal import KVQuorum
 internal import KVWire
 
 /// The `kvctl siblings` and `kvctl resolve` commands, which list and resolve concurrent values in

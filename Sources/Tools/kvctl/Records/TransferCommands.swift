@@ -59,13 +59,13 @@ enum TransferCommands {
     var siblings = ImportedSiblings()
     var number = 0
     let client = context.client
-    await withTaskGroup(of: (Line, End).self) { group in
+    await withTaskGroup(of: (Line, LineResult).self) { group in
       var running = 0
       func awaitOne() async {
         guard let (line, end) = await group.next() else { return }
         running -= 1
         let problem = tally.add(end)
-        for text in failures.end(line.number, line.text, problem) { Console.say(text) }
+        for text in failures.end(line.number, line.text, problem) { Console.err(text) }
       }
       do {
         while let text = try input.next(limit: Limits.commandBytes * 4) {
@@ -82,37 +82,37 @@ enum TransferCommands {
         }
       } catch {
         failures.begin(number + 1)
-        let problem = ImportFailures.Problem("\(error)", isFinal: true)
-        for text in failures.end(number + 1, nil, problem) { Console.say(text) }
+        let problem = ImportFailures.Problem("\(error)", isPermanent: true)
+        for text in failures.end(number + 1, nil, problem) { Console.err(text) }
       }
       while running > 0 { await awaitOne() }
     }
     progress.clear()
-    let kept = try keep(failures.lines, of: path, context.settings)
+    let kept = try saveFailedLines(failures.lines, of: path, context.settings)
     let again = context.settings.command(again: [kept ?? path], omitting: ["failures"])
-    Console.say(
-      tally.sentence(seconds: progress.seconds)
+    Console.err(
+      tally.summary(seconds: progress.seconds)
         + failures.summary(path: kept, command: again))
     if siblings.count > 0, try await !context.keepsSiblings() {
-      Console.say(siblings.sentence(in: options.keyspace))
+      Console.err(siblings.warning(in: options.keyspace))
     }
     return failures.count == 0 ? .ok : .other
   }
 
   /// Saves the failed lines and returns the file's path. Returns `nil` if no line failed, or if the
   /// input is standard input and `--failures` was not given.
-  private static func keep(
+  private static func saveFailedLines(
     _ lines: [[UInt8]], of path: String, _ settings: Settings
   ) throws(FileError) -> String? {
     let standard = path == "-" ? nil : "\(path).failed"
     let given = settings.text("failures")
     guard !lines.isEmpty else {
       if let name = given ?? standard, Console.isFile(name) {
-        Console.say("\(name) is left over from an earlier import; remove it if it is not needed")
+        Console.err("\(name) is left over from an earlier import; remove it if it is not needed")
       }
       return nil
     }
-    let free = standard.map { ImportFailures.free($0, exists: Console.isFile) }
+    let free = standard.map { ImportFailures.unusedPath($0, exists: Console.isFile) }
     guard let name = given ?? free else { return nil }
     var output = try FileWriter(path: name)
     for line in lines { try output.write(line: line) }
@@ -121,7 +121,7 @@ enum TransferCommands {
   }
 
   /// The result of importing one line.
-  private enum End {
+  private enum LineResult {
     case imported
     case expired
     case failed(ImportFailures.Problem)
@@ -132,7 +132,7 @@ enum TransferCommands {
     private var expired = 0
 
     /// Counts the result of a line. Returns the problem if the line failed, and `nil` otherwise.
-    mutating func add(_ end: End) -> ImportFailures.Problem? {
+    mutating func add(_ end: LineResult) -> ImportFailures.Problem? {
       switch end {
       case .imported: imported += 1
       case .expired: expired += 1
@@ -141,23 +141,25 @@ enum TransferCommands {
       return nil
     }
 
-    func sentence(seconds: Double) -> String {
+    func summary(seconds: Double) -> String {
       let text = "\(Measure.records(imported)) imported in \(Measure.decimal(seconds)) s"
       guard expired > 0 else { return text }
       return text + ", \(Measure.grouped(expired)) left out as already expired"
     }
   }
 
-  private static func put(_ line: Line, _ client: Client, _ options: CallOptions) async -> End {
+  private static func put(_ line: Line, _ client: Client, _ options: CallOptions) async
+    -> LineResult
+  {
     let record: TransferLine
     switch line.record {
     case .success(let parsed): record = parsed
-    case .failure(let error): return .failed(.init("\(error)", isFinal: true))
+    case .failure(let error): return .failed(.init("\(error)", isPermanent: true))
     }
     var options = options
     if let expiry = record.expiry {
       let now = SystemClock.wallMilliseconds()
-      guard !expiry.isOver(at: now) else { return .expired }
+      guard !expiry.hasPassed(at: now) else { return .expired }
       options.timeToLive = expiry.timeToLive(at: now)
     }
     let outcome = await client.perform(
@@ -167,7 +169,7 @@ enum TransferCommands {
     default: break
     }
     let error = KVError(outcome)
-    return .failed(.init(error.message, isFinal: error.kind == .invalidArgument))
+    return .failed(.init(error.message, isPermanent: error.kind == .invalidArgument))
   }
 
   static let exportRecords = Kvctl.command(
@@ -213,7 +215,7 @@ enum TransferCommands {
     } while query.token != nil
     try output.commit()
     progress.clear()
-    Console.say("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
+    Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
     return .ok
   }
 }

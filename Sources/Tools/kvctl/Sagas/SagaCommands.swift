@@ -10,10 +10,10 @@ internal import KVWire
 enum SagaCommands {
   static let all: [Subcommand] = [
     run, start, get, history, watch, list, validate, plan,
-    order("abort", "abort and compensate a saga that has not passed its pivot"),
-    order("retry", "retry the failed step or compensation of a stuck saga"),
-    order("skip", "skip the failed step or compensation of a stuck saga"),
-    order("resolve", "end a stuck saga and keep its effects so far"),
+    operatorCommand("abort", "abort and compensate a saga that has not passed its pivot"),
+    operatorCommand("retry", "retry the failed step or compensation of a stuck saga"),
+    operatorCommand("skip", "skip the failed step or compensation of a stuck saga"),
+    operatorCommand("resolve", "end a stuck saga and keep its effects so far"),
   ]
 
   private static let inputs = [
@@ -38,8 +38,8 @@ enum SagaCommands {
         + " operator. Interrupting kvctl does not stop the saga; check it with 'kvctl saga get ID'."
     ]
   ) { context in
-    let id = try await begin(context)
-    if context.form != .json { Console.say("saga \(id)") }
+    let id = try await startSaga(context)
+    if context.form != .json { Console.err("saga \(id)") }
     return try await follow(id, context)
   }
 
@@ -50,7 +50,7 @@ enum SagaCommands {
     ],
     positionals: inputs, flags: [idFlag]
   ) { context in
-    let id = try await begin(context)
+    let id = try await startSaga(context)
     Console.out(context.form == .json ? JSON.object(["id": .text(id)]).line + "\n" : "\(id)\n")
     return .ok
   }
@@ -126,7 +126,7 @@ enum SagaCommands {
     sagas.sort { $0.startedMilliseconds > $1.startedMilliseconds }
     left += max(0, sagas.count - limit)
     sagas = Array(sagas.prefix(limit))
-    if left > 0 { Console.say("\(left) older sagas are not shown; raise --limit to see them") }
+    if left > 0 { Console.err("\(left) older sagas are not shown; raise --limit to see them") }
     if context.form == .json {
       for saga in sagas { Console.out(json(saga).line + "\n") }
       return .ok
@@ -149,7 +149,7 @@ enum SagaCommands {
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
       Console.out("OK: '\(saga.name)' has \(saga.steps.count) steps\n")
-      Console.say("Run 'kvctl saga plan' to check that its keyspaces exist and are suitable.")
+      Console.err("Run 'kvctl saga plan' to check that its keyspaces exist and are suitable.")
       return .ok
     } catch {
       throw UsageError("\(error)")
@@ -174,14 +174,14 @@ enum SagaCommands {
         step.name, step.mutation.name,
         map.keyspaces.first { $0.id == step.keyspace }?.name ?? "", context.cell(step.key),
         "\(Ring.partition(of: step.key, partitions: map.partitions).rawValue)",
-        step.takesLock ? "yes" : "no", undo(step),
+        step.takesLock ? "yes" : "no", compensationText(step),
       ])
     }
     Console.out(table.text())
     return .ok
   }
 
-  private static func undo(_ step: SagaOperation) -> String {
+  private static func compensationText(_ step: SagaOperation) -> String {
     switch (step.role, step.compensation) {
     case (.pivot, _): "none"
     case (.retriable, _): "none"
@@ -191,7 +191,7 @@ enum SagaCommands {
     }
   }
 
-  private static func order(_ name: String, _ summary: String) -> Subcommand {
+  private static func operatorCommand(_ name: String, _ summary: String) -> Subcommand {
     Kvctl.command(
       "saga \(name)", summary,
       examples: [("kvctl saga \(name) transfer-1a2b-3c4d", "find IDs with 'kvctl saga ls'")],
@@ -225,7 +225,7 @@ enum SagaCommands {
     return (try Console.readText(context.positional(0) ?? "-"), inputs)
   }
 
-  private static func begin(_ context: Context) async throws -> String {
+  private static func startSaga(_ context: Context) async throws -> String {
     let (text, inputs) = try definition(context)
     return try await context.client.startSaga(
       text, inputs: inputs, id: context.settings.text("id"),
@@ -239,13 +239,13 @@ enum SagaCommands {
     let options = Options(timeout: context.timeout)
     for try await saga in context.client.progress(ofSaga: id, options: options) {
       if context.form != .json {
-        for line in timeline.news(in: saga) { Console.say("  \(line)") }
+        for line in timeline.newLines(in: saga) { Console.err("  \(line)") }
       }
       last = saga
     }
     guard let last else { return .other }
     show(last, context)
-    return ending(last)
+    return exitCode(last)
   }
 
   private static func find(_ id: String, _ context: Context) async throws -> Saga {
@@ -256,7 +256,7 @@ enum SagaCommands {
     return saga
   }
 
-  private static func ending(_ saga: Saga) -> ExitCode {
+  private static func exitCode(_ saga: Saga) -> ExitCode {
     switch saga.state {
     case .completed: .ok
     // A resolved saga also exits with 9, because it needed an operator and may have left partial
@@ -273,10 +273,10 @@ enum SagaCommands {
     let lines = TextLayout.wrapped(line, width: Console.outputWidth)
     Console.out(lines.joined(separator: "\n") + "\n")
     guard saga.state == .stuck else { return }
-    Console.say("The saga needs an operator. Run one of:")
-    Console.say("  kvctl saga retry \(saga.id)    retry after fixing the cause")
-    Console.say("  kvctl saga skip \(saga.id)     skip the step or its compensation")
-    Console.say("  kvctl saga resolve \(saga.id)  end the saga and keep its effects")
+    Console.err("The saga needs an operator. Run one of:")
+    Console.err("  kvctl saga retry \(saga.id)    retry after fixing the cause")
+    Console.err("  kvctl saga skip \(saga.id)     skip the step or its compensation")
+    Console.err("  kvctl saga resolve \(saga.id)  end the saga and keep its effects")
   }
 
   private static func json(_ saga: Saga) -> JSON {

@@ -4,20 +4,21 @@ internal import KVCommandLine
 
 /// Formats the events of a saga, each with the time elapsed since the saga started.
 struct SagaTimeline {
-  private var told: Set<Saga.Event> = []
+  private var reported: Set<Saga.Event> = []
   /// Whether a restart has already been reported. Only the first restart is printed.
-  private var waits = false
+  private var hasReportedRestart = false
 
   /// Returns a line for each event that has not been reported yet.
-  mutating func news(in saga: Saga) -> [String] {
+  mutating func newLines(in saga: Saga) -> [String] {
     var lines: [String] = []
-    for event in saga.events where told.insert(event).inserted {
+    for event in saga.events where reported.insert(event).inserted {
       if event.kind == .displaced || event.kind == .begunAnew {
-        guard event.kind == .displaced, !waits else { continue }
-        waits = true
+        guard event.kind == .displaced, !hasReportedRestart else { continue }
+        hasReportedRestart = true
       }
       let name = event.step.map { "\($0): " } ?? ""
-      lines.append("\(Self.time(event.milliseconds, in: saga)) \(name)\(Self.words(event, saga))")
+      lines.append(
+        "\(Self.time(event.milliseconds, in: saga)) \(name)\(Self.describe(event, saga))")
     }
     return lines
   }
@@ -26,7 +27,7 @@ struct SagaTimeline {
     var table = Table([.right("TIME"), .elastic("STEP"), .elastic("EVENT")])
     table.add([time(saga.startedMilliseconds, in: saga), "", "started"])
     for event in saga.events {
-      table.add([time(event.milliseconds, in: saga), event.step ?? "", words(event, saga)])
+      table.add([time(event.milliseconds, in: saga), event.step ?? "", describe(event, saga)])
     }
     if let ended = saga.endedMilliseconds {
       table.add([time(ended, in: saga), "", saga.state.rawValue])
@@ -51,7 +52,7 @@ struct SagaTimeline {
     return passed < 600_000 ? "+\(passed / 1000) s" : "+\(passed / 60_000) min"
   }
 
-  private static func words(_ event: Saga.Event, _ saga: Saga) -> String {
+  private static func describe(_ event: Saga.Event, _ saga: Saga) -> String {
     switch event.kind {
     case .done: "done"
     case .refused: "refused"

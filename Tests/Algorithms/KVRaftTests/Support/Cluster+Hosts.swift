@@ -152,13 +152,13 @@ extension Cluster {
       schedule(.snapshotEnds(snapshot, index: nil), at: now + .milliseconds(50))
       return
     }
-    var isUseful = false
+    var isNeeded = false
     input(host) {
-      isUseful = $0.offeredSnapshot(
+      isNeeded = $0.offeredSnapshot(
         from: snapshot.from, term: snapshot.term, index: snapshot.index,
         snapshotTerm: snapshot.indexTerm, now: self.now, into: &$1)
     }
-    if isUseful, !hosts[host].isReceivingSnapshot {
+    if isNeeded, !hosts[host].isReceivingSnapshot {
       hosts[host].isReceivingSnapshot = true
       schedule(
         .snapshotInstalls(snapshot, boot: hosts[host].boot), at: now + latency() + diskDelay())

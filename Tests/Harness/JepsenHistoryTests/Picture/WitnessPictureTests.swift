@@ -50,7 +50,7 @@ import Testing
       let operations = (0..<random.below(80)).map { _ in RandomHistory.operation(&random) }
       let witness = Witness(
         key: "x", operations: operations,
-        explanation: [operations.map(\.words).joined(separator: " ")])
+        explanation: [operations.map(\.summary).joined(separator: " ")])
       for columns in [40, 80, 120] {
         let lines = WitnessPicture.picture(witness, columns: columns)
         #expect(lines.allSatisfy { $0.count <= columns })

@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct ClockRoundsTests {
   private func begin(_ rounds: inout ClockRounds) throws -> UInt64 {
-    let joined = rounds.join()
+    let joined = rounds.requestRound()
     let begun = rounds.next(now: .zero)
     return try #require(begun == joined ? begun : nil)
   }
@@ -14,13 +14,13 @@ import Testing
     var random = SeededRandom(seed: 1)
     var rounds = ClockRounds(&random)
     let (first, second) = (try begin(&rounds), try begin(&rounds))
-    let isNews = rounds.answered(second, by: NodeID(2))
-    #expect(isNews)
-    #expect(rounds.hasAnswered(first, NodeID(2)) && !rounds.hasAnswered(first, NodeID(3)))
+    let needsPublishing = rounds.recordResponse(second, by: NodeID(2))
+    #expect(needsPublishing)
+    #expect(rounds.hasResponded(first, NodeID(2)) && !rounds.hasResponded(first, NodeID(3)))
     // It has not begun: whoever joins it waits for a clock that is read later.
-    let next = rounds.join()
-    let isAnswered = rounds.answered(next, by: NodeID(2))
-    #expect(!isAnswered && !rounds.hasAnswered(next, NodeID(2)))
+    let next = rounds.requestRound()
+    let isAnswered = rounds.recordResponse(next, by: NodeID(2))
+    #expect(!isAnswered && !rounds.hasResponded(next, NodeID(2)))
   }
 
   /// A node that starts again counts anew. What answers a round of its earlier life has read its
@@ -34,8 +34,8 @@ import Testing
       var rounds = ClockRounds(&after)
       let old = try begin(&earlier)
       let new = try begin(&rounds)
-      _ = rounds.answered(old, by: NodeID(2))
-      #expect(!rounds.hasAnswered(new, NodeID(2)))
+      _ = rounds.recordResponse(old, by: NodeID(2))
+      #expect(!rounds.hasResponded(new, NodeID(2)))
     }
   }
 }

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -42,7 +42,7 @@ import Testing
 
   /// A replica whose state can't keep up holds so much and no more, and has all of it in the end.
   @Test func whatIsDurableAndNotAppliedIsBounded() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let slow = cluster.nodes[2]
     slow.quorumHolds.lookups = true
     slow.quorumHolds.appliedBytes = 0
@@ -178,7 +178,7 @@ import Testing
 
   /// The clock's ceiling is in the log of one partition, for all of them.
   @Test func aPartitionThatWaitsForFilesHoldsUpNoOther() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let node = cluster.nodes[0]
     node.quorumHolds.lookups = true
     let first = QuorumTests.keys(cluster, of: 0, 1)[0]
@@ -277,18 +277,19 @@ import Testing
   /// Each value may be a mebibyte, and is held until other replicas have answered.
   @Test func aMultiGetAsksForAFewKeysAtATime() {
     var random = SeededRandom(seed: 1)
-    var reads = QuorumReads(&random)
+    var reads = APReads(&random)
     let names = (0..<1000).map { KeyName(KeyspaceID(9), Bytes("\($0)")) }
-    let request = QuorumRequest(
-      body: .readSeveral(names), settings: QuorumSettings(), level: .quorum,
+    let request = APRequest(
+      body: .multiGet(names), settings: APSettings(), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     let own = ReplicaID(node: NodeID(1))
     let caller = Caller(connection: ConnectionID(1), stream: 1)
-    var room = ReadRoom()
+    var usage = ReadUsage()
     let asked = reads.begin(
-      request, own, caller: caller, needed: 2, now: .zero, &room)
-    #expect(asked.count == ReadGroup.keysAtOnce)
+      request, own, caller: caller, needed: 2, now: .zero, &usage)
+    #expect(asked.count == MultiGetOperation.keysAtOnce)
     #expect(
-      room.unaskedKeys == 1000 - asked.count && reads.room.unaskedKeys == room.unaskedKeys)
+      usage.unrequestedKeys == 1000 - asked.count
+        && reads.usage.unrequestedKeys == usage.unrequestedKeys)
   }
 }

@@ -1,6 +1,6 @@
 import KVBase
+import KVLeaderless
 import KVLog
-import KVQuorum
 import KVState
 import KVWire
 import Testing
@@ -21,7 +21,7 @@ import Testing
     let read = try QuorumTests.receipt(try QuorumTests.get(cluster, carts, at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
     // Whoever has read there goes on elsewhere.
-    let terms = QuorumTerms(clock: read.clock)
+    let terms = APRequestOptions(clock: read.clock)
     let elsewhere = try QuorumTests.put(cluster, carts, "new", at: 1, .quorum, terms: terms)
     _ = try QuorumTests.receipt(elsewhere)
     cluster.nodes[0].wallAhead = 0
@@ -41,24 +41,24 @@ import Testing
         wallMilliseconds: 1_700_000_000_000 + milliseconds + ahead)
     }
     func hears(_ node: UInt32, at milliseconds: UInt64, _ offsets: inout ClockOffsets) {
-      offsets.measured(
+      offsets.recordMeasurement(
         NodeID(node), physical: now(milliseconds).wallMilliseconds,
         sent: now(milliseconds).instant, received: now(milliseconds).instant)
     }
     var offsets = ClockOffsets()
-    var clock = JudgedClock(begun: HybridTime(milliseconds: now(0).wallMilliseconds))
+    var clock = ClockValidator(referenceTime: HybridTime(milliseconds: now(0).wallMilliseconds))
     hears(2, at: 10, &offsets)
-    _ = clock.judge(now(10), offsets, isAlone: false)
-    #expect(clock.isBelieved)
-    _ = clock.judge(now(20, ahead: 7000), offsets, isAlone: false)
-    #expect(!clock.isBelieved)
+    _ = clock.correct(now(10), offsets, isAlone: false)
+    #expect(clock.isTrusted)
+    _ = clock.correct(now(20, ahead: 7000), offsets, isAlone: false)
+    #expect(!clock.isTrusted)
     // Two others can tell.
     hears(3, at: 30, &offsets)
-    let judged = clock.judge(now(30, ahead: 7000), offsets, isAlone: false)
-    #expect(clock.isBelieved && judged.wallMilliseconds < now(30).wallMilliseconds + 10)
+    let judged = clock.correct(now(30, ahead: 7000), offsets, isAlone: false)
+    #expect(clock.isTrusted && judged.wallMilliseconds < now(30).wallMilliseconds + 10)
     // It was set back.
-    let back = clock.judge(now(40), offsets, isAlone: false)
-    #expect(clock.isBelieved && back.wallMilliseconds == now(40).wallMilliseconds)
+    let back = clock.correct(now(40), offsets, isAlone: false)
+    #expect(clock.isTrusted && back.wallMilliseconds == now(40).wallMilliseconds)
   }
 
   private static func start(
@@ -88,7 +88,7 @@ import Testing
     cluster.nodes[0].wallAhead = 0
     try cluster.run(milliseconds: 20)
     // Whoever has read there goes on elsewhere, and the node gives versions again.
-    let terms = QuorumTerms(clock: read.clock)
+    let terms = APRequestOptions(clock: read.clock)
     for node in [1, 0] {
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, carts, "new", at: node, .quorum, terms: terms))

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -25,13 +25,13 @@ import Testing
     _ = try QuorumTests.receipt(
       try QuorumTests.put(
         cluster, carts, value, at: node, .one,
-        terms: QuorumTerms(context: found.context, clock: receipt.clock)))
+        terms: APRequestOptions(context: found.context, clock: receipt.clock)))
   }
 
   /// The stable time in it covers values of this key that its read never saw.
   @Test func theContextOfAnotherKeyIsRefusedAndSupersedesNothing() throws {
     let (cluster, carts) = try QuorumTests.cluster(
-      QuorumSettings(conflict: .siblings), partitions: 1)
+      APSettings(conflict: .siblings), partitions: 1)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "precious", at: 0, .all))
     // Until it is stable.
     try cluster.run(milliseconds: 6000)
@@ -41,7 +41,7 @@ import Testing
     }
     for value: Bytes? in ["new", nil] {
       let reply = try QuorumTests.put(
-        cluster, carts, value, at: 0, .quorum, terms: QuorumTerms(context: found.context))
+        cluster, carts, value, at: 0, .quorum, terms: APRequestOptions(context: found.context))
       guard case .failed(let failure) = reply else {
         Issue.record("\(String(describing: reply))")
         continue
@@ -53,7 +53,7 @@ import Testing
   }
 
   @Test func aDeleteWithoutAContextIsRefusedSinceItWouldDeleteNothing() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "tea", at: 0, .all))
     let refused = try QuorumTests.failure(
       try QuorumTests.put(cluster, carts, nil, at: 0, .quorum))
@@ -69,7 +69,7 @@ import Testing
   /// of the time: a record has seen what it held itself, and says so until it is stable that far.
   @Test func whatAContextOfAHigherStableTimeSupersedesStaysSuperseded() throws {
     let (cluster, carts) = try QuorumTests.cluster(
-      QuorumSettings(conflict: .siblings), partitions: 1)
+      APSettings(conflict: .siblings), partitions: 1)
     let set = try #require(cluster.nodes[0].map.replicaSet(of: GroupID(partition: PartitionID(0))))
     let ahead = Int(set.voters[0].node.rawValue) - 1
     let (writer, third) = ((ahead + 1) % 3, (ahead + 2) % 3)

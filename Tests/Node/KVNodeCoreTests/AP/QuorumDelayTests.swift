@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -12,8 +12,8 @@ import Testing
   /// Two records of a partition became durable by one sync, and the second waited for files while
   /// the state was flushed: the log must have it still.
   @Test func theLogKeepsWhatIsDurableAndNotApplied() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings), nodes: 1)
-    let notes = try QuorumTests.keyspace(cluster, "notes", QuorumSettings())
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings), nodes: 1)
+    let notes = try QuorumTests.keyspace(cluster, "notes", APSettings())
     let node = cluster.nodes[0]
     let keys = QuorumTests.keys(cluster, of: 0, 2)
     // Until the clock, which was idle, may give versions for a while.

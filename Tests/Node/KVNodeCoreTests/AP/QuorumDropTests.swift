@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -79,8 +79,8 @@ import Testing
     let node = cluster.nodes[late]
     node.holdsApplies = true
     // What comes after the first change is applied at once.
-    _ = try QuorumTests.keyspace(cluster, "first", QuorumSettings(), seenBy: meta)
-    let short = try QuorumTests.keyspace(cluster, "short", QuorumSettings(), seenBy: meta)
+    _ = try QuorumTests.keyspace(cluster, "first", APSettings(), seenBy: meta)
+    let short = try QuorumTests.keyspace(cluster, "short", APSettings(), seenBy: meta)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, short, "value", at: meta, .all))
     try Self.drop(cluster, "short")
     try cluster.run(milliseconds: 500)
@@ -128,17 +128,17 @@ import Testing
     let (dropped, next) = (KeyspaceID(3), KeyspaceID(5))
     let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
     let keys = (0..<5).map { KeyName(dropped, Bytes("\($0)")) } + [KeyName(next, "key")]
-    let states = QuorumStates(store: MemoryState())
-    let record = QuorumRecord(
+    let states = APStates(store: MemoryState())
+    let record = APRecord(
       .lastWriteWins,
       live: [VersionedValue(Version(time: HybridTime(5), replica: replicas[2]), "value")])
-    let entries = QuorumEntries(
+    let entries = APEntries(
       sequence: 1, entries: [.merge(keys.map { KeyedRecord($0, record) }, floor: .zero)])
     _ = try states.apply(
-      [QuorumApplyRequest(partition: partition, batches: [entries], end: .zero)], tier: .all)
+      [APApplyRequest(partition: partition, batches: [entries], end: .zero)], tier: .all)
     let answer = try states.read(
       partition, .digests(ScrubRange(dropped, after: nil, limit: 2)), tier: .all)
-    guard case .digests(let sums)? = answer?.answer else {
+    guard case .digests(let sums)? = answer?.result else {
       Issue.record("\(String(describing: answer))")
       return
     }

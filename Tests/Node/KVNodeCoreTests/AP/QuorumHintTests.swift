@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -11,7 +11,7 @@ import Testing
 /// round, and only a hint brings it anything.
 @Suite struct QuorumHintTests {
   private static func owed(_ cluster: TestCluster) -> UInt64 {
-    cluster.nodes[0].core.report(now: cluster.now).quorum.hints.reduce(0) { $0 + $1.keys }
+    cluster.nodes[0].core.report(now: cluster.now).apReport.hints.reduce(0) { $0 + $1.keys }
   }
 
   @Test func aNodeThatWasAwayGetsWhatItIsOwed() throws {
@@ -68,28 +68,28 @@ import Testing
   /// Else nobody would look up what the replica is owed ever again.
   @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
     var random = SeededRandom(seed: 1)
-    var node = QuorumNode(ceiling: .zero, latest: .zero, &random)
+    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
     var context = ShardContext(
       node: NodeID(1), linearizableReads: .readIndex, electionTimeout: .milliseconds(300),
       backlogLimit: Limits.backlogBytes, snapshots: SnapshotBudget(firstTransfer: 1))
     context.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
-    var status = QuorumStatus(partition: PartitionID(0))
+    var status = APStatus(partition: PartitionID(0))
     status.hints = [backlog]
     let voters = [ReplicaID(node: NodeID(1)), replica]
     let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
-    var owing = QuorumReplica(status, set, since: .zero, &random)
+    var owing = APReplica(status, set, since: .zero, &random)
     var outputs = NodeOutputs()
     for _ in 0..<Limits.queries {
-      node.ask(.records([]), status.partition, for: .records(round: 1, to: replica), &outputs)
+      node.submit(.records([]), status.partition, for: .records(round: 1, to: replica), &outputs)
     }
-    let open = outputs.quorumReads.map(\.number)
+    let open = outputs.apReads.map(\.number)
     outputs = NodeOutputs()
     let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
     owing.tick(now: now, &node, &context, &outputs)
-    #expect(outputs.quorumReads.isEmpty)
+    #expect(outputs.apReads.isEmpty)
     for number in open { _ = node.finish(number) }
     owing.tick(now: now, &node, &context, &outputs)
-    #expect(outputs.quorumReads.count == 1)
+    #expect(outputs.apReads.count == 1)
   }
 
   // MARK: One delivery
@@ -103,7 +103,7 @@ import Testing
   private func record(_ name: Int, _ milliseconds: UInt64) -> KeyedRecord {
     let version = Version(time: HybridTime(milliseconds: milliseconds), replica: replica)
     return KeyedRecord(
-      names[name], QuorumRecord(.lastWriteWins, live: [VersionedValue(version, "value")]))
+      names[name], APRecord(.lastWriteWins, live: [VersionedValue(version, "value")]))
   }
 
   private func makeDelivery() -> HintDelivery {
@@ -171,14 +171,14 @@ import Testing
     let version = Version(time: HybridTime(milliseconds: 1), replica: replica)
     let value = Bytes([UInt8](repeating: 1, count: Limits.recordBytes + 1))
     let long = KeyedRecord(
-      names[0], QuorumRecord(.siblings, live: [VersionedValue(version, value)]))
+      names[0], APRecord(.siblings, live: [VersionedValue(version, value)]))
     #expect(delivery.begin([backlog], { _ in true }, now: time(0)).first?.after == nil)
     _ = delivery.send([names[0]], [long], to: replica, now: time(0))
     #expect(delivery.begin([backlog], { _ in true }, now: time(10)).first?.after == names[0])
     let transfer = delivery.send([names[1]], [record(1, 1)], to: replica, now: time(10))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
     #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[0])
-    delivery.gaveUp(replica)
+    delivery.endLookup(replica)
     // Perhaps it is resolved by then.
     #expect(delivery.begin([backlog], { _ in true }, now: time(30)).isEmpty)
     let again = delivery.begin([backlog], { _ in true }, now: time(2100))

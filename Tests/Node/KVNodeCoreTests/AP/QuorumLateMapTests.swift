@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -32,7 +32,7 @@ import Testing
     let other = (driver + 1) % 3
     try cluster.setDown(driver)
     try cluster.run(milliseconds: 2000)
-    let late = try QuorumTests.keyspace(cluster, "late", QuorumSettings(), seenBy: other)
+    let late = try QuorumTests.keyspace(cluster, "late", APSettings(), seenBy: other)
     for key in keys {
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, late, "value", at: other, .quorum, key: key))
@@ -51,7 +51,7 @@ import Testing
     let missing = try Self.keys.filter { try !Self.holds(cluster, late, $0, at: driver) }
     #expect(missing.isEmpty, "\(missing.count) records")
     // The stable time has risen beyond them.
-    let report = cluster.nodes[driver].core.report(now: cluster.now).quorum
+    let report = cluster.nodes[driver].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000 && report.alarms == 0)
   }
 
@@ -75,7 +75,7 @@ import Testing
         try QuorumTests.put(cluster, carts, "value", at: driver, .all, key: key))
     }
     try cluster.run(milliseconds: 10_000)
-    let report = cluster.nodes[driver].core.report(now: cluster.now).quorum
+    let report = cluster.nodes[driver].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000)
     #expect(cluster.nodes[driver].errors.isEmpty)
     // Once it has the map, the next start leaves nothing of it.
@@ -95,7 +95,7 @@ import Testing
     let late = (meta + 1) % 3
     cluster.nodes[late].holdsApplies = true
     let notes = try QuorumTests.keyspace(
-      cluster, "notes", QuorumSettings(isPeriodic: true), seenBy: meta)
+      cluster, "notes", APSettings(isPeriodic: true), seenBy: meta)
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, notes, "value", at: meta, .all, key: Self.keys[0]))
     try cluster.run(milliseconds: 20)

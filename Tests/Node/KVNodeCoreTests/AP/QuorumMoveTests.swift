@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -55,15 +55,15 @@ import Testing
     let (old, new) = (Self.replicas(1, 2, 3), Self.replicas(1, 2, 4))
     for stage in [MoveStage.announced, .copying] {
       let set = try #require(QuorumSet(Self.set(old, to: new, stage), own: NodeID(1)))
-      #expect(set.replicas == old && !set.raisesStable, "\(stage)")
+      #expect(set.replicas == old && !set.canAdvanceStable, "\(stage)")
     }
     #expect(QuorumSet(Self.set(old, to: new, .announced), own: NodeID(4)) == nil)
     let filling = try #require(QuorumSet(Self.set(old, to: new, .copying), own: NodeID(4)))
-    #expect(filling.isFilling)
+    #expect(filling.isCopying)
   }
 
   @Test func aLostReplicaIsAskedNothingAndCountsAll() throws {
-    var member = MemberRecord(node: NodeID(3), incarnation: 0, address: "")
+    var member = MemberRecord(node: NodeID(3), directoryID: 0, address: "")
     member.firstMove = 1
     let set = try #require(
       QuorumSet(Self.set(Self.replicas(1, 2, 3)), members: [member], own: NodeID(1)))
@@ -78,17 +78,18 @@ import Testing
     let moving = Self.set(Self.replicas(1, 2, 3), to: Self.replicas(1, 2, 4))
     let set = try #require(QuorumSet(moving, own: NodeID(3)))
     var random = SeededRandom(seed: 1)
-    var node = QuorumNode(ceiling: .zero, latest: .zero, &random)
-    var log = QuorumLog(QuorumStatus(partition: PartitionID(0)))
+    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
+    var log = APLog(APStatus(partition: PartitionID(0)))
     log.append(.fence(HybridTime(8)))
-    let message = QuorumMessage(
+    let message = APMessage(
       partition: PartitionID(0), from: set.others[0], to: set.own, epoch: Epoch(epoch),
       stable: HybridTime(8), clock: .zero, body: .readAnswer(operation: 1, nil))
     var (alarms, outputs) = (UInt64(0), NodeOutputs())
-    let isHeard = ReplicaIntake.follow(
-      message, ReplicaPlace(set, &random), now: Now(instant: .zero, wallMilliseconds: 1), &alarms,
+    let isUpOrSuspect = ReplicaIntake.adoptStableTime(
+      message, ReplicaMembership(set, &random), now: Now(instant: .zero, wallMilliseconds: 1),
+      &alarms,
       &log, &node, &outputs)
-    #expect(isHeard == (epoch == 9) && log.stable == (isHeard ? HybridTime(8) : .zero))
+    #expect(isUpOrSuspect == (epoch == 9) && log.stable == (isUpOrSuspect ? HybridTime(8) : .zero))
     #expect(alarms == 0)
   }
 
@@ -99,12 +100,12 @@ import Testing
   ) -> MoveLedger {
     var ledger = MoveLedger()
     for (node, joined, since, stable) in said {
-      let standing = QuorumStanding(
+      let standing = APMoveProgress(
         joined: Epoch(joined), since: HybridTime(since), stable: HybridTime(stable))
       let replica = ReplicaID(node: NodeID(node))
       let report = MoveReport(
-        from: replica, to: replica, group: GroupID(1), number: 7, .standing(standing))
-      #expect(ledger.take(report) == nil)
+        from: replica, to: replica, group: GroupID(1), number: 7, .apProgress(standing))
+      #expect(ledger.receive(report) == nil)
     }
     return ledger
   }
@@ -115,9 +116,9 @@ import Testing
   ) -> MoveStage? {
     let set = Self.set(Self.replicas(1, 2, 3), to: Self.replicas(1, 2, 4), stage)
     var members = (1...4).map {
-      MemberRecord(node: NodeID(UInt32($0)), incarnation: 1, address: "")
+      MemberRecord(node: NodeID(UInt32($0)), directoryID: 1, address: "")
     }
-    if let lost { members[Int(lost) - 1].giveDiskUp(firstMove: 8) }
+    if let lost { members[Int(lost) - 1].declareDiskLost(firstMove: 8) }
     let map = ClusterMap(
       forming: 1, members: members, replicaSets: [Self.set(Self.replicas(1)), set],
       defaultMode: .ap)
@@ -156,11 +157,11 @@ import Testing
   private func record(_ key: Bytes) -> KeyedRecord {
     let version = Version(time: HybridTime(5), replica: ReplicaID(rawValue: 1))
     return KeyedRecord(
-      KeyName(.default, key), QuorumRecord(.lastWriteWins, live: [VersionedValue(version, "v")]))
+      KeyName(.default, key), APRecord(.lastWriteWins, live: [VersionedValue(version, "v")]))
   }
 
   /// What an order does, in a word.
-  private func word(_ order: ReplicaOrder) -> String {
+  private func word(_ order: ReplicaAction) -> String {
     switch order {
     case .send(.page(_, let range), _, _): "ask \(range.keyspace.rawValue) \(range.from)"
     case .append(.merge(let records, _), _, _): "take \(records.count)"
@@ -170,7 +171,7 @@ import Testing
     }
   }
 
-  private func operation(_ orders: [ReplicaOrder]) -> UInt64? {
+  private func operation(_ orders: [ReplicaAction]) -> UInt64? {
     guard case .send(.page(let operation, _), _, _)? = orders.last else { return nil }
     return operation
   }
@@ -184,21 +185,21 @@ import Testing
     #expect(first.map(word) == ["clear", "ask 0 \"\""])
     #expect(copy.awaits(try #require(operation(first))))
     #expect(copy.tick([.default], source, now: now).isEmpty)
-    _ = copy.answered([], more: false, stable: HybridTime(3), clock: HybridTime(8))
+    _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(8))
     let keyspaces = [KeyspaceID.default, KeyspaceID(7)]
-    #expect(copy.took(keyspaces, now: now).map(word) == ["ask 1 \"\""])
-    let page = copy.answered(
+    #expect(copy.pageStored(keyspaces, now: now).map(word) == ["ask 1 \"\""])
+    let page = copy.pageReceived(
       [record("a"), record("b")], more: true, stable: HybridTime(3), clock: HybridTime(9))
     #expect(page.map(word) == ["take 2"])
-    #expect(copy.took(keyspaces, now: now).map(word) == ["ask 1 0x6200"])
-    _ = copy.answered([record("c")], more: false, stable: HybridTime(3), clock: HybridTime(7))
-    #expect(copy.took(keyspaces, now: now).map(word) == ["ask 7 \"\""])
-    _ = copy.answered([], more: false, stable: HybridTime(3), clock: HybridTime(7))
+    #expect(copy.pageStored(keyspaces, now: now).map(word) == ["ask 1 0x6200"])
+    _ = copy.pageReceived([record("c")], more: false, stable: HybridTime(3), clock: HybridTime(7))
+    #expect(copy.pageStored(keyspaces, now: now).map(word) == ["ask 7 \"\""])
+    _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(7))
     // What any of the others may have fenced is not taken first-hand here either.
     #expect(
-      copy.took(keyspaces, now: now).map(word)
+      copy.pageStored(keyspaces, now: now).map(word)
         == [
-          "\(QuorumEntry.fence(HybridTime(9)))", "\(QuorumEntry.commit(HybridTime(3)))", "join 5",
+          "\(APEntry.fence(HybridTime(9)))", "\(APEntry.commit(HybridTime(3)))", "join 5",
         ])
     #expect(copy.tick([.default], source, now: now + .seconds(9)).isEmpty)
   }
@@ -210,10 +211,10 @@ import Testing
     let now = Instant(nanoseconds: 1)
     let both = Self.replicas(2, 3)
     _ = copy.tick([.default], both, now: now)
-    _ = copy.answered([], more: false, stable: HybridTime(3), clock: HybridTime(8))
-    _ = copy.took([.default], now: now)
-    _ = copy.answered([record("a")], more: true, stable: HybridTime(3), clock: HybridTime(8))
-    _ = copy.took([.default], now: now)
+    _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(8))
+    _ = copy.pageStored([.default], now: now)
+    _ = copy.pageReceived([record("a")], more: true, stable: HybridTime(3), clock: HybridTime(8))
+    _ = copy.pageStored([.default], now: now)
     let next = copy.tick([.default], Self.replicas(3), now: now)
     #expect(next.map(word) == ["ask 1 0x6100"])
     guard case .send(_, let replica, _)? = next.first else { return }
@@ -226,12 +227,13 @@ import Testing
     var copy = ReplicaCopy(for: Epoch(5), &random)
     let now = Instant(nanoseconds: 1)
     _ = copy.tick([.default], Self.replicas(2), now: now)
-    _ = copy.answered([], more: false, stable: HybridTime(3), clock: HybridTime(8))
-    _ = copy.took([.default], now: now)
+    _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(8))
+    _ = copy.pageStored([.default], now: now)
     #expect(
-      copy.answered([record("a")], more: false, stable: HybridTime(4), clock: HybridTime(8)).isEmpty
+      copy.pageReceived([record("a")], more: false, stable: HybridTime(4), clock: HybridTime(8))
+        .isEmpty
     )
-    #expect(copy.took([.default], now: now).isEmpty)
+    #expect(copy.pageStored([.default], now: now).isEmpty)
     #expect(copy.tick([.default], Self.replicas(2), now: now).map(word).first == "clear")
   }
 }

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -44,7 +44,7 @@ import Testing
       return
     }
     #expect(found.context.isEmpty)
-    let terms = QuorumTerms(context: found.context)
+    let terms = APRequestOptions(context: found.context)
     let stored = try QuorumTests.put(cluster, carts, "new", at: 0, .quorum, terms: terms)
     _ = try QuorumTests.receipt(stored)
     #expect(try Self.values(cluster, carts, at: 1, .quorum) == ["new"])
@@ -76,13 +76,13 @@ import Testing
   /// The replica that is asked has not heard of what its client wrote elsewhere: it asks others.
   @Test(arguments: ConflictPolicy.allCases)
   func aSessionFindsItsOwnWriteWhereNobodyHasHeardOfIt(conflict: ConflictPolicy) throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: conflict))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: conflict))
     cluster.loses = { _, to, _ in to == 1 }
     let written = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .one))
     cluster.loses = { _, _, _ in false }
     #expect(try Self.values(cluster, carts, at: 1, .one) == [])
-    let terms = QuorumTerms(seen: written.version)
+    let terms = APRequestOptions(seen: written.version)
     let read = try QuorumTests.get(cluster, carts, at: 1, .session, terms: terms)
     #expect(try QuorumTests.values(read) == ["milk"])
   }
@@ -91,7 +91,7 @@ import Testing
 
   /// One replica gives both versions, and claims nothing that their clients have not seen.
   @Test func twoPutsWithoutContextThroughOneNodeAreSiblings() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     for value: Bytes in ["milk", "eggs"] {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: 0, .quorum))
     }
@@ -101,7 +101,7 @@ import Testing
   }
 
   @Test func aKeyTakesSoManySiblingsUntilOneWriteSupersedesThem() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     for number in 0..<Limits.siblings {
       let stored = try QuorumTests.put(cluster, carts, Bytes("\(number)"), at: number % 3, .quorum)
       _ = try QuorumTests.receipt(stored)
@@ -115,14 +115,14 @@ import Testing
       return
     }
     #expect(found.values.count == Limits.siblings)
-    let terms = QuorumTerms(context: found.context)
+    let terms = APRequestOptions(context: found.context)
     let all = try QuorumTests.put(cluster, carts, "all", at: 0, .quorum, terms: terms)
     _ = try QuorumTests.receipt(all)
     #expect(try Self.values(cluster, carts, at: 2, .quorum) == ["all"])
   }
 
   @Test func siblingsMayHaveSoManyBytes() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let half = Bytes([UInt8](repeating: 1, count: Limits.siblingBytes / 2))
     for _ in 0..<2 {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, half, at: 0, .quorum))
@@ -152,33 +152,33 @@ import Testing
       throw QuorumTests.TestFailure("\(page as Any)")
     }
     let first = keys.sorted { descending ? $0 > $1 : $0 < $1 }.prefix(2)
-    #expect(scanned.map(\.key) == Array(first) && scanReceipt.answered.count == 2)
+    #expect(scanned.map(\.key) == Array(first) && scanReceipt.responders.count == 2)
     let several = try cluster.ask(
       1, Request(.read(.multiGet(keyspace: carts, keys: keys)), consistency: .quorum),
       timeout: 500)
     guard case .valuesOfKeys(let found, let receipt)? = several else {
       throw QuorumTests.TestFailure("\(several as Any)")
     }
-    #expect(found.map { $0.values.first?.value } == keys && receipt.answered.count > 1)
+    #expect(found.map { $0.values.first?.value } == keys && receipt.responders.count > 1)
   }
 
   /// What a client is told of a deletion is a version that its session can hold others to.
   @Test(arguments: ConflictPolicy.allCases)
   func aSessionThatHasSeenADeletionDoesNotFindTheValueAgain(_ policy: ConflictPolicy) throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: policy))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: policy))
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "milk", at: 0, .all))
     guard case .values(let found, _) = try QuorumTests.get(cluster, carts, at: 0, .one) else {
       throw QuorumTests.TestFailure("no values")
     }
     cluster.loses = { _, to, _ in to == 1 }
-    let context = policy == .siblings ? QuorumTerms(context: found.context) : nil
+    let context = policy == .siblings ? APRequestOptions(context: found.context) : nil
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, nil, at: 0, .one, terms: context))
     let gone = try QuorumTests.get(cluster, carts, at: 0, .one)
     #expect(try QuorumTests.values(gone) == [])
     cluster.loses = { _, _, _ in false }
     #expect(try Self.values(cluster, carts, at: 1, .one) == ["milk"])
-    let terms = QuorumTerms(seen: try QuorumTests.receipt(gone).version)
+    let terms = APRequestOptions(seen: try QuorumTests.receipt(gone).version)
     let read = try QuorumTests.get(cluster, carts, at: 1, .session, terms: terms)
     #expect(try QuorumTests.values(read) == [])
   }
@@ -198,7 +198,7 @@ import Testing
   /// Nobody writes to the partition any more when the value ends.
   @Test func aValueThatEndsLongAfterTheLastWriteIsForgotten() throws {
     let (cluster, carts) = try QuorumTests.cluster()
-    let terms = QuorumTerms(timeToLive: .seconds(60))
+    let terms = APRequestOptions(timeToLive: .seconds(60))
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .all, terms: terms))
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
@@ -218,7 +218,7 @@ import Testing
 
   @Test func aValueEndsForAllReadersAndIsForgottenEverywhere() throws {
     let (cluster, carts) = try QuorumTests.cluster()
-    let terms = QuorumTerms(timeToLive: .milliseconds(500))
+    let terms = APRequestOptions(timeToLive: .milliseconds(500))
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .all, terms: terms))
     try cluster.run(milliseconds: 300)
@@ -241,7 +241,7 @@ import Testing
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.nodes[0].wallAhead = 100
     try cluster.run(milliseconds: 100)
-    let terms = QuorumTerms(timeToLive: .milliseconds(500))
+    let terms = APRequestOptions(timeToLive: .milliseconds(500))
     let stored = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .all, terms: terms))
     // Up to the last millisecond by that clock.

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -58,7 +58,7 @@ import Testing
       #expect(found.records.allSatisfy { $0.others == [NodeID(2)] })
     }
     #expect(cluster.nodes[0].errors.contains { $0.contains("n2 lacks records") })
-    #expect(cluster.nodes[0].core.report(now: cluster.now).quorum.alarms > 0)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.alarms > 0)
     // The others hold them still, and a new version is taken by all.
     for number in 0..<5 {
       let key = Self.key(number)
@@ -77,7 +77,7 @@ import Testing
   func aRecordThatOneReplicaHasLostIsReadAndNotDeleted(
     _ policy: ConflictPolicy, isCoordinator: Bool
   ) throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: policy))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: policy))
     for value: Bytes in ["old", "older"] {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: 0, .all))
     }
@@ -98,14 +98,14 @@ import Testing
     let alarms = cluster.nodes[reader].errors
     #expect(
       alarms.count == 1 && alarms[0].hasPrefix("\(partition): n2 lacks a record"), "\(alarms)")
-    #expect(cluster.nodes[reader].core.report(now: cluster.now).quorum.alarms == 1)
+    #expect(cluster.nodes[reader].core.report(now: cluster.now).apReport.alarms == 1)
     let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
     #expect(found.undecided == 1 && found.records.first?.others == [NodeID(2)])
     // As 'kvctl repair --restore' does it.
     let held = try #require(found.records.first?.held.found)
     var context = held.context.isEmpty ? nil : held.context
     for value in held.values {
-      let terms = QuorumTerms(context: context)
+      let terms = APRequestOptions(context: context)
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, carts, value.value, at: 0, .all, terms: terms))
       context = nil
@@ -145,20 +145,20 @@ import Testing
     }
     cluster.milliseconds += Limits.hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
-    #expect(cluster.nodes[0].core.report(now: cluster.now).quorum.hints.isEmpty)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     try cluster.setUp(2)
     try cluster.run(milliseconds: 20_000)
     for number in 0..<100 {
       let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: Self.key(number))
       #expect(try QuorumTests.values(read) == (number < 50 ? ["value"] : []))
     }
-    let report = cluster.nodes[2].core.report(now: cluster.now).quorum
-    #expect(report.deletions == 0 && report.stableLagMilliseconds < 10_000)
+    let report = cluster.nodes[2].core.report(now: cluster.now).apReport
+    #expect(report.tombstones == 0 && report.stableLagMilliseconds < 10_000)
   }
 
   /// The names of the keys that differ are too long for one message.
   @Test func aRoundComparesMoreKeysThanAMessageMayName() throws {
-    let (cluster, carts) = try QuorumTests.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let keys = (0..<700).map { number in
       Bytes([UInt8](repeating: 1, count: Limits.keyBytes - 4) + Array("\(1000 + number)".utf8))
     }
@@ -177,7 +177,7 @@ import Testing
       #expect(
         try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one, key: key)) == ["v"])
     }
-    let report = cluster.nodes[2].core.report(now: cluster.now).quorum
+    let report = cluster.nodes[2].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000)
   }
 
@@ -193,7 +193,7 @@ import Testing
     var bench = ShardBench()
     try bench.receive(
       .partition(
-        QuorumMessage(
+        APMessage(
           partition: PartitionID(0), from: ShardBench.other, to: ShardBench.own,
           epoch: Epoch(1), stable: HybridTime(milliseconds: 900),
           clock: HybridTime(milliseconds: 900),
@@ -213,11 +213,11 @@ import Testing
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 2000)
-    #expect(cluster.nodes[0].core.report(now: cluster.now).quorum.hints.first?.node == NodeID(3))
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.first?.node == NodeID(3))
     #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("node 3 is owed records") })
     cluster.milliseconds += Limits.hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
-    #expect(cluster.nodes[0].core.report(now: cluster.now).quorum.hints.isEmpty)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     #expect(cluster.nodes[0].warnings.contains { $0.contains("it is left to a round") })
     #expect(cluster.nodes[0].notes.contains("node 3 is owed no records any more"))
     #expect(
@@ -235,7 +235,7 @@ import Testing
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
-    #expect(cluster.nodes[0].core.report(now: cluster.now).quorum.hints.isEmpty)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     #expect(!cluster.nodes[0].warnings.contains { $0.contains("it is left to a round") })
     let rounds = cluster.nodes.flatMap(\.rounds).count
     try cluster.setUp(2)
@@ -271,15 +271,16 @@ import Testing
   // MARK: Notes
 
   @Test func whatAPersonShouldKnowIsNotedOnceWhenItBeginsAndOnceWhenItEnds() {
-    var watch = QuorumWatch()
+    var watch = APMonitor()
     var events: [NodeEvent] = []
     var now = Instant(nanoseconds: 0)
-    func observe(_ report: QuorumReport, lag: UInt64 = 0) {
+    func observe(_ report: APReport, lag: UInt64 = 0) {
       now = now + .seconds(1)
       let isDue = watch.isDue(now: now)
       #expect(isDue)
-      let standing = QuorumWatch.Standing(
-        partition: PartitionID(3), milliseconds: lag, reached: "2 of 3 replicas reachable; n3 down")
+      let standing = APMonitor.PartitionLag(
+        partition: PartitionID(3), milliseconds: lag,
+        reachability: "2 of 3 replicas reachable; n3 down")
       watch.observe(report, standing, now: now, &events)
     }
     func notes() -> [String] {
@@ -287,16 +288,16 @@ import Testing
       return events.compactMap { if case .note(_, let text) = $0 { text } else { nil } }
     }
     // What was late before this node started has not had its round yet.
-    observe(QuorumReport(), lag: 90_000)
+    observe(APReport(), lag: 90_000)
     #expect(notes().isEmpty)
     let isDueAgain = watch.isDue(now: now)
     #expect(!isDueAgain)
     now = now + .seconds(61)
-    for _ in 0..<3 { observe(QuorumReport(quarantine: "this clock is wrong"), lag: 90_000) }
+    for _ in 0..<3 { observe(APReport(quarantine: "this clock is wrong"), lag: 90_000) }
     let begun = notes()
     #expect(
       begun.count == 2 && begun[0].contains("n3 down") && begun[1].contains("this clock is wrong"))
-    for _ in 0..<3 { observe(QuorumReport()) }
+    for _ in 0..<3 { observe(APReport()) }
     #expect(notes().count == 2)
   }
 }

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -10,7 +10,7 @@ import Testing
 /// How much the values of one key of a `siblings` keyspace may be together, however they came
 /// about.
 @Suite struct QuorumSiblingBoundTests {
-  private static let settings = QuorumSettings(conflict: .siblings)
+  private static let settings = APSettings(conflict: .siblings)
 
   private static func value(_ number: Int, _ count: Int = Limits.valueBytes) -> Bytes {
     Bytes([UInt8](repeating: UInt8(number), count: count))
@@ -20,7 +20,7 @@ import Testing
     guard case .values(let found, _) = read else {
       throw QuorumTests.TestFailure("\(String(describing: read))")
     }
-    let terms = QuorumTerms(context: found.context)
+    let terms = APRequestOptions(context: found.context)
     let stored = try QuorumTests.put(cluster, carts, "all", at: 0, .one, terms: terms)
     _ = try QuorumTests.receipt(stored)
   }
@@ -142,7 +142,7 @@ import Testing
       return VersionedValue(
         Version(time: time, replica: ReplicaID(node: NodeID(1))), Self.value(number))
     }
-    let record = QuorumRecord(
+    let record = APRecord(
       .siblings, live: live, seen: SeenVersions(live.map(\.version)))
     var batch = MemoryBatch()
     batch.put(
@@ -172,17 +172,17 @@ import Testing
       let version = Version(time: HybridTime(5), replica: ReplicaID(node: NodeID(node)))
       return KeyedRecord(
         KeyName(KeyspaceID(3), key),
-        QuorumRecord(
+        APRecord(
           .siblings, live: [VersionedValue(version, Self.value(1, bytes))],
           seen: SeenVersions([version])))
     }
     let range = RecordRange(KeyspaceID(3), from: Bytes(), to: nil, limit: 100)
-    let request = QuorumRequest(
+    let request = APRequest(
       body: .scan(range, keysOnly: false), settings: Self.settings, level: .quorum,
       deadline: .distantFuture, terms: .none)
     var scan = ScanOperation(
-      request: request, range: range, keysOnly: false, needed: 2, era: Epoch(1),
-      caller: Caller(connection: ConnectionID(1), stream: 1), began: .zero)
+      request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
+      caller: Caller(connection: ConnectionID(1), stream: 1), startedAt: .zero)
     let (first, second) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2)))
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: [first, second]), own: NodeID(1)))

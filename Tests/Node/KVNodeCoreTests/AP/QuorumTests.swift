@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVState
 import KVWire
 import Testing
@@ -12,7 +12,7 @@ import Testing
   static let key: Bytes = "cart"
 
   static func cluster(
-    _ settings: QuorumSettings = QuorumSettings(), nodes: Int = 3, partitions: Int = 2,
+    _ settings: APSettings = APSettings(), nodes: Int = 3, partitions: Int = 2,
     recentKeys: Int = Limits.recentKeys, adjust: (inout NodeConfiguration) -> Void = { _ in }
   ) throws -> (TestCluster, KeyspaceID) {
     let cluster = try TestCluster(
@@ -22,7 +22,7 @@ import Testing
   }
 
   static func keyspace(
-    _ cluster: TestCluster, _ name: String, _ settings: QuorumSettings, seenBy node: Int = 0
+    _ cluster: TestCluster, _ name: String, _ settings: APSettings, seenBy node: Int = 0
   ) throws -> KeyspaceID {
     let meta = try #require(cluster.leader(of: .meta, seenBy: node))
     let created = try cluster.ask(
@@ -85,23 +85,23 @@ import Testing
 
   static func put(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, _ value: Bytes?, at node: Int,
-    _ level: Consistency, key: Bytes = key, terms: QuorumTerms? = nil, timeout: UInt64 = 2000
+    _ level: Consistency, key: Bytes = key, terms: APRequestOptions? = nil, timeout: UInt64 = 2000
   ) throws -> Reply? {
     var request = cluster.mutation(
       .mutate(
         keyspace: keyspace, key: key, value.map { .put(value: $0) } ?? .delete(condition: .always)))
     request.consistency = level
-    request.quorum = terms
+    request.apOptions = terms
     return try cluster.ask(node, request, timeout: timeout)
   }
 
   static func get(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int, _ level: Consistency,
-    key: Bytes = key, terms: QuorumTerms? = nil
+    key: Bytes = key, terms: APRequestOptions? = nil
   ) throws -> Reply? {
     try cluster.ask(
       node,
-      Request(.read(.get(keyspace: keyspace, key: key)), consistency: level, quorum: terms),
+      Request(.read(.get(keyspace: keyspace, key: key)), consistency: level, apOptions: terms),
       timeout: 2000)
   }
 
@@ -112,7 +112,7 @@ import Testing
     return found.values.compactMap(\.value)
   }
 
-  static func receipt(_ reply: Reply?) throws -> QuorumReceipt {
+  static func receipt(_ reply: Reply?) throws -> APReceipt {
     switch reply {
     case .stored(let receipt), .values(_, let receipt): return receipt
     default: throw TestFailure("\(String(describing: reply))")
@@ -130,7 +130,7 @@ import Testing
   func whatWasWrittenIsReadEverywhere(_ level: Consistency) throws {
     let (cluster, carts) = try Self.cluster()
     let written = try Self.receipt(try Self.put(cluster, carts, "milk", at: 0, level))
-    #expect(written.answered.count >= (level == .all ? 3 : level == .quorum ? 2 : 1))
+    #expect(written.responders.count >= (level == .all ? 3 : level == .quorum ? 2 : 1))
     #expect(written.version.replica.node == NodeID(1))
     for node in 0..<3 {
       let reply = try Self.get(cluster, carts, at: node, .quorum)
@@ -198,7 +198,7 @@ import Testing
       return true
     }
     let stored = try Self.put(cluster, carts, "milk", at: 0, .all, timeout: 4000)
-    #expect(try Self.receipt(stored).answered.count == 3 && lost == 1)
+    #expect(try Self.receipt(stored).responders.count == 3 && lost == 1)
   }
 
   @Test func aDeletedKeyStaysDeletedAndIsForgotten() throws {
@@ -216,13 +216,13 @@ import Testing
       // All replicas have committed a time beyond it.
       let status = try cluster.nodes[node].quorums.open(
         try #require(cluster.group(of: Self.key).partition))
-      #expect(status.stable > .zero && status.deletions == 0, "node \(node + 1): \(status)")
+      #expect(status.stable > .zero && status.tombstones == 0, "node \(node + 1): \(status)")
       #expect(cluster.nodes[node].errors.isEmpty)
     }
   }
 
   @Test func concurrentWritesAreSiblingsUntilOneHasSeenThem() throws {
-    let (cluster, carts) = try Self.cluster(QuorumSettings(conflict: .siblings))
+    let (cluster, carts) = try Self.cluster(APSettings(conflict: .siblings))
     _ = try Self.receipt(try Self.put(cluster, carts, "milk", at: 0, .quorum))
     _ = try Self.receipt(try Self.put(cluster, carts, "eggs", at: 1, .quorum))
     let read = try Self.get(cluster, carts, at: 2, .quorum)
@@ -230,7 +230,8 @@ import Testing
     guard case .values(let found, _) = read else { return }
     _ = try Self.receipt(
       try Self.put(
-        cluster, carts, "milk and eggs", at: 2, .quorum, terms: QuorumTerms(context: found.context))
+        cluster, carts, "milk and eggs", at: 2, .quorum,
+        terms: APRequestOptions(context: found.context))
     )
     for node in 0..<3 {
       #expect(try Self.values(try Self.get(cluster, carts, at: node, .quorum)) == ["milk and eggs"])
@@ -265,7 +266,7 @@ import Testing
 
   /// Those that are acknowledged before they are durable. Who reads one does not wait for the tick.
   @Test func periodicWritesShareASync() throws {
-    let (cluster, notes) = try Self.cluster(QuorumSettings(isPeriodic: true), nodes: 1)
+    let (cluster, notes) = try Self.cluster(APSettings(isPeriodic: true), nodes: 1)
     let node = cluster.nodes[0]
     // Until its clock, which was idle, may give versions for a while.
     _ = try Self.receipt(try Self.put(cluster, notes, "first", at: 0, .one))

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -16,22 +16,22 @@ import Testing
 
   private func read() -> ReadOperation {
     let name = KeyName(KeyspaceID(9), "k")
-    let request = QuorumRequest(
-      body: .read(name), settings: QuorumSettings(conflict: .siblings), level: .quorum,
+    let request = APRequest(
+      body: .read(name), settings: APSettings(conflict: .siblings), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     return ReadOperation(
-      request, name, needed: 2, era: Epoch(1), caller: .part(of: 1, position: 0),
+      request, name, needed: 2, quorumEpoch: Epoch(1), caller: .part(of: 1, position: 0),
       now: Instant(nanoseconds: 1))
   }
 
   private func answer(
     _ at: Int, _ value: Bytes, version: UInt64, stable: UInt64
-  ) -> ReadAnswer {
+  ) -> ReadResponse {
     let version = Version(time: time(version), replica: replicas[0])
     let seen = SeenVersions(replicas[0], after: time(stable), through: version.time)
-    return ReadAnswer(
+    return ReadResponse(
       replica: replicas[at],
-      record: QuorumRecord(.siblings, live: [VersionedValue(version, value)], seen: seen),
+      record: APRecord(.siblings, live: [VersionedValue(version, value)], seen: seen),
       stable: time(stable))
   }
 

@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import Testing
 
 @testable import KVNodeCore
@@ -10,7 +10,7 @@ import Testing
   private let now = Instant(nanoseconds: 1_000_000_000)
 
   /// A round up to where all records must be compared.
-  private func scrubs(_ driver: inout RoundDriver, _ round: UInt64) {
+  private func scrubs(_ driver: inout AntiEntropyDriver, _ round: UInt64) {
     _ = driver.begin(round, replicas, now: now)
     let mark = HybridTime(milliseconds: 9000)
     for replica in replicas {
@@ -21,20 +21,20 @@ import Testing
       _ = driver.receive(
         .fenced(round: round, nil), from: replica, stable: .zero, floor: .zero, now: now)
     }
-    #expect(driver.scrubbed == round)
+    #expect(driver.roundAwaitingScrub == round)
   }
 
   /// It has compared nothing of what was written since, and would commit that.
   @Test func aScrubThatWasBegunForAnEarlierRoundEndsNoLaterOne() {
-    var driver = RoundDriver()
+    var driver = AntiEntropyDriver()
     scrubs(&driver, 1)
     // A replica is away for a moment.
     driver.tick(isWhole: false, now: now)
     #expect(driver.isIdle)
     scrubs(&driver, 2)
     #expect(driver.scrubEnded(1, isEqual: true, now: now).isEmpty)
-    #expect(driver.scrubbed == 2)
-    guard case .ask(.commit, _)? = driver.scrubEnded(2, isEqual: true, now: now).first else {
+    #expect(driver.roundAwaitingScrub == 2)
+    guard case .request(.commit, _)? = driver.scrubEnded(2, isEqual: true, now: now).first else {
       Issue.record("not committed")
       return
     }
@@ -44,10 +44,10 @@ import Testing
   /// rounds. A late answer was then taken for one to the next round, and T was committed without
   /// the fence of whoever gave it.
   @Test func aLateAnswerToARoundOfTheSameTimeIsNoneToTheNext() {
-    var driver = RoundDriver()
+    var driver = AntiEntropyDriver()
     func round(through second: UInt64, answeredBy answering: ArraySlice<ReplicaID>) -> UInt64 {
       let orders = driver.begin(7, replicas, now: now)
-      guard case .ask(let prepare, _)? = orders.first else { return 0 }
+      guard case .request(let prepare, _)? = orders.first else { return 0 }
       for replica in replicas {
         _ = driver.receive(
           .mark(round: prepare.round, HybridTime(milliseconds: second * 1000)), from: replica,
@@ -78,22 +78,22 @@ import Testing
         let version = Version(time: HybridTime(milliseconds: 8000), replica: replica)
         return KeyedRecord(
           KeyName(KeyspaceID(3), Bytes("\(replica.node)-\(number)")),
-          QuorumRecord(.lastWriteWins, live: [VersionedValue(version, value)]))
+          APRecord(.lastWriteWins, live: [VersionedValue(version, value)]))
       }
     }
     let slot = RecentSlot(second: 8, bucket: 0)
-    var driver = RoundDriver()
+    var driver = AntiEntropyDriver()
     var waiting = driver.begin(1, replicas, now: now)
     var given = 0
     while !waiting.isEmpty {
-      var next: [RoundDriver.Order] = []
+      var next: [AntiEntropyDriver.Action] = []
       for order in waiting {
         switch order {
-        case .ask(.commit, _): #expect(given == records.count * (replicas.count - 1))
-        case .ask(let question, let asked):
+        case .request(.commit, _): #expect(given == records.count * (replicas.count - 1))
+        case .request(let question, let asked):
           for replica in asked {
             let own = records.filter { $0.record.live[0].version.replica == replica }
-            let answer: RoundMessage
+            let answer: AntiEntropyMessage
             switch question {
             case .prepare(let round): answer = .mark(round: round, HybridTime(milliseconds: 9000))
             case .fence(let round, _):
@@ -103,7 +103,7 @@ import Testing
             case .list(let round, _):
               answer = .listed(
                 round: round,
-                own.map { KeyOutline($0.name, RecordDigest(low: 1, high: 1)) })
+                own.map { KeyDigest($0.name, RecordDigest(low: 1, high: 1)) })
             case .fetch(let round, let names):
               answer = .fetched(
                 round: round, own.filter { names.contains($0.name) }, of: names.count)
@@ -111,11 +111,11 @@ import Testing
             }
             next += driver.receive(answer, from: replica, stable: .zero, floor: .zero, now: now)
           }
-        case .give(let number, let records, let replica):
+        case .transfer(let number, let records, let replica):
           let bytes = records.reduce(0) { $0 + $1.record.encoded.count }
           #expect(bytes <= Limits.pageBytes)
           given += records.count
-          next += driver.given(number, to: replica, now: now)
+          next += driver.acknowledged(number, to: replica, now: now)
         case .committed: continue
         }
       }
@@ -133,20 +133,20 @@ import Testing
     let records = (0..<200).map { number in
       KeyedRecord(
         KeyName(KeyspaceID(3), Bytes("\(1000 + number)")),
-        QuorumRecord(.lastWriteWins, live: [VersionedValue(version, "value")]))
+        APRecord(.lastWriteWins, live: [VersionedValue(version, "value")]))
     }
-    var driver = RoundDriver()
+    var driver = AntiEntropyDriver()
     var waiting = driver.begin(1, replicas, now: now)
-    var last: RoundMessage?
+    var last: AntiEntropyMessage?
     var given: [KeyName] = []
-    func receive(_ answer: RoundMessage, _ replica: ReplicaID) -> [RoundDriver.Order] {
+    func receive(_ answer: AntiEntropyMessage, _ replica: ReplicaID) -> [AntiEntropyDriver.Action] {
       driver.receive(answer, from: replica, stable: .zero, floor: .zero, now: now)
     }
     while !waiting.isEmpty {
-      var next: [RoundDriver.Order] = []
+      var next: [AntiEntropyDriver.Action] = []
       for order in waiting {
         switch order {
-        case .ask(let question, let asked):
+        case .request(let question, let asked):
           if let last { next += receive(last, replicas[2]) }
           for replica in asked {
             let own = replica == replicas[2] ? records : []
@@ -159,19 +159,19 @@ import Testing
               let sums = [SlotSum(RecentSlot(second: 8, bucket: 0), sum)]
               next += receive(.fenced(round: round, sums), replica)
             case .list(let round, _):
-              let outlines = own.map { KeyOutline($0.name, RecordDigest(low: 1, high: 1)) }
+              let outlines = own.map { KeyDigest($0.name, RecordDigest(low: 1, high: 1)) }
               next += receive(.listed(round: round, outlines), replica)
             case .fetch(let round, let names):
-              let answer = RoundMessage.fetched(
+              let answer = AntiEntropyMessage.fetched(
                 round: round, own.filter { names.contains($0.name) }, of: names.count)
               if replica == replicas[2] { last = answer }
               next += receive(answer, replica)
             default: continue
             }
           }
-        case .give(let number, let records, let replica):
+        case .transfer(let number, let records, let replica):
           if replica == replicas[0] { given += records.map(\.name) }
-          next += driver.given(number, to: replica, now: now)
+          next += driver.acknowledged(number, to: replica, now: now)
         case .committed: continue
         }
       }

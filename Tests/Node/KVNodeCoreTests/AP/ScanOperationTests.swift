@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -15,7 +15,7 @@ import Testing
   ) -> ScanOperation.Page {
     let replica = ReplicaID(node: NodeID(node))
     let version = Version(time: HybridTime(milliseconds: version), replica: replica)
-    let record = QuorumRecord(.lastWriteWins, live: [VersionedValue(version, value)])
+    let record = APRecord(.lastWriteWins, live: [VersionedValue(version, value)])
     return ScanOperation.Page(
       replica: replica, records: keys.map { KeyedRecord(KeyName(Self.keyspace, $0), record) },
       more: more, stable: .zero)
@@ -31,12 +31,12 @@ import Testing
     let keys: [Bytes] = descending ? ["d", "c", "b", "a"] : ["a", "b", "c", "d"]
     let range = RecordRange(
       Self.keyspace, from: Bytes(), to: nil, descending: descending, limit: 10)
-    let request = QuorumRequest(
-      body: .scan(range, keysOnly: false), settings: QuorumSettings(), level: .quorum,
+    let request = APRequest(
+      body: .scan(range, keysOnly: false), settings: APSettings(), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     var scan = ScanOperation(
-      request: request, range: range, keysOnly: false, needed: 2, era: Epoch(1),
-      caller: Caller(connection: ConnectionID(1), stream: 1), began: Instant(nanoseconds: 1))
+      request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
+      caller: Caller(connection: ConnectionID(1), stream: 1), startedAt: Instant(nanoseconds: 1))
     scan.add(page(1, Array(keys[..<2]), "new", version: 2000, more: true))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     scan.add(page(2, keys, "old", version: 1000, more: false))

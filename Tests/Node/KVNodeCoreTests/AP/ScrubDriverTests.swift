@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVWire
 import Testing
 
@@ -12,7 +12,7 @@ import Testing
   static let stable = HybridTime(milliseconds: 1000)
 
   final class Replicas {
-    var records: [[Bytes: QuorumRecord]] { didSet { order = [:] } }
+    var records: [[Bytes: APRecord]] { didSet { order = [:] } }
     /// The keys of each replica in order, as far as they were asked for since the last change.
     private var order: [Int: [Bytes]] = [:]
     var stables: [HybridTime]
@@ -25,13 +25,13 @@ import Testing
 
     let ids = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
 
-    init(_ records: [Bytes: QuorumRecord]) {
+    init(_ records: [Bytes: APRecord]) {
       self.records = Array(repeating: records, count: 3)
       stables = Array(repeating: ScrubDriverTests.stable, count: 3)
     }
 
     /// Sums and bounds need no more than that equal records have equal ones.
-    private static func hash(_ key: Bytes, _ record: QuorumRecord? = nil) -> UInt64 {
+    private static func hash(_ key: Bytes, _ record: APRecord? = nil) -> UInt64 {
       let parts =
         key.array.map { UInt64($0) }
         + (record?.live ?? []).flatMap { [$0.version.time.rawValue, $0.expiry.rawValue] }
@@ -62,8 +62,8 @@ import Testing
       return RangeSums(sums, through: keys.count > range.limit ? keys[range.limit - 1] : nil)
     }
 
-    private func fetch(_ at: Int, _ names: [KeyName]) -> HeldRecords {
-      HeldRecords(
+    private func fetch(_ at: Int, _ names: [KeyName]) -> FetchedRecords {
+      FetchedRecords(
         records: names.compactMap { name in records[at][name.key].map { KeyedRecord(name, $0) } },
         count: names.count, stable: stables[at])
     }
@@ -71,7 +71,7 @@ import Testing
     private func give(_ at: Int, _ given: [KeyedRecord], floor: HybridTime) {
       largestGift = max(largestGift, given.reduce(0) { $0 + $1.record.encoded.count })
       for given in given {
-        let own = records[at][given.name.key] ?? QuorumRecord(given.record.policy)
+        let own = records[at][given.name.key] ?? APRecord(given.record.policy)
         let merged = own.merged(
           with: own.admitted(of: given.record, floor: stables[at]), floor: stables[at],
           otherFloor: floor)
@@ -86,7 +86,7 @@ import Testing
         begun, RepairCommand(keyspace: ScrubDriverTests.keyspace, after: after, isDryRun: isDryRun),
         own: ids[0], ids, now: now)
       while true {
-        var next: [ScrubDriver.Order] = []
+        var next: [ScrubDriver.Action] = []
         for order in orders {
           switch order {
           case .sum(let number, let range, let replicas):
@@ -97,9 +97,9 @@ import Testing
             for replica in replicas where replica != silent {
               next += driver.fetched(number, fetch(index(replica), names), by: replica, now: now)
             }
-          case .give(let number, let records, let replica, let stable):
+          case .transfer(let number, let records, let replica, let stable):
             give(index(replica), records, floor: stable)
-            next += driver.given(number, to: replica, now: now)
+            next += driver.acknowledged(number, to: replica, now: now)
           case .done(let step): return step
           case .failed(let replicas):
             #expect(replicas == [silent].compactMap { $0 })
@@ -133,13 +133,13 @@ import Testing
 
   static func key(_ number: Int) -> Bytes { Bytes("key-\(1_000_000 + number)") }
 
-  static func record(_ milliseconds: UInt64, _ value: Bytes = "value") -> QuorumRecord {
+  static func record(_ milliseconds: UInt64, _ value: Bytes = "value") -> APRecord {
     let version = Version(
       time: HybridTime(milliseconds: milliseconds), replica: ReplicaID(node: NodeID(1)))
-    return QuorumRecord(.lastWriteWins, live: [VersionedValue(version, value)])
+    return APRecord(.lastWriteWins, live: [VersionedValue(version, value)])
   }
 
-  static func records(_ count: Int) -> [Bytes: QuorumRecord] {
+  static func records(_ count: Int) -> [Bytes: APRecord] {
     Dictionary(uniqueKeysWithValues: (0..<count).map { (key($0), record(500)) })
   }
 
@@ -219,13 +219,13 @@ import Testing
     #expect(replicas.records == before)
   }
 
-  private static func siblings(_ milliseconds: [UInt64]) -> QuorumRecord {
+  private static func siblings(_ milliseconds: [UInt64]) -> APRecord {
     let live = milliseconds.map {
       VersionedValue(
         Version(time: HybridTime(milliseconds: $0), replica: ReplicaID(node: NodeID(1))), "value")
     }
     let later = live.map(\.version).filter { $0.time > stable }
-    return QuorumRecord(.siblings, live: live, seen: SeenVersions(later))
+    return APRecord(.siblings, live: live, seen: SeenVersions(later))
   }
 
   /// A value that one replica has lost, and a later sibling that has not come to all: that one is

@@ -17,7 +17,7 @@ struct AdmissionTests {
     for at in 0...1 { try cluster.start(at, with: cluster.madeLog(at)) }
     try cluster.run(milliseconds: 5_000)
     let leader = try #require(cluster.leader(of: .meta, seenBy: 0))
-    #expect(cluster.nodes[leader].map.isFormed)
+    #expect(cluster.nodes[leader].map.isBootstrapped)
     return (leader, 1 - leader)
   }
 
@@ -49,7 +49,7 @@ struct AdmissionTests {
   /// Node 3 with an empty disk.
   private func blankThird(_ cluster: TestCluster) throws -> TestNode {
     try TestNode(
-      TestCluster.configuration(3, of: 3, partitions: 4, incarnation: 3333),
+      TestCluster.configuration(3, of: 3, partitions: 4, directoryID: 3333),
       log: TestCluster.makeLog(node: 3), state: MemoryState(), now: cluster.now)
   }
 
@@ -65,7 +65,7 @@ struct AdmissionTests {
     try cluster.run(milliseconds: 5_000)
     let acknowledged = try put(0..<20, cluster, at: [leader, 2, leader])
     #expect(acknowledged.count == 20)
-    #expect(cluster.nodes[follower].map.member(NodeID(3))?.incarnation == 0)
+    #expect(cluster.nodes[follower].map.member(NodeID(3))?.directoryID == 0)
 
     try cluster.cutDial(follower, leader)
     try cluster.cutDial(leader, follower)
@@ -99,7 +99,7 @@ struct AdmissionTests {
     try cluster.run(milliseconds: 6_000)
     let acknowledged = try put(0..<20, cluster, at: [leader, 2, leader])
     #expect(!acknowledged.isEmpty)
-    #expect(cluster.nodes[follower].map.member(NodeID(3))?.incarnation == 0)
+    #expect(cluster.nodes[follower].map.member(NodeID(3))?.directoryID == 0)
 
     try cluster.setDown(2)
     cluster.cut.formUnion([[2, leader], [leader, 2]])
@@ -120,15 +120,15 @@ struct AdmissionTests {
     node.holdsApplies = true
     try cluster.setUp(3)
     try cluster.run(milliseconds: 1_000)
-    #expect(cluster.nodes[leader].map.member(NodeID(4))?.incarnation == 4000)
-    #expect(node.map.member(NodeID(4))?.incarnation == 0)
+    #expect(cluster.nodes[leader].map.member(NodeID(4))?.directoryID == 4000)
+    #expect(node.map.member(NodeID(4))?.directoryID == 0)
     let results = try node.machines.apply(node.heldApplies)
     node.holdsApplies = false
 
     let flags = cluster.nodes[3].configuration
     let hello = Hello(
       role: .node, clusterID: 0, creationDigest: flags.creationDigest, node: NodeID(4),
-      incarnation: 4444, isBlank: true, software: "test")
+      directoryID: 4444, isEmptyNode: true, software: "test")
     var writer = ByteWriter()
     hello.encode(into: &writer)
     let frame = Frame(type: .hello, stream: 0, payload: writer.take())
@@ -139,7 +139,7 @@ struct AdmissionTests {
       node.core.step(input, now: cluster.now, into: &node.outputs)
     }
     try node.endTurn(cluster.now)
-    #expect(node.map.member(NodeID(4))?.incarnation == 4000)
+    #expect(node.map.member(NodeID(4))?.directoryID == 4000)
     let answer = try #require(node.frames.last { $0.connection == lost }?.frame)
     #expect(answer.type == .goaway)
     #expect(try Goaway(decoding: answer.payload).reason == .wipedDisk)
@@ -174,7 +174,7 @@ struct AdmissionTests {
     try cluster.setUp(2)
     try cluster.start(1, with: cluster.madeLog(1))
     try cluster.run(milliseconds: 20_000)
-    #expect(cluster.nodes[0].map.isFormed)
+    #expect(cluster.nodes[0].map.isBootstrapped)
     #expect(!cluster.nodes[2].replicas.isEmpty)
   }
 }

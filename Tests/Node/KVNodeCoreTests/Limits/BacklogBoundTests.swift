@@ -45,7 +45,7 @@ import Testing
     var backlogs: [FollowerBacklog] = []
     for group in 1...groups {
       var backlog = FollowerBacklog()
-      if backlog.condition(follower(group, holding: each), &context).contains(.takesNoEntries) {
+      if backlog.condition(follower(group, holding: each), &context).contains(.refusesEntries) {
         full.append(group)
       }
       backlogs.append(backlog)
@@ -57,7 +57,7 @@ import Testing
     // Another one leaves: there is room again.
     backlogs[0].close(&context)
     let last = backlogs.count - 1
-    #expect(backlogs[last].condition(follower(groups, holding: each), &context) == .takesNoEntries)
+    #expect(backlogs[last].condition(follower(groups, holding: each), &context) == .refusesEntries)
     #expect(backlogs[last].condition(follower(groups, holding: 1), &context).isEmpty)
   }
 }

@@ -55,14 +55,14 @@ import Testing
     var peers = PeerTable()
     let voters = [1, 2, 3].map { ReplicaID(node: NodeID($0)) }
     peers.set(NodeID(2), ConnectionID(7), isRefusing: false, now: .zero)
-    peers.heard(NodeID(2), now: Instant(nanoseconds: 1))
-    #expect(peers.hearsMajority(of: voters, own: NodeID(1), after: .zero))
+    peers.recordContact(NodeID(2), now: Instant(nanoseconds: 1))
+    #expect(peers.reachesMajority(of: voters, own: NodeID(1), after: .zero))
     var map = Bootstrap.map(TestCluster.configuration(1, of: 3, partitions: 1), clusterID: 5) { _ in
       1
     }
-    _ = map.apply(.replaceMember(NodeID(2), incarnation: 1))
+    _ = map.apply(.replaceMember(NodeID(2), directoryID: 1))
     peers.members = map.members
-    #expect(!peers.hearsMajority(of: voters, own: NodeID(1), after: .zero))
+    #expect(!peers.reachesMajority(of: voters, own: NodeID(1), after: .zero))
   }
 
   @Test func onlyTheOverloadedReplicaIsSentAWriteAgainAndNotOften() throws {
@@ -93,7 +93,7 @@ import Testing
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = false }
     try cluster.run(milliseconds: 300)
     let receipt = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
-    #expect(receipt.answered.count == (level == .all ? 3 : 2))
+    #expect(receipt.responders.count == (level == .all ? 3 : 2))
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
   }
 
@@ -108,7 +108,7 @@ import Testing
     if level == .all {
       #expect(try !QuorumTests.failure(reply).notStarted)
     } else {
-      #expect(try QuorumTests.receipt(reply).answered.count == 2)
+      #expect(try QuorumTests.receipt(reply).responders.count == 2)
     }
     #expect(cluster.nodes[0].core.leftOver == nil)
 

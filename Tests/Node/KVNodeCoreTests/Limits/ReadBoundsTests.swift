@@ -124,15 +124,15 @@ import Testing
     let one = ConnectionID(1)
     let other = ConnectionID(2)
     let half = Limits.connectionReadBytes / 2 + 1
-    let first = budget.take(half, for: one)
-    let second = budget.take(half, for: one)
-    let ofOther = budget.take(half, for: other)
+    let first = budget.reserve(half, for: one)
+    let second = budget.reserve(half, for: one)
+    let ofOther = budget.reserve(half, for: other)
     #expect(first && !second && ofOther)
-    budget.giveBack(half, of: one)
+    budget.release(half, of: one)
     #expect(!budget.isHeld(by: one) && budget.isHeld(by: other))
     // One read is always let in, however large, as long as the node has room.
-    let large = budget.take(Limits.connectionReadBytes + 1, for: one)
-    let tooLarge = budget.take(Limits.heldReadBytes, for: ConnectionID(3))
+    let large = budget.reserve(Limits.connectionReadBytes + 1, for: one)
+    let tooLarge = budget.reserve(Limits.heldReadBytes, for: ConnectionID(3))
     #expect(large && !tooLarge)
   }
 }

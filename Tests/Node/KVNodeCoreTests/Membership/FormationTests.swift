@@ -12,17 +12,17 @@ import Testing
 @Suite struct FormationTests {
   private static func expectFormed(_ cluster: TestCluster) throws {
     for node in cluster.nodes {
-      #expect(node.map.isFormed && node.map == cluster.nodes[0].map)
+      #expect(node.map.isBootstrapped && node.map == cluster.nodes[0].map)
       #expect(node.fatal == nil)
     }
-    let isServed = try cluster.nodes.indices.contains { at in
+    let hasReader = try cluster.nodes.indices.contains { at in
       if case .applied? = try cluster.ask(at, cluster.put("a", "1"), timeout: 200) {
         true
       } else {
         false
       }
     }
-    #expect(isServed)
+    #expect(hasReader)
   }
 
   // MARK: No disk was lost
@@ -68,7 +68,7 @@ import Testing
       try cluster.nodes[0].give(.persisted(number), cluster.now)
     }
     try cluster.run(milliseconds: 2_000)
-    #expect(cluster.nodes[1].map.isFormed)
+    #expect(cluster.nodes[1].map.isBootstrapped)
   }
 
   /// A partition's replica is made when the map names the node's data directory, not before.
@@ -86,7 +86,7 @@ import Testing
     }
     for _ in 0..<200 {
       try cluster.run(milliseconds: 10)
-      for node in cluster.nodes where !node.map.isFormed { #expect(node.replicas == [.meta]) }
+      for node in cluster.nodes where !node.map.isBootstrapped { #expect(node.replicas == [.meta]) }
     }
     for node in cluster.nodes {
       #expect(node.begun == (0...4).map { GroupID(UInt32($0)) })
@@ -105,12 +105,12 @@ import Testing
     let last = cluster.nodes[3]
     for _ in 0..<50 {
       try cluster.run(milliseconds: 10)
-      if last.map.isFormed { #expect(last.replicas == [.meta]) }
+      if last.map.isBootstrapped { #expect(last.replicas == [.meta]) }
     }
-    #expect(last.map.member(NodeID(4))?.incarnation == 0)
+    #expect(last.map.member(NodeID(4))?.directoryID == 0)
     for at in stuck { try cluster.nodes[at].releaseDisk(cluster.now) }
     try cluster.run(milliseconds: 1_000)
-    #expect(last.map.member(NodeID(4))?.incarnation == 4000)
+    #expect(last.map.member(NodeID(4))?.directoryID == 4000)
     #expect(last.replicas.count > 1)
   }
 
@@ -156,14 +156,14 @@ import Testing
       #expect(cluster.nodes[at].log.statistics.batches == 0)
       #expect(advice(at) == 1, "\(cluster.nodes[at].warnings)")
     }
-    #expect(!cluster.nodes[0].map.isFormed)
+    #expect(!cluster.nodes[0].map.isBootstrapped)
   }
 
   /// Four of five formed a cluster without the fifth and were stopped; the fifth was started first.
   @Test func noAdviceWhileTheClusterIsOnlyStarting() throws {
     let cluster = try TestCluster(nodes: 5, down: 4..<5)
     try cluster.run(milliseconds: 3_000)
-    #expect(cluster.nodes[0].map.isFormed)
+    #expect(cluster.nodes[0].map.isBootstrapped)
     for at in 0..<4 { try cluster.setDown(at) }
     try cluster.setUp(4)
     try cluster.run(milliseconds: 15_000)
@@ -195,46 +195,47 @@ import Testing
     let membership = Membership(own, isBlank: false, map: map)
     let hello = Hello(
       role: .node, clusterID: 0, creationDigest: own.creationDigest, node: NodeID(2),
-      incarnation: 2000, isBlank: true, software: "test")
-    let expected: Goaway.Reason? = isRegistered ? nil : .cannotJudgeYet
+      directoryID: 2000, isEmptyNode: true, software: "test")
+    let expected: Goaway.Reason? = isRegistered ? nil : .cannotValidateYet
     #expect(membership.problem(withDialing: hello, canJudge: false)?.reason == expected)
     #expect(membership.problem(withDialing: hello, canJudge: true) == nil)
     // A leader without a map knows nobody.
-    let unformed = Membership(own, isBlank: false, map: .unformed)
+    let unformed = Membership(own, isBlank: false, map: .empty)
     #expect(
-      unformed.problem(withDialing: hello, canJudge: true)?.reason == .cannotJudgeYet)
+      unformed.problem(withDialing: hello, canJudge: true)?.reason == .cannotValidateYet)
   }
 
   // MARK: Who vouches
 
   /// How many of these peers it took to let the node in, in this order; `nil`: all do not suffice.
   private func peersNeeded(
-    by node: UInt32, of count: Int, _ peers: [(UInt32, Hello.Standing)],
+    by node: UInt32, of count: Int, _ peers: [(UInt32, Hello.BootstrapState)],
     refusedBy refusing: UInt32? = nil
   ) -> Int? {
     let configuration = TestCluster.configuration(node, of: count, partitions: 4)
-    var formation = Formation(configuration, holds: [])
+    var formation = BootstrapProtocol(configuration, holds: [])
     var outputs = NodeOutputs()
     var orders: [ShardInput] = []
     for (at, peer) in peers.enumerated() {
-      formation.met(NodeID(peer.0), peer.1, now: .zero, &outputs)
-      if formation.begins(&orders) { return at + 1 }
+      formation.peerAccepted(NodeID(peer.0), peer.1, now: .zero, &outputs)
+      if formation.admitIfReady(&orders) { return at + 1 }
       if at == 0, let refusing { formation.refused(by: NodeID(refusing)) }
     }
     return nil
   }
 
   @Test func aJudgeSufficesAndVouchersMustBeEnough() {
-    #expect(peersNeeded(by: 2, of: 3, [(1, .begun)]) == 1)
-    #expect(peersNeeded(by: 2, of: 3, [(1, .unbegun), (1, .blank), (3, .blank)]) == 3)
-    #expect(peersNeeded(by: 2, of: 5, [(1, .blank), (4, .unbegun), (5, .blank)]) == 3)
-    #expect(peersNeeded(by: 2, of: 3, [(1, .unbegun), (3, .blank)], refusedBy: 1) == nil)
-    #expect(peersNeeded(by: 1, of: 2, [(2, .blank)]) == 1)
+    #expect(peersNeeded(by: 2, of: 3, [(1, .active)]) == 1)
+    #expect(peersNeeded(by: 2, of: 3, [(1, .initialized), (1, .empty), (3, .empty)]) == 3)
+    #expect(peersNeeded(by: 2, of: 5, [(1, .empty), (4, .initialized), (5, .empty)]) == 3)
+    #expect(peersNeeded(by: 2, of: 3, [(1, .initialized), (3, .empty)], refusedBy: 1) == nil)
+    #expect(peersNeeded(by: 1, of: 2, [(2, .empty)]) == 1)
   }
 
   /// The others know nothing of what the five voters of the meta group have done.
   @Test func onlyVotersOfTheMetaGroupVouch() {
-    let peers = (5...9).map { (UInt32($0), Hello.Standing.blank) } + [(4, .blank), (3, .unbegun)]
+    let peers =
+      (5...9).map { (UInt32($0), Hello.BootstrapState.empty) } + [(4, .empty), (3, .initialized)]
     #expect(peersNeeded(by: 1, of: 9, peers) == peers.count)
   }
 }

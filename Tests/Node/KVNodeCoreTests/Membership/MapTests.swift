@@ -25,12 +25,12 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     for node in cluster.nodes {
-      #expect(node.map.isFormed && node.map.clusterID != 0)
+      #expect(node.map.isBootstrapped && node.map.clusterID != 0)
       let commands = try node.commands(of: .meta)
       let forming = commands.compactMap { command -> ClusterMap? in
-        if case .meta(.form(let map)) = command.body { map } else { nil }
+        if case .meta(.bootstrap(let map)) = command.body { map } else { nil }
       }
-      guard case .meta(.form(let first))? = commands.first?.body else {
+      guard case .meta(.bootstrap(let first))? = commands.first?.body else {
         Issue.record("the first command is \(String(describing: commands.first))")
         continue
       }
@@ -39,7 +39,7 @@ import Testing
       #expect(first.replicaSets == node.map.replicaSets)
       #expect(node.map == cluster.nodes[0].map)
       // Every member has been met, and the identity file knows the cluster.
-      #expect(node.map.members.map(\.incarnation) == [1000, 2000, 3000])
+      #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
       #expect(node.clusterID == node.map.clusterID)
     }
   }
@@ -53,7 +53,7 @@ import Testing
       for at in 0..<3 { try cluster.setUp(at) }
     }
     try cluster.run(milliseconds: 1_000)
-    #expect(!cluster.nodes[0].map.isFormed)
+    #expect(!cluster.nodes[0].map.isBootstrapped)
     #expect(cluster.nodes[0].replicas.isEmpty == isAlone)
     let scan = ScanCommand(
       keyspace: .default, from: Bytes(), to: nil, descending: false, keysOnly: false, limit: 1)
@@ -91,12 +91,12 @@ import Testing
     }
     try cluster.setUp(3)
     try cluster.run(milliseconds: 1_000)
-    for at in 0..<4 { #expect(cluster.nodes[at].map.isFormed) }
+    for at in 0..<4 { #expect(cluster.nodes[at].map.isBootstrapped) }
     #expect(cluster.nodes[4].log.statistics.batches == 0)
     try cluster.setUp(4)
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[4].map == cluster.nodes[0].map)
-    #expect(cluster.nodes[4].map.member(NodeID(5))?.incarnation == 5000)
+    #expect(cluster.nodes[4].map.member(NodeID(5))?.directoryID == 5000)
   }
 
   /// The meta group has five voters; the other nodes learn every version from them.
@@ -108,7 +108,7 @@ import Testing
     #expect(meta.voters.map(\.node.rawValue) == [1, 2, 3, 4, 5])
     #expect(meta.learners.count == count - 5)
     let before = cluster.nodes[0].map
-    #expect(before.members.allSatisfy { $0.incarnation == UInt64($0.node.rawValue) * 1000 })
+    #expect(before.members.allSatisfy { $0.directoryID == UInt64($0.node.rawValue) * 1000 })
     #expect(cluster.nodes.allSatisfy { $0.map == before })
     let at = try #require(cluster.leader(of: .meta))
     let made = try cluster.ask(
@@ -188,7 +188,7 @@ import Testing
     victim.isDiskStuck = !wasSynced
     for at in 0..<3 { try cluster.setUp(at) }
     while victim.replicas.isEmpty { try cluster.run(milliseconds: 10) }
-    #expect(!victim.map.isFormed)
+    #expect(!victim.map.isBootstrapped)
     try cluster.restart(1, losingPower: losingPower)
     try cluster.run(milliseconds: 1_500)
     let node = cluster.nodes[1]
@@ -198,8 +198,8 @@ import Testing
     let firstBegun: UInt32 = losingPower && !wasSynced ? 0 : 1
     #expect(node.begun == (firstBegun..<5).map { GroupID($0) })
     #expect(node.fatal == nil)
-    #expect(node.map.isFormed && node.map == cluster.nodes[0].map)
-    #expect(node.map.members.map(\.incarnation) == [1000, 2000, 3000])
+    #expect(node.map.isBootstrapped && node.map == cluster.nodes[0].map)
+    #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
     #expect(node.replicas == (0..<5).map { GroupID($0) })
     for group in node.replicas {
       #expect(node.machines.status(of: group)?.generation == Generation(1))
@@ -245,7 +245,7 @@ import Testing
     cluster.proxies["proxy:2"] = 1
     for at in 0..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 1_000)
-    #expect(cluster.nodes[0].map.isFormed)
+    #expect(cluster.nodes[0].map.isBootstrapped)
     #expect(cluster.nodes[0].map.member(NodeID(2))?.address == "127.0.0.1:7402")
     // Once there is a map, after a restart, and when the member has moved.
     try cluster.restart(1)

@@ -12,18 +12,18 @@ import Testing
   private func membership(clusterID: UInt64, adjust: (inout ClusterMap) -> Void = { _ in })
     -> Membership
   {
-    guard clusterID != 0 else { return Membership(Self.own, isBlank: true, map: .unformed) }
+    guard clusterID != 0 else { return Membership(Self.own, isBlank: true, map: .empty) }
     var map = Bootstrap.map(Self.own, clusterID: clusterID) { UInt64($0.rawValue) * 1000 }
     adjust(&map)
     return Membership(Self.own, isBlank: false, map: map)
   }
 
   private func hello(
-    clusterID: UInt64 = 0, digest: UInt64? = nil, node: UInt32 = 2, incarnation: UInt64 = 2000
+    clusterID: UInt64 = 0, digest: UInt64? = nil, node: UInt32 = 2, directoryID: UInt64 = 2000
   ) -> Hello {
     Hello(
       role: .node, clusterID: clusterID, creationDigest: digest ?? Self.own.creationDigest,
-      node: NodeID(node), incarnation: incarnation, isBlank: clusterID == 0, software: "test",
+      node: NodeID(node), directoryID: directoryID, isEmptyNode: clusterID == 0, software: "test",
       address: "127.0.0.1:7402")
   }
 
@@ -58,16 +58,16 @@ import Testing
   @Test func theMapSaysWhoIsAMember() {
     let formed = membership(clusterID: 7) { map in
       map.members.removeAll { $0.node == NodeID(3) }
-      map.members.append(MemberRecord(node: NodeID(9), incarnation: 0, address: "h:9"))
+      map.members.append(MemberRecord(node: NodeID(9), directoryID: 0, address: "h:9"))
     }
     let reasons = [UInt32(2), 3, 9].map {
       formed.problem(
-        withDialing: hello(clusterID: 7, node: $0, incarnation: UInt64($0) * 1000), canJudge: true
+        withDialing: hello(clusterID: 7, node: $0, directoryID: UInt64($0) * 1000), canJudge: true
       )?.reason
     }
     #expect(reasons == [nil, .notAMember, nil])
     // Who is a member of another cluster decides nothing here.
-    let stranger = hello(clusterID: 8, node: 3, incarnation: 3000)
+    let stranger = hello(clusterID: 8, node: 3, directoryID: 3000)
     #expect(formed.problem(withDialing: stranger, canJudge: true)?.reason == .wrongCluster)
     #expect(formed.others.map(\.address) == ["127.0.0.1:7402", "h:9"])
     let unformed = membership(clusterID: 0)
@@ -77,7 +77,7 @@ import Testing
   }
 
   @Test func anotherIncarnationIsAWipedDisk() {
-    let hello = hello(clusterID: 0, incarnation: 2001)
+    let hello = hello(clusterID: 0, directoryID: 2001)
     #expect(
       membership(clusterID: 7).problem(withDialing: hello, canJudge: true)?.reason == .wipedDisk)
     // Only what this version can do is advised.
@@ -85,26 +85,26 @@ import Testing
     #expect(advice?.contains("\(DirectoryAdvice.lostDisk)") == true)
     #expect(advice?.contains("kvctl members replace") == true)
     #expect((advice ?? "").utf8.count < Limits.errorMessageBytes)
-    let unmet = membership(clusterID: 7) { $0.members[1].incarnation = 0 }
+    let unmet = membership(clusterID: 7) { $0.members[1].directoryID = 0 }
     #expect(unmet.problem(withDialing: hello, canJudge: true) == nil)
-    #expect(unmet.problem(withDialing: hello, canJudge: false)?.reason == .cannotJudgeYet)
+    #expect(unmet.problem(withDialing: hello, canJudge: false)?.reason == .cannotValidateYet)
   }
 
   /// After a crash of all, the map here may be from before a node joined, and only that node may
   /// have a newer one.
   @Test func whoHoldsReplicasIsAGuestUntilTheMapCanJudge() throws {
     var membership = membership(clusterID: 7) { $0.members.removeLast() }
-    var joined = hello(clusterID: 7, node: 3, incarnation: 3000)
-    joined.standing = .begun
+    var joined = hello(clusterID: 7, node: 3, directoryID: 3000)
+    joined.bootstrapState = .active
     let (came, later) = (Instant(nanoseconds: 5), Instant(nanoseconds: 9))
     #expect(membership.problem(withDialed: joined, expected: NodeID(3))?.reason == .notAMember)
     #expect(membership.problem(withDialing: joined, mapAsOf: nil, now: came) == nil)
     #expect(membership.problem(withDialed: joined, expected: NodeID(3)) == nil)
-    #expect(membership.guests.takeChange(mapAsOf: nil) == [])
-    #expect(membership.guests.takeChange(mapAsOf: Instant(nanoseconds: 4)) == nil)
+    #expect(membership.unverifiedPeers.takeChange(mapAsOf: nil) == [])
+    #expect(membership.unverifiedPeers.takeChange(mapAsOf: Instant(nanoseconds: 4)) == nil)
     #expect(membership.others.map(\.node) == [NodeID(2), NodeID(3)])
     // The map is as recent as the HELLO, and does not have the node: it says HELLO again.
-    #expect(membership.guests.takeChange(mapAsOf: came) == [NodeID(3)])
+    #expect(membership.unverifiedPeers.takeChange(mapAsOf: came) == [NodeID(3)])
     #expect(membership.others.map(\.node) == [NodeID(2)])
     let again = membership.problem(withDialing: joined, mapAsOf: came, now: later)
     #expect(again?.reason == .notAMember)
@@ -113,11 +113,11 @@ import Testing
   /// What was given up for lost stays so, however old the map here is.
   @Test func aReplacedDiskIsNobodysGuest() {
     var membership = membership(clusterID: 7) { map in
-      map.members[1].giveDiskUp(firstMove: 1)
-      map.members[1].incarnation = 2001
+      map.members[1].declareDiskLost(firstMove: 1)
+      map.members[1].directoryID = 2001
     }
     var old = hello(clusterID: 7)
-    old.standing = .begun
+    old.bootstrapState = .active
     let problem = membership.problem(withDialing: old, mapAsOf: nil, now: .zero)
     #expect(problem?.reason == .notAMember)
     #expect(problem?.message.contains("\(DirectoryAdvice.replaced)") == true)

@@ -82,7 +82,7 @@ import Testing
     let cluster = try TestCluster(partitions: 2)
     try cluster.run(milliseconds: 3000)
     var voters: [Int] { cluster.nodes[0].core.map.replicaSets.map(\.voters.count) }
-    try change(cluster, .addMember(MemberRecord(node: NodeID(4), incarnation: 0, address: "h:4")))
+    try change(cluster, .addMember(MemberRecord(node: NodeID(4), directoryID: 0, address: "h:4")))
     try change(cluster, .removeMember(NodeID(3)))
     try cluster.run(milliseconds: 5000)
     #expect(voters == [3, 3, 3])
@@ -149,7 +149,7 @@ import Testing
       peers.set(replica.node, ConnectionID(1), isRefusing: false, now: .zero)
     }
     peers.suspected = [NodeID(2)]
-    var asked = AskedReplicas(patience: .seconds(1))
+    var asked = QueriedReplicas(timeout: .seconds(1))
     #expect(asked.next(1, of: set, peers) == [replicas[2]])
     #expect(asked.next(1, of: set, peers) == [replicas[1]])
   }

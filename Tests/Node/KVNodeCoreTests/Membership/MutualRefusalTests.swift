@@ -14,7 +14,7 @@ import Testing
 
   init() throws {
     let cluster = try TestCluster(
-      partitions: 1, adjust: { $0.history.starts.begin(nonce: 1, logEnd: .zero) })
+      partitions: 1, adjust: { $0.history.starts.recordStart(nonce: 1, logEnd: .zero) })
     try cluster.run(milliseconds: 1_000)
     let copies = cluster.nodes.map(\.core.history)
     func runFromCopies(nonce: UInt64) throws {
@@ -34,7 +34,7 @@ import Testing
     let end = cluster.nodes[at].log.end
     try cluster.restart(at) {
       $0.history = history
-      $0.history.starts.begin(nonce: nonce, logEnd: end)
+      $0.history.starts.recordStart(nonce: nonce, logEnd: end)
     }
   }
 
@@ -75,7 +75,7 @@ import Testing
   /// One witness is enough against a plain copy, even if that witness is alone.
   @Test func aRefusalThatIsNotMutualNeedsNoMajority() throws {
     var copy = DirectoryHistory()
-    copy.starts.begin(nonce: 1, logEnd: .zero)
+    copy.starts.recordStart(nonce: 1, logEnd: .zero)
     try cluster.setDown(1)
     try Self.start(cluster, 2, copy, nonce: 4)
     try cluster.run(milliseconds: 100)
@@ -85,11 +85,11 @@ import Testing
   @Test func aNodeOfAnEarlierReleaseReadsTheSameRefusal() throws {
     var plain = ByteWriter()
     var extended = ByteWriter()
-    var refusal = Goaway(.wentBack, "x")
+    var refusal = Goaway(.rolledBack, "x")
     refusal.encode(into: &plain)
     refusal.unconfirmedSender = Hello(
-      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), incarnation: 4,
-      isBlank: false, software: "s")
+      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), directoryID: 4,
+      isEmptyNode: false, software: "s")
     refusal.encode(into: &extended)
     refusal.unconfirmedSender?.encode(into: &plain)
     #expect(extended.bytes == plain.bytes)

@@ -30,8 +30,8 @@ import Testing
     for at in 1..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 3_000)
     for node in cluster.nodes {
-      #expect(node.map.isFormed && node.map == cluster.nodes[0].map)
-      #expect(node.map.members.map(\.incarnation) == [1000, 2000, 3000])
+      #expect(node.map.isBootstrapped && node.map == cluster.nodes[0].map)
+      #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
       #expect(node.fatal == nil)
     }
     // What it had made is there, and not made anew.
@@ -248,7 +248,7 @@ import Testing
     for at in 0..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 2_000)
     for node in cluster.nodes {
-      #expect(node.map.members.map(\.incarnation) == [1000, 2000, 3000])
+      #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
       #expect(node.map.members.map(\.address) == (1...3).map { "127.0.0.1:\(7400 + $0)" })
     }
   }

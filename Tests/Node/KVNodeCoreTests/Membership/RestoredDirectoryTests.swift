@@ -11,13 +11,13 @@ import Testing
 @Suite struct RestoredDirectoryTests {
   private static func starts(_ all: [(nonce: UInt64, logEnd: UInt64)]) -> StartHistory {
     var starts = StartHistory()
-    for start in all { starts.begin(nonce: start.nonce, logEnd: LogPosition(start.logEnd)) }
+    for start in all { starts.recordStart(nonce: start.nonce, logEnd: LogPosition(start.logEnd)) }
     return starts
   }
 
   /// A peer that has seen node 3 in its second start, at position 500.
   private struct Peer {
-    var watch = CopyWatch(DirectoryHistory())
+    var watch = RollbackDetector(DirectoryHistory())
     var outputs = NodeOutputs()
 
     init() {
@@ -29,17 +29,17 @@ import Testing
       var writer = ByteWriter()
       writer.append(number)
       let frame = Frame(type: type, stream: 0, payload: writer.take())
-      watch.receive(frame, from: NodeID(3), incarnation: 7, now: .zero)
+      watch.receive(frame, from: NodeID(3), directoryID: 7, now: .zero)
     }
 
     mutating func refusal(
       _ all: [(nonce: UInt64, logEnd: UInt64)], isOpen: Bool = false, after: TimeAmount = .zero
     ) -> Goaway.Reason? {
       var hello = Hello(
-        role: .node, clusterID: 1, creationDigest: 1, node: NodeID(3), incarnation: 7,
-        isBlank: false, software: "")
+        role: .node, clusterID: 1, creationDigest: 1, node: NodeID(3), directoryID: 7,
+        isEmptyNode: false, software: "")
       hello.starts = starts(all)
-      let verdict = watch.judge(
+      let verdict = watch.validate(
         hello, open: isOpen ? [ConnectionID(1)] : [], now: Instant.zero + after, &outputs)
       guard case .refused(let goaway) = verdict else { return nil }
       return goaway.reason
@@ -49,10 +49,10 @@ import Testing
   @Test func aCopyIsRefusedWhateverItWritesAndHoweverOftenItStarts() {
     var peer = Peer()
     // Taken before the second start, and during it.
-    #expect(peer.refusal([(1, 0), (9, 100)]) == .wentBack)
-    #expect(peer.refusal([(1, 0), (9, 100), (10, 9000)]) == .wentBack)
-    #expect(peer.refusal([(1, 0), (2, 100), (9, 499)]) == .wentBack)
-    #expect(peer.refusal([(1, 0), (2, 100), (9, 499), (10, 9000)]) == .wentBack)
+    #expect(peer.refusal([(1, 0), (9, 100)]) == .rolledBack)
+    #expect(peer.refusal([(1, 0), (9, 100), (10, 9000)]) == .rolledBack)
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 499)]) == .rolledBack)
+    #expect(peer.refusal([(1, 0), (2, 100), (9, 499), (10, 9000)]) == .rolledBack)
     #expect(peer.refusal([(1, 0), (2, 100), (3, 500)]) == nil)
   }
 
@@ -69,13 +69,13 @@ import Testing
   func aSecondProcessIsRefusedOnlyWhereTheFirstAnswers(answers: Bool) {
     var peer = Peer()
     let second: [(UInt64, UInt64)] = [(1, 0), (2, 100), (3, 500)]
-    #expect(peer.refusal(second, isOpen: true) == .cannotJudgeYet)
+    #expect(peer.refusal(second, isOpen: true) == .cannotValidateYet)
     #expect(peer.outputs.frames.map(\.type) == [.ping])
     // The answer to an earlier PING proves nothing.
     peer.receive(.pong, answers ? 3 : 77)
-    #expect(peer.refusal(second, isOpen: true, after: .seconds(1)) == (answers ? .wentBack : nil))
+    #expect(peer.refusal(second, isOpen: true, after: .seconds(1)) == (answers ? .rolledBack : nil))
     peer.receive(.position, 600)
-    #expect(peer.refusal([(1, 0), (2, 100)]) == (answers ? nil : .wentBack))
+    #expect(peer.refusal([(1, 0), (2, 100)]) == (answers ? nil : .rolledBack))
   }
 
   /// This peer was away, and accepts a copy that another one refuses. Then the original starts.
@@ -83,27 +83,27 @@ import Testing
     var peer = Peer()
     let copy: [(UInt64, UInt64)] = [(1, 0), (2, 100), (8, 500)]
     #expect(peer.refusal(copy) == nil)
-    peer.watch = CopyWatch(try DirectoryHistory(decoding: Bytes(peer.watch.history.encoded)))
+    peer.watch = RollbackDetector(try DirectoryHistory(decoding: Bytes(peer.watch.history.encoded)))
     #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
     peer.receive(.position, 800)
-    #expect(peer.refusal(copy) == .wentBack)
+    #expect(peer.refusal(copy) == .rolledBack)
   }
 
   /// The same of a peer that joined while the node was down.
   @Test func norDoesOneThatIsTheFirstToBeSeen() {
     var peer = Peer()
-    peer.watch = CopyWatch(DirectoryHistory())
+    peer.watch = RollbackDetector(DirectoryHistory())
     let copy: [(UInt64, UInt64)] = [(1, 0), (8, 100)]
     #expect(peer.refusal(copy) == nil)
     #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
     peer.receive(.position, 800)
-    #expect(peer.refusal(copy) == .wentBack)
+    #expect(peer.refusal(copy) == .rolledBack)
   }
 
   /// Without it, a peer that restarts refuses no copy.
   @Test func theFirstPositionIsSavedAtOnce() {
     var peer = Peer()
-    peer.watch = CopyWatch(DirectoryHistory())
+    peer.watch = RollbackDetector(DirectoryHistory())
     _ = peer.refusal([(1, 0)])
     peer.watch.saveIfDue(now: .zero, &peer.outputs)
     peer.watch.saved()
@@ -114,8 +114,8 @@ import Testing
 
   @Test func aCopyFinishesNoRequest() {
     var participation = Participation(waitsForPeers: false)
-    participation.fence(because: "a copy", .wentBack, now: .zero)
-    #expect(!participation.runsReplicas && participation.end(now: .zero) == "a copy")
+    participation.fence(because: "a copy", .rolledBack, now: .zero)
+    #expect(!participation.runsReplicas && participation.exitReason(now: .zero) == "a copy")
   }
 
   @Test func theFileHasItsFormatAndDamageIsFound() throws {
@@ -156,13 +156,13 @@ import Testing
     try cluster.setDown(2)
     // Node 2 knows nothing of node 3 any more, and node 1 is slow to answer.
     let end = cluster.nodes[1].log.end
-    try cluster.restart(1) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    try cluster.restart(1) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
     var sent = 0
     cluster.loses = { from, to, frame in
       if from == 2, frame.type == .peer { sent += 1 }
       return from == 2 && to == 0
     }
-    try cluster.restart(2) { $0.history.starts.begin(nonce: 2, logEnd: .zero) }
+    try cluster.restart(2) { $0.history.starts.recordStart(nonce: 2, logEnd: .zero) }
     try cluster.run(milliseconds: 900)
     #expect(try sent == 0 && !serves(cluster, 2))
     cluster.loses = { _, _, _ in false }
@@ -185,7 +185,7 @@ import Testing
       return false
     }
     let end = cluster.nodes[peer].log.end
-    try cluster.restart(peer) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    try cluster.restart(peer) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
     try cluster.run(milliseconds: 200)
     #expect(sent.first { $0 == .position || $0 == .peer } == .position)
   }
@@ -194,7 +194,7 @@ import Testing
     let cluster = try formed()
     cluster.loses = { from, to, _ in from == 2 || to == 2 }
     let end = cluster.nodes[2].log.end
-    try cluster.restart(2) { $0.history.starts.begin(nonce: 2, logEnd: end) }
+    try cluster.restart(2) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
     #expect(try !serves(cluster, 2))
     try cluster.run(milliseconds: 1_020)
     #expect(try serves(cluster, 2))
@@ -207,7 +207,7 @@ import Testing
     #expect(try serves(cluster, 2))
     cluster.loses = { _, to, frame in !getsMap && to == 2 && frame.type == .peer }
     let leader = try #require(cluster.leader(of: GroupID.meta))
-    let replace = cluster.mutation(.meta(.replaceMember(NodeID(3), incarnation: 3000)))
+    let replace = cluster.mutation(.meta(.replaceMember(NodeID(3), directoryID: 3000)))
     _ = try cluster.ask(leader, replace, timeout: 100)
     try cluster.run(milliseconds: 100)
     #expect(try !serves(cluster, 2))

@@ -43,7 +43,7 @@ import Testing
     var sent = 0
     for _ in 0..<100 {
       budget.refill(least)
-      while budget.spends(Limits.snapshotChunkBytes) { sent += Limits.snapshotChunkBytes }
+      while budget.trySpend(Limits.snapshotChunkBytes) { sent += Limits.snapshotChunkBytes }
     }
     let allowed = 100 * least
     #expect(sent <= allowed + Limits.snapshotChunkBytes && sent > allowed * 9 / 10)
@@ -53,7 +53,7 @@ import Testing
   @Test func anIdleTimeAllowsNoBurst() {
     var budget = SnapshotBudget(firstTransfer: 1)
     for _ in 0..<10 { budget.refill(1_000) }
-    #expect(budget.spends(1_000) && !budget.spends(1))
+    #expect(budget.trySpend(1_000) && !budget.trySpend(1))
   }
 
   /// The follower has a part of the image, up to which this one is read and not sent.
@@ -63,7 +63,7 @@ import Testing
     let report = try #require(bench.report)
     bench.step(transfer, .opened(ShardBench.status(through: report.applied, term: report.term)))
     _ = bench.endTurn()
-    let place = SnapshotPlace(sequence: 30, digest: 7)
+    let place = SnapshotPosition(sequence: 30, digest: 7)
     try bench.receive(
       .snapshot(.request(transfer: transfer.rawValue, place)), term: report.term)
     let chunk = Bytes([UInt8](repeating: 1, count: Limits.snapshotChunkBytes))

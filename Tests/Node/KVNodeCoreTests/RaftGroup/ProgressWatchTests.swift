@@ -11,7 +11,7 @@ import Testing
     private(set) var core: RaftCore
     private(set) var now = Instant.zero
     private var outputs = RaftOutputs()
-    private var watch = ProgressWatch()
+    private var watch = ProgressMonitor()
     /// What its disk is still to store.
     private var writes: [(token: PersistToken, since: Instant)] = []
 
@@ -81,23 +81,23 @@ import Testing
       while now < end {
         try commit()
         store()
-        let isToStepDown = self.isToStepDown(hasFitSuccessor: true)
+        let isToStepDown = self.isToStepDown(hasHealthySuccessor: true)
         #expect(!isToStepDown)
       }
     }
 
     /// After 100 ms more.
-    mutating func isToStepDown(hasFitSuccessor: Bool) -> Bool {
+    mutating func isToStepDown(hasHealthySuccessor: Bool) -> Bool {
       now = now + .milliseconds(100)
       return watch.mustStepDown(
         core, applied: min(core.commitIndex, core.stableIndex),
-        hasFitSuccessor: hasFitSuccessor, now: now)
+        hasHealthySuccessor: hasHealthySuccessor, now: now)
     }
 
     /// Until it is to step down, in milliseconds; 60 s: it is not.
     mutating func patience() -> UInt64 {
       let begin = now
-      while now - begin < .seconds(60), !isToStepDown(hasFitSuccessor: true) {}
+      while now - begin < .seconds(60), !isToStepDown(hasHealthySuccessor: true) {}
       return (now - begin).nanoseconds / 1_000_000
     }
   }
@@ -106,7 +106,7 @@ import Testing
     var leader = try Leader()
     try leader.commit()
     var timesAsked = 0
-    while timesAsked < 200, !leader.isToStepDown(hasFitSuccessor: false) { timesAsked += 1 }
+    while timesAsked < 200, !leader.isToStepDown(hasHealthySuccessor: false) { timesAsked += 1 }
     #expect(timesAsked == 200)
     // It has waited for long enough when there is somebody.
     let patience = leader.patience()
@@ -148,13 +148,13 @@ import Testing
       try leader.commit()
       steps += 1
       leader.store(after: .milliseconds(min(delay, 50 * steps)))
-    } while steps < 200 && !leader.isToStepDown(hasFitSuccessor: true)
+    } while steps < 200 && !leader.isToStepDown(hasHealthySuccessor: true)
     #expect(delay < 1_000 ? steps == 200 : steps <= 40, "\(steps) steps of 100 ms")
   }
 
   /// A backlog is written in steps: each write waits for seconds, and one is done every 400 ms.
   @Test func aDiskThatIsBusyIsNotStalled() {
-    var watch = DiskWatch(RaftSettings())
+    var watch = DiskMonitor(RaftSettings())
     var outputs = NodeOutputs()
     var now = Instant(nanoseconds: 10_000_000_000)
     for number in 1...100 as ClosedRange<UInt64> {

@@ -1,6 +1,6 @@
 import KVBase
 import KVCommand
-import KVQuorum
+import KVLeaderless
 import KVSaga
 import KVState
 import KVWire
@@ -19,7 +19,7 @@ import Testing
   private static func record(_ step: SagaOperation) -> SagaRecord {
     SagaRecord(
       SagaID(createdMilliseconds: 1, name: "one"), digest: 1, [step],
-      run: SagaRun(home: home, index: LogIndex(1)), milliseconds: 1)
+      run: SagaRun(coordinator: home, index: LogIndex(1)), milliseconds: 1)
   }
 
   /// An entry that no state could carry out would stop every node that applies it.
@@ -31,7 +31,7 @@ import Testing
     var late = add
     late.role = .retriable
     var quorum = late
-    quorum.isQuorum = true
+    quorum.isAP = true
     let pivot = SagaOperation(.default, "b", .add(delta: 1), role: .pivot)
     for mutation in [
       KeyMutation.put(value: "junk"), .delete(),
@@ -60,7 +60,7 @@ import Testing
 
   private static func updates(_ record: SagaRecord) -> SagaUpdates {
     var updates = SagaUpdates()
-    updates.isWhole = true
+    updates.isFullState = true
     updates.records = [record]
     return updates
   }
@@ -73,15 +73,15 @@ import Testing
     var driver = SagaDriver()
     driver.applied(
       Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &context)
-    #expect(context.sagaMail.count == 1)
-    for (milliseconds, isGivenUp) in [(250, false), (600, true)] as [(UInt64, Bool)] {
-      context.sagaMail = []
+    #expect(context.sagaOutbox.count == 1)
+    for (milliseconds, isAbandoned) in [(250, false), (600, true)] as [(UInt64, Bool)] {
+      context.sagaOutbox = []
       driver.send(
         of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &context)
-      let isTimedOut = context.sagaMail.contains {
+      let isTimedOut = context.sagaOutbox.contains {
         $0.entry == .timedOut(record.run, record.id, number: 0, attempt: 0)
       }
-      #expect(isTimedOut == isGivenUp && !context.sagaMail.isEmpty, "\(milliseconds) ms")
+      #expect(isTimedOut == isAbandoned && !context.sagaOutbox.isEmpty, "\(milliseconds) ms")
     }
   }
 
@@ -91,17 +91,17 @@ import Testing
     step.retries = 3
     step.retryMilliseconds = 1000
     var record = Self.record(step)
-    record.answered(0, attempt: 0, .refused(.outOfBounds(current: 1)))
-    record.answered(0, attempt: 1, .refused(.outOfBounds(current: 1)))
+    record.handleStepResponse(0, attempt: 0, .refused(.outOfBounds(current: 1)))
+    record.handleStepResponse(0, attempt: 1, .refused(.outOfBounds(current: 1)))
     var context = Self.context()
     var driver = SagaDriver()
     driver.applied(
       Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &context)
-    #expect(context.sagaMail.isEmpty)
+    #expect(context.sagaOutbox.isEmpty)
     driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(990), &context)
-    #expect(context.sagaMail.isEmpty)
+    #expect(context.sagaOutbox.isEmpty)
     driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(3001), &context)
-    #expect(context.sagaMail.count == 1)
+    #expect(context.sagaOutbox.count == 1)
   }
 
   /// A group that remembers steps asks their home after a while, less often where that did not
@@ -109,16 +109,16 @@ import Testing
   @Test func aQuietHomeIsReminded() {
     var reminders = SagaReminders()
     var updates = SagaUpdates()
-    updates.remembered = [GroupID(3)]
+    updates.trackedCoordinators = [GroupID(3)]
     reminders.applied(updates, now: .zero)
     #expect(reminders.take(now: .zero + .milliseconds(1900)) == [])
     #expect(reminders.take(now: .zero + .seconds(2)) == [GroupID(3)])
     updates = SagaUpdates()
-    updates.reminded = [GroupID(3)]
+    updates.respondedCoordinators = [GroupID(3)]
     reminders.applied(updates, now: .zero + .seconds(2))
     #expect(reminders.take(now: .zero + .seconds(5)) == [])
     #expect(reminders.take(now: .zero + .seconds(6)) == [GroupID(3)])
-    updates.remembered = []
+    updates.trackedCoordinators = []
     reminders.applied(updates, now: .zero + .seconds(6))
     #expect(reminders.take(now: .zero + .seconds(1000)) == [])
   }
@@ -126,19 +126,19 @@ import Testing
   /// Where replicas are stable past the version of a write, the record says whether it was done.
   @Test(
     arguments: [
-      (5, false, SagaAnswer.Body.outdated(SagaTests.version(7))), (7, false, SagaTests.applied),
+      (5, false, SagaResponse.Body.outdated(SagaTests.version(7))), (7, false, SagaTests.applied),
       (8, false, SagaTests.applied),
       (nil, false, .step(attempt: 0, .refused(.sagaRefused(.unclear)))),
       (nil, true, SagaTests.applied),
-    ] as [(UInt64?, Bool, SagaAnswer.Body)])
+    ] as [(UInt64?, Bool, SagaResponse.Body)])
   func whatALateWriteFindsSaysWhetherItWasDone(
-    _ found: UInt64?, _ isDelete: Bool, _ expected: SagaAnswer.Body
+    _ found: UInt64?, _ isDelete: Bool, _ expected: SagaResponse.Body
   ) throws {
     var operation = SagaOperation(
       .default, "a", isDelete ? .delete() : .put(value: "x"), role: .retriable)
-    operation.isQuorum = true
+    operation.isAP = true
     var record = Self.record(operation)
-    record.versioned(0, Self.version(7))
+    record.handleVersion(0, Self.version(7))
     let message = try #require(record.messages.first)
     let keyspace = KeyspaceDescriptor(id: .default, name: "carts", mode: .ap)
     var writes = SagaWrites()
@@ -152,11 +152,11 @@ import Testing
     let again = writes.begin(message, in: keyspace, stable: HybridTime(9), now: .zero)
     #expect(again == nil)
     let values = found.map { [VersionedValue(Self.version($0), "y", expiry: .zero)] } ?? []
-    let receipt = QuorumReceipt(
+    let receipt = APReceipt(
       level: .one, node: NodeID(1), partition: PartitionID(0), version: Self.version(9),
-      clock: HybridTime(9), answered: [])
+      clock: HybridTime(9), responders: [])
     let reply = Reply.values(FoundValues(values: values, context: Bytes()), receipt)
-    let (answer, late) = (writes.ended(caller.stream, reply), writes.ended(caller.stream, reply))
+    let (answer, late) = (writes.finish(caller.stream, reply), writes.finish(caller.stream, reply))
     #expect(answer?.body == expected && late == nil)
   }
 
@@ -164,6 +164,6 @@ import Testing
     Version(time: HybridTime(time), replica: ReplicaID(node: NodeID(1)))
   }
 
-  private static let applied = SagaAnswer.Body.step(
+  private static let applied = SagaResponse.Body.step(
     attempt: 0, .applied(.written(version: LogIndex(7))))
 }

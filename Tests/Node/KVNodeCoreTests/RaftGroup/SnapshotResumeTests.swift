@@ -80,7 +80,7 @@ import Testing
       {
         #expect(own.digest == leading.digest)
         let images = try [transfer.behind, leader].map {
-          try #require(try cluster.nodes[$0].machines.image(of: group))
+          try #require(try cluster.nodes[$0].machines.stateSnapshot(of: group))
         }
         #expect(images[0].difference(from: images[1]) == nil)
         return behind.chunksInstalled[group, default: 0]
@@ -143,14 +143,14 @@ import Testing
 
   /// Reads an image of five chunks until one is to be sent; which, and how many were read.
   private static func sent(
-    _ reading: inout SnapshotReading, after first: SnapshotReading.Step
+    _ reading: inout SnapshotChunkReader, after first: SnapshotChunkReader.Step
   ) -> (sequence: UInt64?, read: Int) {
     var step = first
     var count = 0
     while true {
       switch step {
       case .none: return (nil, count)
-      case .send(let chunk): return (chunk.place.sequence, count)
+      case .send(let chunk): return (chunk.position.sequence, count)
       case .read(let cursor):
         count += 1
         let sequence = cursor.isEmpty ? 0 : UInt64(cursor[0])
@@ -160,14 +160,14 @@ import Testing
     }
   }
 
-  private static func place(_ sequence: UInt64, of image: UInt64) -> SnapshotPlace {
+  private static func place(_ sequence: UInt64, of image: UInt64) -> SnapshotPosition {
     sequence == 0
-      ? .start : SnapshotPlace(sequence: sequence, digest: image * 1_000 + sequence - 1)
+      ? .start : SnapshotPosition(sequence: sequence, digest: image * 1_000 + sequence - 1)
   }
 
   @Test(arguments: 0...4 as ClosedRange<UInt64>)
   func whatIsThereIsReadAndNotSent(held: UInt64) {
-    var reading = SnapshotReading()
+    var reading = SnapshotChunkReader()
     let first = reading.begin(at: Self.place(held, of: 1))
     #expect(Self.sent(&reading, after: first) == (held, Int(held) + 1))
     guard held < 4 else { return }
@@ -183,7 +183,7 @@ import Testing
   /// Also where the image has fewer chunks than are there, and where it was read further already.
   @Test(arguments: 1...9 as ClosedRange<UInt64>, [false, true])
   func anotherDigestIsAnotherImage(held: UInt64, isReadFurther: Bool) {
-    var reading = SnapshotReading()
+    var reading = SnapshotChunkReader()
     if isReadFurther {
       let first = reading.begin(at: Self.place(3, of: 1))
       #expect(Self.sent(&reading, after: first).sequence == 3)

@@ -3,17 +3,17 @@ import KVWire
 
 @testable import KVNodeCore
 
-extension QuorumMessage.Body {
+extension APMessage.Body {
   var isUpdate: Bool { if case .update = self { true } else { false } }
 }
 
 extension Frame {
   /// What replicas of ap keyspaces say in a frame between nodes.
-  var quorumMessages: [QuorumMessage.Body] {
+  var quorumMessages: [APMessage.Body] {
     guard type == .peer else { return [] }
     var reader = ByteReader(payload)
     var envelope: PeerEnvelope?
-    var bodies: [QuorumMessage.Body] = []
+    var bodies: [APMessage.Body] = []
     while !reader.isAtEnd, let payload = try? PeerPayload(from: &reader, after: &envelope) {
       if case .partition(let message) = payload { bodies.append(message.body) }
     }

@@ -56,13 +56,13 @@ final class TestCluster {
   }
 
   static func configuration(
-    _ id: UInt32, of count: Int, partitions: Int, incarnation: UInt64? = nil
+    _ id: UInt32, of count: Int, partitions: Int, directoryID: UInt64? = nil
   ) -> NodeConfiguration {
     var configuration = NodeConfiguration(
       node: NodeID(id),
       members: (1...count).map {
         .init(node: NodeID(UInt32($0)), address: "127.0.0.1:\(7400 + $0)")
-      }, incarnation: incarnation ?? UInt64(id) * 1000)
+      }, directoryID: directoryID ?? UInt64(id) * 1000)
     configuration.partitions = partitions
     return configuration
   }
@@ -185,7 +185,7 @@ final class TestCluster {
     try deliver()
   }
 
-  private func carryOut(_ order: NodeOutputs.ConnectionOrder, of from: Int) throws {
+  private func carryOut(_ order: NodeOutputs.ConnectionAction, of from: Int) throws {
     switch order {
     case .open(let connection, let address):
       dialed.append((from, address))
@@ -231,8 +231,8 @@ final class TestCluster {
   func greet(_ at: Int, from client: ConnectionID) throws {
     guard clientsOf.insert(.init(node: at, connection: client)).inserted else { return }
     let hello = Hello(
-      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), incarnation: 0,
-      isBlank: false, software: "test")
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "test")
     var writer = ByteWriter()
     hello.encode(into: &writer)
     try nodes[at].give(.accepted(client, from: "a client"), now)

@@ -1,5 +1,5 @@
 import KVBase
-import KVQuorum
+import KVLeaderless
 import KVState
 
 @testable import KVNodeCore
@@ -14,31 +14,31 @@ struct QuorumHolds {
   var readsOf: Bytes?
   /// Bytes of entries that were handed to the state.
   var appliedBytes = 0
-  fileprivate var parked: [ParkedQuorumApply] = []
-  fileprivate var answers: [(number: UInt64, answer: StateAnswer)] = []
+  fileprivate var parked: [ParkedAPApply] = []
+  fileprivate var answers: [(number: UInt64, answer: APQueryResponse)] = []
   /// Those that the log brought back at the start.
   fileprivate var hasTakenSteps = false
 }
 
 extension TestNode {
   func carryOutQuorums(_ asked: NodeOutputs, _ now: Now) throws {
-    if !asked.quorumApplies.isEmpty || !quorumHolds.hasTakenSteps {
+    if !asked.apApplies.isEmpty || !quorumHolds.hasTakenSteps {
       quorumHolds.hasTakenSteps = true
-      try apply(asked.quorumApplies, now)
+      try apply(asked.apApplies, now)
     }
-    for read in asked.quorumReads {
+    for read in asked.apReads {
       guard let answer = try quorums.read(read.partition, read.query, tier: .all) else { continue }
       if quorumHolds.reads, case .record(let name, _) = read.query,
         quorumHolds.readsOf ?? name.key == name.key
       {
         quorumHolds.answers.append((read.number, answer))
       } else {
-        core.step(.quorumRead(read.number, answer), now: now, into: &outputs)
+        core.step(.apRead(read.number, answer), now: now, into: &outputs)
       }
     }
   }
 
-  private func apply(_ requests: [QuorumApplyRequest], _ now: Now) throws {
+  private func apply(_ requests: [APApplyRequest], _ now: Now) throws {
     for entries in requests.flatMap(\.batches) {
       var writer = ByteWriter()
       entries.encode(into: &writer)
@@ -49,11 +49,11 @@ extension TestNode {
     var outcome = try quorums.apply(requests, tier: .memory)
     machines.store.missesMemory = missesMemory
     quorumHolds.parked += outcome.parked
-    core.step(.quorumApplied(outcome.results), now: now, into: &outputs)
-    while !outcome.steps.isEmpty {
-      for partition in outcome.steps { try quorums.takeStep(partition) }
+    core.step(.apApplied(outcome.results), now: now, into: &outputs)
+    while !outcome.backgroundTasks.isEmpty {
+      for partition in outcome.backgroundTasks { try quorums.runBackgroundTask(partition) }
       outcome = try quorums.apply([], tier: .memory)
-      core.step(.quorumApplied(outcome.results), now: now, into: &outputs)
+      core.step(.apApplied(outcome.results), now: now, into: &outputs)
     }
   }
 
@@ -72,6 +72,6 @@ extension TestNode {
     quorumHolds.reads = false
     let answers = quorumHolds.answers
     quorumHolds.answers = []
-    for (number, answer) in answers { try give(.quorumRead(number, answer), now) }
+    for (number, answer) in answers { try give(.apRead(number, answer), now) }
   }
 }

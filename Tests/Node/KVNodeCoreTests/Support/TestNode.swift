@@ -14,7 +14,7 @@ final class TestNode {
   let log: MemoryLog
   let machines: StateMachines<MemoryState>
   /// The ap plane, over the same store.
-  let quorums: QuorumStates<MemoryState>
+  let quorums: APStates<MemoryState>
   var quorumHolds = QuorumHolds()
   var core: NodeCore
   var outputs = NodeOutputs()
@@ -41,7 +41,7 @@ final class TestNode {
   var lookups = ApplyLookups()
   var lookedUp: [(group: GroupID, records: LookedUpRecords)] = []
   var frames: [(connection: ConnectionID, frame: Frame)] = []
-  var connections: [NodeOutputs.ConnectionOrder] = []
+  var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
   /// Where it has sent GOAWAY.
   var sentAway: [ConnectionID] = []
@@ -69,7 +69,7 @@ final class TestNode {
     clusterID = configuration.clusterID
     self.log = log
     machines = StateMachines(store: state)
-    quorums = QuorumStates(store: state, recentKeyLimit: recentKeys)
+    quorums = APStates(store: state, recentKeyLimit: recentKeys)
     let machines = machines
     var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
       try machines.recover(
@@ -127,7 +127,7 @@ final class TestNode {
         core.step(.persisted(persist.number, end: log.end), now: now, into: &outputs)
       }
     }
-    if asked.coversLog, asked.persists.isEmpty, !isDiskStuck { try log.cover() }
+    if asked.sealsLog, asked.persists.isEmpty, !isDiskStuck { try log.seal() }
     try note(asked)
     connections += asked.connections
     for group in asked.removals { try machines.remove(group) }
@@ -160,7 +160,9 @@ final class TestNode {
     for group in asked.rewrites { try log.rewrite(group) }
     if asked.flushState { core.step(try flushState(), now: now, into: &outputs) }
     if let id = asked.clusterID { clusterID = id }
-    if let number = asked.announcement { core.step(.announced(number), now: now, into: &outputs) }
+    if let number = asked.incarnation {
+      core.step(.gossipNumberSaved(number), now: now, into: &outputs)
+    }
     if let problem = asked.fatal { fatal = problem }
   }
 

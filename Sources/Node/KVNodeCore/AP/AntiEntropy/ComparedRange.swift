@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// The result of comparing one key range across replicas. The range's boundaries are keys at which
 /// the digest sums of all replicas can be split.

@@ -4,11 +4,11 @@ internal import KVBase
 /// another replica has.
 struct LostRecords: Sendable {
   /// Minimum interval between two alarms about the same nodes.
-  private static let pause = TimeAmount.seconds(60)
+  private static let alarmInterval = TimeAmount.seconds(60)
 
   private var nodes: [NodeID] = []
-  private var told: [NodeID] = []
-  private var toldAt = Instant.zero
+  private var reportedNodes: [NodeID] = []
+  private var reportedAt = Instant.zero
 
   mutating func found(_ nodes: [NodeID]) {
     for node in nodes where !self.nodes.contains(node) { self.nodes.append(node) }
@@ -21,10 +21,11 @@ struct LostRecords: Sendable {
   ) -> UInt64 {
     guard !nodes.isEmpty else { return 0 }
     defer { nodes = [] }
-    let isNews = nodes.contains { !told.contains($0) }
-    guard isNews || now - toldAt > Self.pause else { return 0 }
-    told = isNews && now - toldAt <= Self.pause ? told + nodes : nodes
-    toldAt = now
+    let needsPublishing = nodes.contains { !reportedNodes.contains($0) }
+    guard needsPublishing || now - reportedAt > Self.alarmInterval else { return 0 }
+    reportedNodes =
+      needsPublishing && now - reportedAt <= Self.alarmInterval ? reportedNodes + nodes : nodes
+    reportedAt = now
     let list = nodes.sorted().map { "\($0)" }.joined(separator: ", ")
     events.append(
       .note(

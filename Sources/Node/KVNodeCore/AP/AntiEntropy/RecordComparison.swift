@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// Compares the records of one key across replicas that have the same stable time.
@@ -7,14 +7,14 @@ struct RecordComparison: Sendable {
   private let name: KeyName
   private let stable: HybridTime
   /// One record per replica.
-  private let records: [QuorumRecord]
+  private let records: [APRecord]
 
-  init(_ name: KeyName, _ held: [HeldRecords], stable: HybridTime) {
+  init(_ name: KeyName, _ held: [FetchedRecords], stable: HybridTime) {
     self.name = name
     self.stable = stable
     let found = held.map { $0.record(of: name)?.trimmed(through: stable) }
     let policy = found.compactMap { $0 }.first?.policy ?? .lastWriteWins
-    records = found.map { $0 ?? QuorumRecord(policy) }
+    records = found.map { $0 ?? APRecord(policy) }
   }
 
   var isEqual: Bool { records.allSatisfy { $0 == records[0] } }
@@ -33,7 +33,7 @@ struct RecordComparison: Sendable {
   var isMergeable: Bool { records.contains { later($0) != later(records[0]) } }
 
   /// Returns the record without its live versions at or below the stable time.
-  private func later(_ record: QuorumRecord) -> QuorumRecord {
+  private func later(_ record: APRecord) -> APRecord {
     var later = record
     later.live.removeAll { $0.version.time <= stable }
     return later
@@ -41,7 +41,7 @@ struct RecordComparison: Sendable {
 
   /// Builds the report for the operator: the newest data at or below the stable time, and which
   /// nodes have it.
-  func undecided(_ answers: Answers<HeldRecords>) -> UndecidedRecord {
+  func undecided(_ answers: ReplicaResponses<FetchedRecords>) -> UndecidedRecord {
     let earlier = records.map { $0.live.filter { $0.version.time <= stable } }
     var most = 0
     for at in records.indices
@@ -55,7 +55,7 @@ struct RecordComparison: Sendable {
     return UndecidedRecord(
       FoundKey(
         key: name.key,
-        found: ReadAnswer(replica: own, record: records[most], stable: stable)
+        found: ReadResponse(replica: own, record: records[most], stable: stable)
           .found(of: name, at: stable)),
       holders: nodes.indices.filter { earlier[$0] == earlier[most] }.map { nodes[$0] },
       others: nodes.indices.filter { earlier[$0] != earlier[most] }.map { nodes[$0] })

@@ -1,6 +1,6 @@
 internal import KVBase
 internal import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// Scrubs one keyspace of a partition: compares all of its records across replicas, including those
@@ -20,11 +20,11 @@ internal import KVWire
 /// reported, so that an operator can rewrite or delete them.
 struct ScrubDriver: Sendable {
   /// An action for the replica to execute. Responses carry the ID of their request.
-  enum Order: Sendable {
+  enum Action: Sendable {
     case sum(UInt64, ScrubRange, [ReplicaID])
     case fetch(UInt64, [KeyName], [ReplicaID])
     /// Send merged records to a replica. `stable` is the stable time at which they were read.
-    case give(UInt64, [KeyedRecord], ReplicaID, stable: HybridTime)
+    case transfer(UInt64, [KeyedRecord], ReplicaID, stable: HybridTime)
     case done(RepairStep)
     /// The step failed because these replicas did not respond in time.
     case failed([ReplicaID])
@@ -32,11 +32,11 @@ struct ScrubDriver: Sendable {
 
   private enum Phase: Sendable {
     case idle
-    case summing(Answers<RangeSums>)
-    case listing(Answers<RangeSums>)
-    case fetching(Answers<HeldRecords>)
+    case summing(ReplicaResponses<RangeSums>)
+    case listing(ReplicaResponses<RangeSums>)
+    case fetching(ReplicaResponses<FetchedRecords>)
     /// Waiting for these replicas to acknowledge the records that they were sent.
-    case giving([ReplicaID])
+    case transferring([ReplicaID])
     /// Waiting until `dueAt`.
     case pausing
   }
@@ -47,7 +47,7 @@ struct ScrubDriver: Sendable {
     var keys: [Bytes]
     var through: Bytes?
     var endsRange: Bool
-    var settled: Bytes?
+    var finishedThrough: Bytes?
   }
 
   private static let listedAtOnce = 256
@@ -72,7 +72,7 @@ struct ScrubDriver: Sendable {
   private var step = RepairStep()
   /// After the last step of a keyspace, the next keyspace in which any replica has records.
   private(set) var nextKeyspace: KeyspaceID?
-  private var beganAt = Instant.zero
+  private var startedAt = Instant.zero
   private var progressedAt = Instant.zero
   /// The earliest time at which the scrub may continue without exceeding its rate limit.
   private var dueAt = Instant.zero
@@ -86,7 +86,7 @@ struct ScrubDriver: Sendable {
   mutating func begin(
     _ number: UInt64, _ command: RepairCommand, own: ReplicaID, _ replicas: [ReplicaID],
     now: Instant
-  ) -> [Order] {
+  ) -> [Action] {
     self.number = max(number, self.number + 1)
     self.command = command
     self.own = own
@@ -98,23 +98,23 @@ struct ScrubDriver: Sendable {
     step = RepairStep(next: command.after)
     step.replicas = replicas.map(\.node)
     nextKeyspace = nil
-    beganAt = now
+    startedAt = now
     progressedAt = now
     dueAt = now
-    phase = .summing(Answers())
+    phase = .summing(ReplicaResponses())
     return [.sum(self.number, ScrubRange(command.keyspace, after: command.after), replicas)]
   }
 
   /// Resumes a paused step when the rate limit allows, and fails the step if a replica has not
   /// responded in time.
-  mutating func tick(now: Instant) -> [Order] {
+  mutating func tick(now: Instant) -> [Action] {
     let answered: [ReplicaID]
     switch phase {
     case .idle: return []
     case .pausing: return proceed(now: now)
     case .summing(let answers), .listing(let answers): answered = answers.values.map(\.replica)
     case .fetching(let answers): answered = answers.values.map(\.replica)
-    case .giving(let left): answered = replicas.filter { !left.contains($0) }
+    case .transferring(let left): answered = replicas.filter { !left.contains($0) }
     }
     guard now - progressedAt > Self.timeout else { return [] }
     phase = .idle
@@ -125,10 +125,10 @@ struct ScrubDriver: Sendable {
 
   mutating func summed(
     _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, now: Instant
-  ) -> [Order] {
+  ) -> [Action] {
     guard number == self.number, replicas.contains(replica) else { return [] }
     progressedAt = now
-    count(sums.sums, of: replica)
+    chargeBytes(sums.sums, of: replica)
     // Accept only a higher keyspace ID as the next keyspace. Otherwise the scrub would never end.
     if let next = sums.next, next > command.keyspace {
       nextKeyspace = min(nextKeyspace ?? next, next)
@@ -140,7 +140,7 @@ struct ScrubDriver: Sendable {
       guard answers.values.count == replicas.count else { return [] }
       if answers.values.contains(where: \.value.isDropped) { return endKeyspace() }
       ranges = ComparedRange.all(answers.values.map(\.value))
-      spend(records: ranges.reduce(0) { $0 + $1.records }, now: now)
+      charge(records: ranges.reduce(0) { $0 + $1.records }, now: now)
     case .listing(var answers):
       answers.add(sums, of: replica)
       phase = .listing(answers)
@@ -153,12 +153,12 @@ struct ScrubDriver: Sendable {
   }
 
   mutating func fetched(
-    _ number: UInt64, _ records: HeldRecords, by replica: ReplicaID, now: Instant
-  ) -> [Order] {
+    _ number: UInt64, _ records: FetchedRecords, by replica: ReplicaID, now: Instant
+  ) -> [Action] {
     guard number == self.number, case .fetching(var answers) = phase, replicas.contains(replica)
     else { return [] }
     progressedAt = now
-    count(records.records, of: replica)
+    chargeBytes(records.records, of: replica)
     answers.add(records, of: replica)
     phase = .fetching(answers)
     guard answers.values.count == replicas.count else { return [] }
@@ -166,33 +166,33 @@ struct ScrubDriver: Sendable {
   }
 
   /// Handles a replica's confirmation that the transferred records are durable.
-  mutating func given(_ number: UInt64, to replica: ReplicaID, now: Instant) -> [Order] {
-    guard number == self.number, case .giving(var left) = phase else { return [] }
+  mutating func acknowledged(_ number: UInt64, to replica: ReplicaID, now: Instant) -> [Action] {
+    guard number == self.number, case .transferring(var left) = phase else { return [] }
     progressedAt = now
     left.removeAll { $0 == replica }
-    phase = .giving(left)
+    phase = .transferring(left)
     return left.isEmpty ? proceed(now: now) : []
   }
 
   // MARK: Steps
 
-  private mutating func proceed(now: Instant) -> [Order] {
+  private mutating func proceed(now: Instant) -> [Action] {
     guard now >= dueAt else {
       phase = .pausing
       return []
     }
     progressedAt = now
-    let isOver = now - beganAt > Self.stepLength
+    let isOver = now - startedAt > Self.stepLength
     if !names.isEmpty {
-      if isOver, let listed, let settled = listed.settled {
+      if isOver, let listed, let settled = listed.finishedThrough {
         step.next = settled
         step.compared += UInt64(listed.keys.count { $0 <= settled })
         return end()
       }
       number += 1
-      phase = .fetching(Answers())
+      phase = .fetching(ReplicaResponses())
       let next = Array(names.prefix(Self.keysAtOnce))
-      for replica in replicas { count(next, of: replica) }
+      for replica in replicas { chargeBytes(next, of: replica) }
       return [.fetch(number, next, replicas)]
     }
     if let done = listed {
@@ -206,7 +206,7 @@ struct ScrubDriver: Sendable {
         // End an overdue step only after it has made some progress.
         if isOver, step.next != command.after { break }
         number += 1
-        phase = .listing(Answers())
+        phase = .listing(ReplicaResponses())
         let part = ScrubRange(
           command.keyspace, after: step.next, through: range.through, recordsPerSum: 1,
           limit: Self.listedAtOnce)
@@ -221,12 +221,12 @@ struct ScrubDriver: Sendable {
 
   /// Skips the rest of a keyspace that some replica has dropped. The others will drop it too, so
   /// the differences do not indicate damage.
-  private mutating func endKeyspace() -> [Order] {
+  private mutating func endKeyspace() -> [Action] {
     step.next = nil
     return end()
   }
 
-  private mutating func end() -> [Order] {
+  private mutating func end() -> [Action] {
     phase = .idle
     return [.done(step)]
   }
@@ -241,12 +241,13 @@ struct ScrubDriver: Sendable {
     let keys = elementsThatDiffer(lists, by: { $0.last < $1.last }, isEqual: { _, _ in false })
       .map(\.last)
     listed = Listed(keys: keys, through: end ?? ranges.first?.through, endsRange: end == nil)
-    spend(records: UInt64(keys.count), now: now)
+    charge(records: UInt64(keys.count), now: now)
   }
 
-  private mutating func merge(_ answers: Answers<HeldRecords>, now: Instant) -> [Order] {
+  private mutating func merge(_ answers: ReplicaResponses<FetchedRecords>, now: Instant) -> [Action]
+  {
     let held = answers.values.map(\.value)
-    let page = HeldRecords.mergedPage(names.prefix(held.map(\.count).min() ?? 0), held)
+    let page = FetchedRecords.mergedPage(names.prefix(held.map(\.count).min() ?? 0), held)
     let stable = held[0].stable
     let isComparable = held.allSatisfy { $0.stable == stable }
     if !isComparable, attempt < Self.attempts {
@@ -274,34 +275,36 @@ struct ScrubDriver: Sendable {
       if !isUndecidable { repaired += 1 }
     }
     let settled = max(1, page.count)
-    listed?.settled = names[settled - 1].key
+    listed?.finishedThrough = names[settled - 1].key
     names.removeFirst(settled)
     guard !command.isDryRun else { return proceed(now: now) }
     step.repaired += repaired
-    return give(merged, answers, stable, now: now)
+    return sendMerged(merged, answers, stable, now: now)
   }
 
-  private mutating func give(
-    _ merged: [KeyedRecord], _ answers: Answers<HeldRecords>, _ stable: HybridTime, now: Instant
-  ) -> [Order] {
+  private mutating func sendMerged(
+    _ merged: [KeyedRecord], _ answers: ReplicaResponses<FetchedRecords>, _ stable: HybridTime,
+    now: Instant
+  ) -> [Action] {
     number += 1
-    var orders: [Order] = []
+    var actions: [Action] = []
     var receivers: [ReplicaID] = []
     for (replica, held) in answers.values {
       let lacking = merged.filter { !held.holds($0, stable: stable) }
       guard !lacking.isEmpty else { continue }
       receivers.append(replica)
-      count(lacking, of: replica)
-      orders.append(.give(number, lacking, replica, stable: stable))
+      chargeBytes(lacking, of: replica)
+      actions.append(.transfer(number, lacking, replica, stable: stable))
     }
-    phase = .giving(receivers)
-    return receivers.isEmpty ? proceed(now: now) : orders
+    phase = .transferring(receivers)
+    return receivers.isEmpty ? proceed(now: now) : actions
   }
 
   // MARK: Rate limiting
 
   /// Charges the bytes sent to or received from another replica to the step and its rate limit.
-  private mutating func count<Element: ListElement>(_ list: [Element], of replica: ReplicaID) {
+  private mutating func chargeBytes<Element: ListElement>(_ list: [Element], of replica: ReplicaID)
+  {
     guard replica != own else { return }
     let bytes = UInt64(list.encodedSize)
     step.bytes += bytes
@@ -309,7 +312,7 @@ struct ScrubDriver: Sendable {
       dueAt + TimeAmount(nanoseconds: bytes * 1_000_000_000 / Limits.scrubBytesPerSecond)
   }
 
-  private mutating func spend(records: UInt64, now: Instant) {
+  private mutating func charge(records: UInt64, now: Instant) {
     // Idle time does not accumulate as credit.
     dueAt =
       max(dueAt, now)

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// Runs the scrubs that a replica drives, one step at a time, either for a client's repair request
@@ -21,7 +21,7 @@ struct ScrubMember: Sendable {
   }
 
   /// Minimum interval between two alarms about the same nodes.
-  private static let alarmPause = TimeAmount.seconds(60)
+  private static let alarmInterval = TimeAmount.seconds(60)
 
   private let partition: PartitionID
   private var driver = ScrubDriver()
@@ -39,97 +39,97 @@ struct ScrubMember: Sendable {
   /// Starts one step of a client's repair request, comparing the replicas that are reachable.
   mutating func begin(
     _ command: RepairCommand, caller: Caller, _ set: QuorumSet, now: Now,
-    _ node: inout QuorumNode, _ context: borrowing ShardContext, _ orders: inout [ReplicaOrder]
+    _ node: inout APSharedState, _ context: borrowing ShardContext, _ actions: inout [ReplicaAction]
   ) {
     let reached = set.reachable(context.peers)
     guard reached.count > 1 || set.count == 1 else {
       let state = context.peers.describe(set.replicas, own: context.node, now: now.instant)
-      let failure = QuorumRefusals.notCompared(partition, state)
-      return orders.append(.reply(caller, .failed(failure)))
+      let failure = APRefusals.noPeerForRepair(partition, state)
+      return actions.append(.reply(caller, .failed(failure)))
     }
     guard isIdle, node.beginScrub(of: partition, now: now.instant) else {
       let failure = context.overloaded("the replica repair")
-      return orders.append(.reply(caller, .failed(failure)))
+      return actions.append(.reply(caller, .failed(failure)))
     }
     let absent = set.replicas.filter { !reached.contains($0) }.map(\.node)
     purpose = .client(caller, absent: absent)
-    begin(command, set, reached, now: now, &node, &orders)
+    begin(command, set, reached, now: now, &node, &actions)
   }
 
   /// Advances the current step, or starts the next step for `round`, the anti-entropy round that is
   /// waiting for a scrub.
   mutating func tick(
-    round: UInt64?, _ set: QuorumSet, now: Now, _ node: inout QuorumNode,
-    _ orders: inout [ReplicaOrder]
+    round: UInt64?, _ set: QuorumSet, now: Now, _ node: inout APSharedState,
+    _ actions: inout [ReplicaAction]
   ) {
     if !isIdle {
-      carryOut(driver.tick(now: now.instant), now: now, &node, &orders)
+      execute(driver.tick(now: now.instant), now: now, &node, &actions)
     } else if let round, node.beginScrub(of: partition, now: now.instant) {
-      self.continue(round, set, now: now, &node, &orders)
+      self.continue(round, set, now: now, &node, &actions)
     }
   }
 
   /// Starts the next step of an anti-entropy round's scrub.
   private mutating func `continue`(
-    _ round: UInt64, _ set: QuorumSet, now: Now, _ node: inout QuorumNode,
-    _ orders: inout [ReplicaOrder]
+    _ round: UInt64, _ set: QuorumSet, now: Now, _ node: inout APSharedState,
+    _ actions: inout [ReplicaAction]
   ) {
     let next = scrub.flatMap { $0.round == round ? $0 : nil } ?? RoundScrub(round: round)
     scrub = next
     purpose = .round
     let command = RepairCommand(keyspace: next.keyspace, after: next.after, isDryRun: false)
-    begin(command, set, set.replicas, now: now, &node, &orders)
+    begin(command, set, set.replicas, now: now, &node, &actions)
   }
 
   private mutating func begin(
     _ command: RepairCommand, _ set: QuorumSet, _ reached: [ReplicaID], now: Now,
-    _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
+    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     // Derive the request ID from the hybrid clock, so that IDs keep increasing across restarts.
     let number = node.clock.read(physical: now.wallMilliseconds).rawValue & Transfer.numberMask
-    let asked = driver.begin(number, command, own: set.own, reached, now: now.instant)
-    carryOut(asked, now: now, &node, &orders)
+    let requested = driver.begin(number, command, own: set.own, reached, now: now.instant)
+    execute(requested, now: now, &node, &actions)
   }
 
   // MARK: Responses
 
   mutating func summed(
     _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, now: Now,
-    _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
+    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
-    let asked = driver.summed(number, sums, by: replica, now: now.instant)
-    carryOut(asked, now: now, &node, &orders)
+    let requested = driver.summed(number, sums, by: replica, now: now.instant)
+    execute(requested, now: now, &node, &actions)
   }
 
   mutating func fetched(
-    _ number: UInt64, _ held: HeldRecords, by replica: ReplicaID, now: Now,
-    _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
+    _ number: UInt64, _ held: FetchedRecords, by replica: ReplicaID, now: Now,
+    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
-    let asked = driver.fetched(number, held, by: replica, now: now.instant)
-    carryOut(asked, now: now, &node, &orders)
+    let requested = driver.fetched(number, held, by: replica, now: now.instant)
+    execute(requested, now: now, &node, &actions)
   }
 
-  mutating func given(
-    _ number: UInt64, to replica: ReplicaID, now: Now, _ node: inout QuorumNode,
-    _ orders: inout [ReplicaOrder]
+  mutating func acknowledged(
+    _ number: UInt64, to replica: ReplicaID, now: Now, _ node: inout APSharedState,
+    _ actions: inout [ReplicaAction]
   ) {
-    let asked = driver.given(number, to: replica, now: now.instant)
-    carryOut(asked, now: now, &node, &orders)
+    let requested = driver.acknowledged(number, to: replica, now: now.instant)
+    execute(requested, now: now, &node, &actions)
   }
 
-  private mutating func carryOut(
-    _ asked: [ScrubDriver.Order], now: Now, _ node: inout QuorumNode,
-    _ orders: inout [ReplicaOrder]
+  private mutating func execute(
+    _ requested: [ScrubDriver.Action], now: Now, _ node: inout APSharedState,
+    _ actions: inout [ReplicaAction]
   ) {
-    for order in asked {
-      switch order {
-      case .sum, .fetch: orders += order.questions.map { .send($0, to: $1) }
-      case .give(let number, let records, let replica, let stable):
+    for action in requested {
+      switch action {
+      case .sum, .fetch: actions += action.requests.map { .send($0, to: $1) }
+      case .transfer(let number, let records, let replica, let stable):
         let transfer = Transfer.scrub(number).number
-        orders.append(.send(.merge(transfer: transfer, records), to: replica, stable: stable))
-      case .done(let step): end(step, now: now, &node, &orders)
+        actions.append(.send(.merge(transfer: transfer, records), to: replica, stable: stable))
+      case .done(let step): end(step, now: now, &node, &actions)
       case .failed(let silent):
-        end(QuorumRefusals.repairEnded(partition, silent), &node, &orders)
+        end(APRefusals.repairTimedOut(partition, silent), &node, &actions)
       }
     }
   }
@@ -137,42 +137,42 @@ struct ScrubMember: Sendable {
   // MARK: Completion
 
   private mutating func end(
-    _ step: RepairStep, now: Now, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
+    _ step: RepairStep, now: Now, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     defer { purpose = nil }
     node.endScrub(of: partition)
-    if let sentence = alarm(step, now: now.instant) { orders.append(.alarm(sentence)) }
+    if let sentence = alarm(step, now: now.instant) { actions.append(.alarm(sentence)) }
     if case .client(let caller, let absent)? = purpose {
       var step = step
       step.absent = absent
       step.clock = node.clock.read(physical: now.wallMilliseconds)
-      return orders.append(.reply(caller, .repair(step)))
+      return actions.append(.reply(caller, .repair(step)))
     }
     // Undecided records do not block the round. They are below the stable time, and the round only
     // covers later writes.
     guard step.repaired + step.undecided == step.differing else {
-      return endRound(isEqual: false, &orders)
+      return endRound(isEqual: false, &actions)
     }
     scrub?.after = step.next
     guard step.next == nil else { return }
-    guard let keyspace = driver.nextKeyspace else { return endRound(isEqual: true, &orders) }
+    guard let keyspace = driver.nextKeyspace else { return endRound(isEqual: true, &actions) }
     scrub?.keyspace = keyspace
   }
 
   private mutating func end(
-    _ failure: Failure, _ node: inout QuorumNode, _ orders: inout [ReplicaOrder]
+    _ failure: Failure, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     defer { purpose = nil }
     node.endScrub(of: partition)
     if case .client(let caller, _)? = purpose {
-      return orders.append(.reply(caller, .failed(failure)))
+      return actions.append(.reply(caller, .failed(failure)))
     }
-    endRound(isEqual: false, &orders)
+    endRound(isEqual: false, &actions)
   }
 
-  private mutating func endRound(isEqual: Bool, _ orders: inout [ReplicaOrder]) {
+  private mutating func endRound(isEqual: Bool, _ actions: inout [ReplicaAction]) {
     // The round may have been abandoned since the scrub started. Its driver checks the round ID.
-    if let scrub { orders.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }
+    if let scrub { actions.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }
     scrub = nil
   }
 
@@ -183,7 +183,7 @@ struct ScrubMember: Sendable {
     var nodes: [NodeID] = []
     for node in step.records.flatMap(\.others) where !nodes.contains(node) { nodes.append(node) }
     nodes.sort()
-    guard nodes != alarmed || now - alarmedAt > Self.alarmPause else { return nil }
+    guard nodes != alarmed || now - alarmedAt > Self.alarmInterval else { return nil }
     alarmed = nodes
     alarmedAt = now
     func list(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
@@ -194,16 +194,16 @@ struct ScrubMember: Sendable {
   }
 }
 
-extension ScrubDriver.Order {
+extension ScrubDriver.Action {
   /// The requests that this action sends, with their recipients.
-  fileprivate var questions: [(QuorumMessage.Body, ReplicaID)] {
+  fileprivate var requests: [(APMessage.Body, ReplicaID)] {
     switch self {
     case .sum(let number, let range, let replicas):
       return replicas.map { (.sum(scrub: number, range), $0) }
     case .fetch(let number, let names, let replicas):
-      let message = RoundMessage.fetch(round: Transfer.scrub(number).number, names)
+      let message = AntiEntropyMessage.fetch(round: Transfer.scrub(number).number, names)
       return replicas.map { (.round(message), $0) }
-    case .give, .done, .failed: return []
+    case .transfer, .done, .failed: return []
     }
   }
 }

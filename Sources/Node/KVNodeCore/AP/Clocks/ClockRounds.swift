@@ -8,7 +8,7 @@ internal import KVBase
 /// multi-writer variant of Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing
 /// Systems", 1995. A response to one round also counts for all earlier rounds.
 struct ClockRounds: Sendable {
-  private struct Answer: Sendable {
+  private struct Response: Sendable {
     var node: NodeID
     /// The latest round that the node has responded to.
     var round: UInt64
@@ -17,45 +17,45 @@ struct ClockRounds: Sendable {
   /// The number and start time of the latest round. Numbering starts at a random value, so that a
   /// response to a query from before a restart, with an outdated clock reading, does not match a
   /// current round.
-  private var begun: UInt64
-  private var begunAt = Instant.zero
-  private var isWanted = false
-  private var answers: [Answer] = []
+  private var lastRound: UInt64
+  private var startedAt = Instant.zero
+  private var isRequested = false
+  private var responses: [Response] = []
 
-  init(_ random: inout SeededRandom) { begun = random.next() >> 16 }
+  init(_ random: inout SeededRandom) { lastRound = random.next() >> 16 }
 
   /// Requests a new round and returns its number. The round starts after this call.
-  mutating func join() -> UInt64 {
-    isWanted = true
-    return begun + 1
+  mutating func requestRound() -> UInt64 {
+    isRequested = true
+    return lastRound + 1
   }
 
   /// Starts a round and returns its number, or returns `nil` if no round was requested.
   mutating func next(now: Instant) -> UInt64? {
-    guard isWanted else { return nil }
-    isWanted = false
-    begun += 1
-    begunAt = now
-    return begun
+    guard isRequested else { return nil }
+    isRequested = false
+    lastRound += 1
+    startedAt = now
+    return lastRound
   }
 
   /// Returns the start time of `round` if it is the latest round. Used to measure clock offsets.
-  func start(of round: UInt64) -> Instant? { round == begun ? begunAt : nil }
+  func start(of round: UInt64) -> Instant? { round == lastRound ? startedAt : nil }
 
   /// Records a node's response. Returns false if the response is outdated, a duplicate, or for a
   /// round that has not started.
-  mutating func answered(_ round: UInt64, by node: NodeID) -> Bool {
-    guard round <= begun else { return false }
-    guard let at = answers.firstIndex(where: { $0.node == node }) else {
-      answers.append(Answer(node: node, round: round))
+  mutating func recordResponse(_ round: UInt64, by node: NodeID) -> Bool {
+    guard round <= lastRound else { return false }
+    guard let at = responses.firstIndex(where: { $0.node == node }) else {
+      responses.append(Response(node: node, round: round))
       return true
     }
-    guard answers[at].round < round else { return false }
-    answers[at].round = round
+    guard responses[at].round < round else { return false }
+    responses[at].round = round
     return true
   }
 
-  func hasAnswered(_ round: UInt64, _ node: NodeID) -> Bool {
-    answers.contains { $0.node == node && $0.round >= round }
+  func hasResponded(_ round: UInt64, _ node: NodeID) -> Bool {
+    responses.contains { $0.node == node && $0.round >= round }
   }
 }

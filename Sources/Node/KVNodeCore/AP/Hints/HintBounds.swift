@@ -12,7 +12,7 @@ struct HintBounds: Sendable {
     /// store and its entry in memory.
     fileprivate var cost: Int { backlog.bytes + backlog.keys * 128 }
 
-    var sentence: String {
+    var message: String {
       "\(partition): dropped hints for \(backlog.replica.node) (\(backlog.keys) records, "
         + "\(backlog.bytes) bytes): size or age limit exceeded; anti-entropy will repair the "
         + "replica"
@@ -24,15 +24,15 @@ struct HintBounds: Sendable {
 
   /// Returns the hint backlogs to drop: those that are too old, and, for each node over the size
   /// limit, the largest backlogs until the rest fit.
-  func excess(_ owed: [Excess], now: HybridTime) -> [Excess] {
-    var excess = owed.filter { $0.backlog.since.adding(milliseconds: ageMilliseconds) < now }
-    var left = owed.filter { !excess.contains($0) }
+  func excess(_ hinted: [Excess], now: HybridTime) -> [Excess] {
+    var excess = hinted.filter { $0.backlog.since.adding(milliseconds: ageMilliseconds) < now }
+    var left = hinted.filter { !excess.contains($0) }
       .sorted { ($0.cost, $1.partition) > ($1.cost, $0.partition) }
     while let node = left.first?.backlog.replica.node {
       var total = left.reduce(0) { $0 + ($1.backlog.replica.node == node ? $1.cost : 0) }
-      for owed in left where owed.backlog.replica.node == node && total > bytes {
-        total -= owed.cost
-        excess.append(owed)
+      for hinted in left where hinted.backlog.replica.node == node && total > bytes {
+        total -= hinted.cost
+        excess.append(hinted)
       }
       left.removeAll { $0.backlog.replica.node == node }
     }

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVState
 
 /// Hinted handoff: sends a replica that is reachable again the current record of each hinted key,
@@ -51,7 +51,7 @@ struct HintDelivery: Sendable {
   mutating func begin(
     _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, now: Instant
   ) -> [(ReplicaID, after: KeyName?)] {
-    var begun: [(ReplicaID, after: KeyName?)] = []
+    var started: [(ReplicaID, after: KeyName?)] = []
     for backlog in backlogs where backlog.keys > 0 && isUp(backlog.replica) {
       let at = position(of: backlog.replica)
       switch targets[at].phase {
@@ -65,9 +65,9 @@ struct HintDelivery: Sendable {
       targets[at].since = now
       targets[at].changed = []
       isDelivering = true
-      begun.append((backlog.replica, targets[at].after))
+      started.append((backlog.replica, targets[at].after))
     }
-    return begun
+    return started
   }
 
   private mutating func position(of replica: ReplicaID) -> Int {
@@ -110,7 +110,7 @@ struct HintDelivery: Sendable {
   }
 
   /// Ends a lookup that found no hints or could not be issued.
-  mutating func gaveUp(_ replica: ReplicaID) {
+  mutating func endLookup(_ replica: ReplicaID) {
     let at = position(of: replica)
     guard targets[at].after != nil else { return end(at) }
     // Start over with the skipped oversized records, but only after the timeout.
@@ -119,7 +119,7 @@ struct HintDelivery: Sendable {
   }
 
   /// Ends delivery to a replica whose hints were dropped. A lookup in progress finishes on its own.
-  mutating func forget(_ replica: ReplicaID) {
+  mutating func cancel(_ replica: ReplicaID) {
     let at = position(of: replica)
     if case .sent = targets[at].phase { end(at) }
   }

@@ -15,8 +15,8 @@ struct MoveMember: Sendable {
   private static let grace = TimeAmount.milliseconds(200)
 
   private var epoch = Epoch(0)
-  private var heardAt = Instant.zero
-  private var isAsked = false
+  private var epochSeenAt = Instant.zero
+  private var isJoinRequested = false
   private var joined: (epoch: Epoch, since: HybridTime)?
 
   /// Returns the epoch to join now, if any.
@@ -24,16 +24,16 @@ struct MoveMember: Sendable {
     guard Self.isDue(set, joined: joined) else { return nil }
     if epoch != set.epoch {
       epoch = set.epoch
-      heardAt = now
-      isAsked = false
+      epochSeenAt = now
+      isJoinRequested = false
     }
-    guard !isAsked, now - heardAt >= Self.grace else { return nil }
-    isAsked = true
+    guard !isJoinRequested, now - epochSeenAt >= Self.grace else { return nil }
+    isJoinRequested = true
     return epoch
   }
 
   static func isDue(_ set: QuorumSet, joined: Epoch) -> Bool {
-    guard !set.isFilling, joined < set.epoch else { return false }
+    guard !set.isCopying, joined < set.epoch else { return false }
     return set.stage == .announced || set.stage == .joint
       || !takesPart(in: set.epoch, joined: joined)
   }
@@ -46,9 +46,9 @@ struct MoveMember: Sendable {
 
   /// Returns the replica's progress in the move. `clock` is the node's hybrid clock, which is above
   /// every version that the replica has accepted.
-  mutating func standing(_ status: QuorumStatus, clock: HybridTime) -> QuorumStanding {
+  mutating func progress(_ status: APStatus, clock: HybridTime) -> APMoveProgress {
     let since = joined.flatMap { $0.epoch == status.joined ? $0.since : nil } ?? clock
     joined = (status.joined, since)
-    return QuorumStanding(joined: status.joined, since: since, stable: status.stable)
+    return APMoveProgress(joined: status.joined, since: since, stable: status.stable)
   }
 }

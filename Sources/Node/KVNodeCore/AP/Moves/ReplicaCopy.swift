@@ -1,6 +1,6 @@
 internal import KVBase
 internal import KVCommand
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// Copies a partition's data to a new replica page by page, normally from a single source replica.
@@ -17,9 +17,9 @@ struct ReplicaCopy: Sendable {
     /// The range that was requested last, or the range to request next.
     var range: RecordRange
     /// When the page was requested. `nil` while a received page is being written.
-    var askedAt: Instant?
+    var requestedAt: Instant?
     /// How long to wait before repeating a request, which may be lost or slow.
-    var patience = TimeAmount.seconds(1)
+    var timeout = TimeAmount.seconds(1)
     var more = false
   }
 
@@ -27,7 +27,7 @@ struct ReplicaCopy: Sendable {
   /// client writes wait behind it. Pages are therefore kept to about the size of a snapshot chunk,
   /// estimated from the records of the previous page.
   private static let firstPageRecords = 16
-  private static let mostPageRecords = 256
+  private static let maxPageRecords = 256
 
   private var source: Source?
   private var operation: UInt64
@@ -46,17 +46,19 @@ struct ReplicaCopy: Sendable {
   /// - Parameter reached: The reachable replicas that have all of the data.
   mutating func tick(
     _ keyspaces: [KeyspaceID], _ reached: [ReplicaID], now: Instant
-  ) -> [ReplicaOrder] {
+  ) -> [ReplicaAction] {
     guard !isDone, let first = reached.first else { return [] }
     guard var source else {
       // Start with the system keyspace. It has no records, but the response reveals the source's
       // stable time.
       source = Source(replica: first, range: Self.range(of: .system))
       // Clear any data from an earlier copy, because it may have been superseded since.
-      return [.append(.clear, then: nil)] + ask(now: now)
+      return [.append(.clear, then: nil)] + requestPage(now: now)
     }
     let position = reached.firstIndex(of: source.replica)
-    guard let askedAt = source.askedAt, position == nil || now - askedAt >= source.patience else {
+    guard let requestedAt = source.requestedAt,
+      position == nil || now - requestedAt >= source.timeout
+    else {
       return []
     }
     // Skip a keyspace that was dropped, because requests for it get no response.
@@ -67,36 +69,36 @@ struct ReplicaCopy: Sendable {
     }
     // Try the next replica. Any replica with the same stable time has the data that the copy needs.
     source.replica = position.map { reached[($0 + 1) % reached.count] } ?? first
-    source.askedAt = now
-    source.patience = min(source.patience * 2, .seconds(8))
+    source.requestedAt = now
+    source.timeout = min(source.timeout * 2, .seconds(8))
     self.source = source
-    return question
+    return pageRequest
   }
 
   private static func range(of keyspace: KeyspaceID, from: Bytes = Bytes()) -> RecordRange {
     RecordRange(keyspace, from: from, to: nil, limit: firstPageRecords)
   }
 
-  private mutating func ask(now: Instant) -> [ReplicaOrder] {
-    source?.askedAt = now
-    source?.patience = .seconds(1)
+  private mutating func requestPage(now: Instant) -> [ReplicaAction] {
+    source?.requestedAt = now
+    source?.timeout = .seconds(1)
     operation += 1
-    return question
+    return pageRequest
   }
 
-  private var question: [ReplicaOrder] {
+  private var pageRequest: [ReplicaAction] {
     source.map { [.send(.page(operation: operation, $0.range), to: $0.replica)] } ?? []
   }
 
   func awaits(_ operation: UInt64) -> Bool {
-    operation == self.operation && source?.askedAt != nil
+    operation == self.operation && source?.requestedAt != nil
   }
 
   /// Handles a received page. `clock` is the source's hybrid clock, which is an upper bound for the
   /// source's write fence.
-  mutating func answered(
+  mutating func pageReceived(
     _ records: [KeyedRecord], more: Bool, stable: HybridTime, clock: HybridTime
-  ) -> [ReplicaOrder] {
+  ) -> [ReplicaAction] {
     guard var source else { return [] }
     guard source.stable == nil || source.stable == stable else {
       self.source = nil
@@ -104,29 +106,29 @@ struct ReplicaCopy: Sendable {
     }
     source.fence = max(source.fence, clock, stable)
     source.stable = stable
-    source.askedAt = nil
+    source.requestedAt = nil
     source.more = more
     if let last = records.last?.name.key {
       source.range.from = Bytes(last.array + [0])
       let fitting = records.count * Limits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
-      source.range.limit = min(max(1, fitting), Self.mostPageRecords)
+      source.range.limit = min(max(1, fitting), Self.maxPageRecords)
     }
     self.source = source
     return [.append(.merge(records, floor: stable), then: .copied)]
   }
 
   /// Continues the copy after the last received page has become durable.
-  mutating func took(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaOrder] {
-    guard source != nil, source?.askedAt == nil else { return [] }
+  mutating func pageStored(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaAction] {
+    guard source != nil, source?.requestedAt == nil else { return [] }
     return proceed(keyspaces, now: now)
   }
 
-  private mutating func proceed(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaOrder] {
+  private mutating func proceed(_ keyspaces: [KeyspaceID], now: Instant) -> [ReplicaAction] {
     guard let source else { return [] }
-    if source.more { return ask(now: now) }
+    if source.more { return requestPage(now: now) }
     if let next = keyspaces.first(where: { $0 > source.range.keyspace }) {
       self.source?.range = Self.range(of: next)
-      return ask(now: now)
+      return requestPage(now: now)
     }
     isDone = true
     // The replica now has all data up to the source's stable time, and `source.fence` is at least

@@ -1,37 +1,37 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// One replica's response to a read.
-struct ReadAnswer: Sendable {
+struct ReadResponse: Sendable {
   var replica: ReplicaID
-  var record: QuorumRecord
+  var record: APRecord
   /// The replica's stable time when it read the record.
   var stable: HybridTime
   /// The replica's hybrid clock, which never decreases.
   var clock = HybridTime.zero
 
-  fileprivate mutating func merge(_ other: ReadAnswer) {
+  fileprivate mutating func merge(_ other: ReadResponse) {
     record = record.merged(with: other.record, floor: stable, otherFloor: other.stable)
     stable = max(stable, other.stable)
     record.trim(through: stable)
   }
 
   /// Merges the responses. `answers` must not be empty.
-  static func merged(_ answers: [ReadAnswer]) -> ReadAnswer {
+  static func merged(_ answers: [ReadResponse]) -> ReadResponse {
     var all = answers[0]
     for answer in answers.dropFirst() { all.merge(answer) }
     return all
   }
 
   /// Returns the versions in this response that the other replica must have lost.
-  fileprivate func lost(by other: ReadAnswer) -> [Version] {
+  fileprivate func lost(by other: ReadResponse) -> [Version] {
     record.lost(by: other.record, floor: stable, otherFloor: other.stable)
   }
 
   /// Whether this response has a value that is missing from `merged`, which has a higher stable
   /// time. From such a response it is impossible to tell whether the value was deleted or lost.
-  fileprivate func isBehind(_ merged: ReadAnswer) -> Bool {
+  fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
       value.version.time <= merged.stable && !value.isGone(at: merged.stable)
@@ -64,15 +64,17 @@ struct ReadAnswer: Sendable {
 
   /// Returns the values and context for the client. `lastWriteWins` records need no context.
   func found(of name: KeyName, at time: HybridTime) -> FoundValues {
-    guard record.encodedSize <= Limits.recordBytes else { return foundFirst(of: name, at: time) }
-    return foundAll(of: name, at: time)
+    guard record.encodedSize <= Limits.recordBytes else {
+      return oldestSiblings(of: name, at: time)
+    }
+    return allValues(of: name, at: time)
   }
 
   /// Returns the oldest siblings of a record that is too large for a reply. The context covers only
   /// those siblings, so a write with that context leaves the others in place.
-  private func foundFirst(of name: KeyName, at time: HybridTime) -> FoundValues {
+  private func oldestSiblings(of name: KeyName, at time: HybridTime) -> FoundValues {
     var bytes = 0
-    let first = record.shown(at: time).prefix { value in
+    let first = record.visibleValues(at: time).prefix { value in
       bytes += value.value?.count ?? 0
       return bytes <= Limits.mergedSiblingBytes
     }
@@ -80,9 +82,9 @@ struct ReadAnswer: Sendable {
     return FoundValues(values: Array(first), context: context.encoded(for: name))
   }
 
-  private func foundAll(of name: KeyName, at time: HybridTime) -> FoundValues {
+  private func allValues(of name: KeyName, at time: HybridTime) -> FoundValues {
     FoundValues(
-      values: record.shown(at: time),
+      values: record.visibleValues(at: time),
       context: record.policy == .siblings
         ? VersionContext(record, floor: stable).encoded(for: name) : Bytes())
   }
@@ -116,18 +118,18 @@ struct ReadOperation: Sendable {
   }
 
   /// Time without a response after which more replicas are queried or requests are retransmitted.
-  static let patience = TimeAmount.milliseconds(20)
+  static let hedgeDelay = TimeAmount.milliseconds(20)
 
-  let request: QuorumRequest
+  let request: APRequest
   let name: KeyName
   let needed: Int
   /// The `QuorumSet.quorumEpoch` in which the read started.
-  let era: Epoch
+  let quorumEpoch: Epoch
   let caller: ReadCaller
-  let began: Instant
-  private var answers: [ReadAnswer] = []
-  private var asked = AskedReplicas(patience: .milliseconds(300))
-  private(set) var merged: ReadAnswer?
+  let startedAt: Instant
+  private var answers: [ReadResponse] = []
+  private var queried = QueriedReplicas(timeout: .milliseconds(300))
+  private(set) var merged: ReadResponse?
   private var holders: [ReplicaID] = []
   /// Replicas that were sent the merged record for read repair.
   private(set) var repaired: [ReplicaID] = []
@@ -138,51 +140,50 @@ struct ReadOperation: Sendable {
   private(set) var behind: [ReplicaID] = []
   /// The coordinator's initial record. Replicas with the same record confirm that instead of
   /// sending it.
-  private(set) var known: QuorumRecord?
+  private(set) var known: APRecord?
   /// Bytes of values held in memory while the read waits for other replicas.
   private(set) var heldBytes = 0
 
   init(
-    _ request: QuorumRequest, _ name: KeyName, needed: Int, era: Epoch, caller: ReadCaller,
+    _ request: APRequest, _ name: KeyName, needed: Int, quorumEpoch: Epoch, caller: ReadCaller,
     now: Instant
   ) {
     self.request = request
     self.name = name
     self.needed = needed
-    self.era = era
+    self.quorumEpoch = quorumEpoch
     self.caller = caller
-    began = now
-    repeatAt = now + Self.patience
+    startedAt = now
+    repeatAt = now + Self.hedgeDelay
   }
 
   /// The coordinator's own response, which is always the first.
-  var own: ReadAnswer? { answers.first }
-  var answered: [ReplicaID] { answers.map(\.replica) }
+  var own: ReadResponse? { answers.first }
+  var responders: [ReplicaID] { answers.map(\.replica) }
   /// Whether the local response has arrived and responses from other replicas are needed. A session
   /// read needs them if the local record is too old.
   var waitsForOthers: Bool { own != nil && (needed > 1 || merged == nil) }
   /// Whether enough replicas have responded and none of them has lost data from before the stable
   /// time.
-  var isMergedAndWhole: Bool { merged != nil && damaged.isEmpty }
+  var isMergedAndIntact: Bool { merged != nil && damaged.isEmpty }
 
   /// Returns requests for up to `count` reachable replicas that have not been queried yet.
-  mutating func ask(
+  mutating func queryMore(
     _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
-  ) -> [(QuorumMessage.Body, ReplicaID)] {
+  ) -> [(APMessage.Body, ReplicaID)] {
     // Vary the first replica between reads to spread the load.
     let start = Int(truncatingIfNeeded: number & 0xFFFF)
-    return questions(number, to: asked.next(count, of: set, startingAt: start, peers))
+    return requests(number, to: queried.next(count, of: set, startingAt: start, peers))
   }
 
   /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
-  mutating func repeatQuestions(_ number: UInt64, now: Instant) -> [(QuorumMessage.Body, ReplicaID)]
-  {
-    merged == nil ? questions(number, to: asked.again(answered, now: now)) : []
+  mutating func retransmit(_ number: UInt64, now: Instant) -> [(APMessage.Body, ReplicaID)] {
+    merged == nil ? requests(number, to: queried.dueForRetry(responders, now: now)) : []
   }
 
-  private func questions(
+  private func requests(
     _ number: UInt64, to replicas: [ReplicaID]
-  ) -> [(QuorumMessage.Body, ReplicaID)] {
+  ) -> [(APMessage.Body, ReplicaID)] {
     guard let own, !replicas.isEmpty else { return [] }
     // Send the coordinator's version, so that a replica with the same version can omit the record.
     let known = own.record.policy == .lastWriteWins ? self.known?.live.last?.version : nil
@@ -192,14 +193,14 @@ struct ReadOperation: Sendable {
   }
 
   /// Returns new requests for the replicas in `behind`.
-  func askAgain(_ number: UInt64) -> [(QuorumMessage.Body, ReplicaID)] {
+  func requeryLagging(_ number: UInt64) -> [(APMessage.Body, ReplicaID)] {
     behind.map {
       (.read(operation: number, name, request.settings.conflict, known: .zero), $0)
     }
   }
 
   /// Adds a response. Returns the replicas that need read repair.
-  mutating func add(_ answer: ReadAnswer, _ set: QuorumSet) -> [ReplicaID] {
+  mutating func add(_ answer: ReadResponse, _ set: QuorumSet) -> [ReplicaID] {
     if known == nil {
       known = answer.record
       if needed > 1 { heldBytes = answer.record.valueBytes }
@@ -222,23 +223,23 @@ struct ReadOperation: Sendable {
       return []
     }
     findDamage(answer)
-    guard merged == nil else { return judge([answer]) }
+    guard merged == nil else { return findRepairTargets([answer]) }
     guard isMet(by: answers.map(\.replica), set) else { return [] }
-    let all = ReadAnswer.merged(answers)
+    let all = ReadResponse.merged(answers)
     behind = answers.filter { $0.isBehind(all) }.map(\.replica)
     // Use the remaining responses if they suffice, so that a lagging replica does not block reads.
     let fit = answers.filter { !behind.contains($0.replica) }
     guard isMet(by: fit.map(\.replica), set), isAsNewAsSeen(fit) else { return [] }
-    merged = behind.isEmpty ? all : ReadAnswer.merged(fit)
+    merged = behind.isEmpty ? all : ReadResponse.merged(fit)
     behind = []
-    return judge(fit)
+    return findRepairTargets(fit)
   }
 
   private func isMet(by replicas: [ReplicaID], _ set: QuorumSet) -> Bool {
     needed == 1 ? !replicas.isEmpty : set.isMet(request.level, by: replicas)
   }
 
-  private mutating func findDamage(_ answer: ReadAnswer) {
+  private mutating func findDamage(_ answer: ReadResponse) {
     for other in answers where other.record != answer.record {
       if !damaged.contains(other.replica), !answer.lost(by: other).isEmpty {
         damaged.append(other.replica)
@@ -250,12 +251,12 @@ struct ReadOperation: Sendable {
   }
 
   /// Whether any response is at least as recent as the version that the client's session has seen.
-  private func isAsNewAsSeen(_ answers: [ReadAnswer]) -> Bool {
+  private func isAsNewAsSeen(_ answers: [ReadResponse]) -> Bool {
     guard request.level == .session, let seen = request.terms.seen else { return true }
     return answers.contains { $0.covers(seen) }
   }
 
-  private mutating func judge(_ answers: [ReadAnswer]) -> [ReplicaID] {
+  private mutating func findRepairTargets(_ answers: [ReadResponse]) -> [ReplicaID] {
     guard let merged else { return [] }
     var lacking: [ReplicaID] = []
     for answer in answers {
@@ -278,20 +279,20 @@ struct ReadOperation: Sendable {
   /// Returns the replicas that have not acknowledged read repair and are due for a retransmission.
   /// An overloaded replica drops the repair without responding. The interval doubles each time,
   /// because a replica with a slow disk would write every duplicate to its log.
-  mutating func repeatWriteBack(now: Instant) -> [ReplicaID] {
+  mutating func repairsToRetry(now: Instant) -> [ReplicaID] {
     let unconfirmed = repaired.filter { !holders.contains($0) }
     guard !unconfirmed.isEmpty, now >= repeatAt else { return [] }
-    repeatAt = now + (now - began)
+    repeatAt = now + (now - startedAt)
     return unconfirmed
   }
 
-  mutating func holds(_ replica: ReplicaID) {
+  mutating func repairAcknowledged(_ replica: ReplicaID) {
     if !holders.contains(replica) { holders.append(replica) }
   }
 
   /// Returns the merged result once enough replicas have it. `time` is the coordinator's clock,
   /// which is ahead of the clocks in all responses.
-  mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadAnswer? {
+  mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadResponse? {
     guard let merged, request.level == .session || isMet(by: holders, set) else { return nil }
     let end = merged.record.live.map(\.expiry).filter { $0 > .zero && $0 <= time }.max()
     guard let end, needed > 1 else { return merged }

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// One page of a scan that this replica coordinates. The pages returned by several replicas are
@@ -13,34 +13,34 @@ struct ScanOperation: Sendable {
     var stable: HybridTime
   }
 
-  let request: QuorumRequest
+  let request: APRequest
   let range: RecordRange
   let keysOnly: Bool
   let needed: Int
   /// The `QuorumSet.quorumEpoch` in which the scan started.
-  let era: Epoch
+  let quorumEpoch: Epoch
   let caller: Caller
-  let began: Instant
+  let startedAt: Instant
   private var pages: [Page] = []
   /// Uses a longer timeout than a single-key read, because a page takes longer to read.
-  private var asked = AskedReplicas(patience: .seconds(1))
+  private var queried = QueriedReplicas(timeout: .seconds(1))
   /// Bytes of records held in memory while the scan waits for other replicas' pages.
   private(set) var heldBytes = 0
 
   init(
-    request: QuorumRequest, range: RecordRange, keysOnly: Bool, needed: Int, era: Epoch,
-    caller: Caller, began: Instant
+    request: APRequest, range: RecordRange, keysOnly: Bool, needed: Int, quorumEpoch: Epoch,
+    caller: Caller, startedAt: Instant
   ) {
     self.request = request
     self.range = range
     self.keysOnly = keysOnly
     self.needed = needed
-    self.era = era
+    self.quorumEpoch = quorumEpoch
     self.caller = caller
-    self.began = began
+    self.startedAt = startedAt
   }
 
-  var answered: [ReplicaID] { pages.map(\.replica) }
+  var responders: [ReplicaID] { pages.map(\.replica) }
 
   mutating func add(_ page: Page) {
     guard !pages.contains(where: { $0.replica == page.replica }) else { return }
@@ -49,30 +49,31 @@ struct ScanOperation: Sendable {
   }
 
   /// Returns the requests for the other replicas that the consistency level requires.
-  mutating func askOthers(
+  mutating func queryOthers(
     _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
-  ) -> [(QuorumMessage.Body, ReplicaID)] {
-    ask(set.isJoint ? set.count : needed - 1, number, set, peers)
+  ) -> [(APMessage.Body, ReplicaID)] {
+    queryMore(set.isJoint ? set.count : needed - 1, number, set, peers)
   }
 
-  mutating func ask(
+  mutating func queryMore(
     _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
-  ) -> [(QuorumMessage.Body, ReplicaID)] {
+  ) -> [(APMessage.Body, ReplicaID)] {
     guard needed > 1 else { return [] }
-    return asked.next(count, of: set, peers).map { (.page(operation: number, range), $0) }
+    return queried.next(count, of: set, peers).map { (.page(operation: number, range), $0) }
   }
 
   /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
-  mutating func repeatQuestions(_ number: UInt64, now: Instant) -> [(QuorumMessage.Body, ReplicaID)]
-  {
-    asked.again(answered, now: now).map { (.page(operation: number, range), $0) }
+  mutating func retransmit(_ number: UInt64, now: Instant) -> [(APMessage.Body, ReplicaID)] {
+    queried.dueForRetry(responders, now: now).map { (.page(operation: number, range), $0) }
   }
 
   /// Returns the merged page once enough replicas have responded. If more records follow and the
   /// last merged key has no visible value, that key is appended without values, so that the next
   /// page starts after it.
   func result(at time: HybridTime, _ set: QuorumSet) -> (found: [FoundKey], more: Bool)? {
-    guard needed == 1 ? !pages.isEmpty : set.isMet(request.level, by: answered) else { return nil }
+    guard needed == 1 ? !pages.isEmpty : set.isMet(request.level, by: responders) else {
+      return nil
+    }
     let bound = pages.filter(\.more).compactMap { $0.records.last?.name }.min(by: isBefore)
     var names = pages.flatMap { $0.records.map(\.name) }.sorted(by: isBefore)
     if let bound { names.removeAll { isBefore(bound, $0) } }
@@ -111,16 +112,16 @@ struct ScanOperation: Sendable {
     range.descending ? b < a : a < b
   }
 
-  private func merged(_ name: KeyName, _ next: inout [Int]) -> ReadAnswer {
-    var answers: [ReadAnswer] = []
+  private func merged(_ name: KeyName, _ next: inout [Int]) -> ReadResponse {
+    var answers: [ReadResponse] = []
     for (at, page) in pages.enumerated() {
-      var record = QuorumRecord(request.settings.conflict)
+      var record = APRecord(request.settings.conflict)
       if next[at] < page.records.count, page.records[next[at]].name == name {
         record = page.records[next[at]].record
         next[at] += 1
       }
-      answers.append(ReadAnswer(replica: page.replica, record: record, stable: page.stable))
+      answers.append(ReadResponse(replica: page.replica, record: record, stable: page.stable))
     }
-    return ReadAnswer.merged(answers)
+    return ReadResponse.merged(answers)
   }
 }

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 
 /// Tracks the values that this coordinator has admitted to keys of `siblings` keyspaces and that a
 /// state query may not show yet, because they were not applied when the query was issued.
@@ -17,7 +17,7 @@ struct PendingSiblings: Sendable {
 
   private struct Key: Sendable {
     /// Writes whose sibling query is still pending, oldest first.
-    var questions: [(write: UInt64, askedAt: UInt64)] = []
+    var queries: [(write: UInt64, requestedAt: UInt64)] = []
     var values: [Value] = []
   }
 
@@ -27,15 +27,15 @@ struct PendingSiblings: Sendable {
 
   var isEmpty: Bool { keys.isEmpty }
 
-  mutating func asked(_ write: UInt64, _ name: KeyName) {
+  mutating func queryStarted(_ write: UInt64, _ name: KeyName) {
     time += 1
-    keys[name, default: Key()].questions.append((write, time))
+    keys[name, default: Key()].queries.append((write, time))
   }
 
   /// Returns the count and size of the pending values that `record`, a query result, does not
   /// include. Versions at or below `floor` are already in the record or superseded.
   func missing(
-    from record: QuorumRecord, floor: HybridTime, of name: KeyName
+    from record: APRecord, floor: HybridTime, of name: KeyName
   ) -> (count: Int, bytes: Int) {
     var missing = (count: 0, bytes: 0)
     for value in keys[name]?.values ?? []
@@ -49,12 +49,12 @@ struct PendingSiblings: Sendable {
   }
 
   /// Records that the write passed the sibling limits and will add a value.
-  mutating func letIn(_ write: UInt64, _ name: KeyName, bytes: Int) {
+  mutating func admit(_ write: UInt64, _ name: KeyName, bytes: Int) {
     keys[name]?.values.append(Value(write: write, bytes: bytes))
-    end(write, name)
+    endQuery(write, name)
   }
 
-  mutating func gave(_ version: Version, to write: UInt64, _ name: KeyName) {
+  mutating func assign(_ version: Version, to write: UInt64, _ name: KeyName) {
     guard let at = position(of: write, name) else { return }
     keys[name]?.values[at].version = version
   }
@@ -63,28 +63,28 @@ struct PendingSiblings: Sendable {
     guard let at = position(of: write, name) else { return }
     time += 1
     keys[name]?.values[at].appliedAt = time
-    tidy(name)
+    prune(name)
   }
 
   /// Forgets a write that was rejected or abandoned before it got a version.
-  mutating func ended(_ write: UInt64, _ name: KeyName) {
+  mutating func cancel(_ write: UInt64, _ name: KeyName) {
     keys[name]?.values.removeAll { $0.write == write }
-    end(write, name)
+    endQuery(write, name)
   }
 
   private func position(of write: UInt64, _ name: KeyName) -> Int? {
     keys[name]?.values.firstIndex { $0.write == write }
   }
 
-  private mutating func end(_ write: UInt64, _ name: KeyName) {
-    keys[name]?.questions.removeAll { $0.write == write }
-    tidy(name)
+  private mutating func endQuery(_ write: UInt64, _ name: KeyName) {
+    keys[name]?.queries.removeAll { $0.write == write }
+    prune(name)
   }
 
   /// Removes the values that every pending query will see in the state.
-  private mutating func tidy(_ name: KeyName) {
-    let oldest = keys[name]?.questions.first?.askedAt ?? .max
+  private mutating func prune(_ name: KeyName) {
+    let oldest = keys[name]?.queries.first?.requestedAt ?? .max
     keys[name]?.values.removeAll { value in value.appliedAt.map { $0 < oldest } ?? false }
-    if let key = keys[name], key.questions.isEmpty, key.values.isEmpty { keys[name] = nil }
+    if let key = keys[name], key.queries.isEmpty, key.values.isEmpty { keys[name] = nil }
   }
 }

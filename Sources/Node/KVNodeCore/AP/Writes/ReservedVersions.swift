@@ -7,15 +7,15 @@ internal import KVBase
 /// were in flight. A write that arrives after its reservation has expired may be rejected by all
 /// replicas.
 struct ReservedVersions: Sendable {
-  private static let longest = TimeAmount.seconds(3)
+  private static let lifetime = TimeAmount.seconds(3)
 
   /// Sorted by expiry time.
-  private var all: [(version: Version, until: Instant)] = []
+  private var reservations: [(version: Version, until: Instant)] = []
 
   /// Reserves a version. Evicts the oldest reservation if `Limits.sagaWrites` is reached.
   mutating func add(_ version: Version, now: Instant) {
-    if all.count >= Limits.sagaWrites { all.removeFirst() }
-    all.append((version, now + Self.longest))
+    if reservations.count >= Limits.sagaWrites { reservations.removeFirst() }
+    reservations.append((version, now + Self.lifetime))
   }
 
   /// Extends the reservation of a write that has arrived but may not be able to start yet.
@@ -25,11 +25,11 @@ struct ReservedVersions: Sendable {
   }
 
   /// Releases the reservation when the write is sent.
-  mutating func remove(_ version: Version) { all.removeAll { $0.version == version } }
+  mutating func remove(_ version: Version) { reservations.removeAll { $0.version == version } }
 
   /// Discards expired reservations and returns the earliest reserved timestamp, if any.
   mutating func earliest(now: Instant) -> HybridTime? {
-    all.removeAll { $0.until < now }
-    return all.map(\.version.time).min()
+    reservations.removeAll { $0.until < now }
+    return reservations.map(\.version.time).min()
   }
 }

@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// The state of one write that this replica coordinates.
@@ -14,32 +14,32 @@ struct WriteOperation: Sendable {
     case sent
   }
 
-  let request: QuorumRequest
+  let request: APRequest
   let name: KeyName
   /// The value to write, or `nil` for a delete.
   let value: Bytes?
   let context: VersionContext?
   let needed: Int
   /// The `QuorumSet.quorumEpoch` of the replicas whose clocks the write waits for.
-  var era: Epoch
+  var quorumEpoch: Epoch
   /// When the write started waiting for clocks.
-  var began: Instant
+  var startedAt: Instant
   /// The waiting client, or `nil` once the reply has been sent.
   var caller: Caller?
   var phase: Phase
   var version = Version.zero
   var sentAt = Instant.zero
   /// When to retransmit `update` to the replicas that have not responded.
-  var repeatAt = Instant.distantFuture
-  var update: QuorumMessage.Body?
+  var retransmitAt = Instant.distantFuture
+  var update: APMessage.Body?
   /// Replicas that were sent the update. It counts as in flight to each of them until they respond.
-  var asked: [ReplicaID] = []
+  var sentTo: [ReplicaID] = []
   /// Replicas that have stored the write durably.
   var stored: [ReplicaID] = []
   /// Replicas that were not sent the update or rejected it.
   var missing: [ReplicaID] = []
   /// The subset of `missing` whose hints are part of the coordinator's own log entry for the write.
-  var owed: [ReplicaID] = []
+  var hinted: [ReplicaID] = []
   /// Replicas that were overloaded. They are sent the update again at `retryAt` if the client is
   /// still waiting.
   var overloaded: [ReplicaID] = []
@@ -55,28 +55,28 @@ struct WriteOperation: Sendable {
   var requestBytes: Int { 256 + name.key.count + (value?.count ?? 0) }
   var addsSibling: Bool { Self.addsSibling(request, value) }
 
-  static func addsSibling(_ request: QuorumRequest, _ value: Bytes?) -> Bool {
+  static func addsSibling(_ request: APRequest, _ value: Bytes?) -> Bool {
     request.settings.conflict == .siblings && value != nil
   }
 
   /// Whether no further response is expected from `replica`.
   func isDone(with replica: ReplicaID) -> Bool {
-    hasAnswered(replica) || caller == nil && overloaded.contains(replica)
+    hasResponded(replica) || caller == nil && overloaded.contains(replica)
   }
 
-  func hasAnswered(_ replica: ReplicaID) -> Bool {
+  func hasResponded(_ replica: ReplicaID) -> Bool {
     stored.contains(replica) || missing.contains(replica)
   }
 }
 
 /// A side effect that a component of `APReplica` returns for the replica to execute.
-enum ReplicaOrder: Sendable {
+enum ReplicaAction: Sendable {
   /// Send a message. `stable` is set if the body was read from a state with a stable time other
   /// than the current one.
-  case send(QuorumMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
+  case send(APMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
   /// Append a log entry. `isEarly` means that it is acknowledged before it is durable.
-  case append(QuorumEntry, then: QuorumLog.Promise?, isEarly: Bool = false)
-  case ask(QuorumQuery, QueryPurpose)
+  case append(APEntry, then: APLog.DeferredAction?, isEarly: Bool = false)
+  case query(APQuery, QueryPurpose)
   case reply(Caller, Reply)
   /// Log an error that needs an operator's attention.
   case alarm(String)

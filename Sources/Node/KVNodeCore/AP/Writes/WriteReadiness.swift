@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVQuorum
+internal import KVLeaderless
 internal import KVWire
 
 /// The conditions that a write must meet before it gets its version and is sent: clock readings
@@ -8,36 +8,36 @@ enum WriteReadiness {
   /// Returns the phase in which a write starts. It needs no clock query at level `one`, with a
   /// reserved version, or if this replica is the only one and so forms a quorum by itself.
   static func firstPhase(
-    _ request: QuorumRequest, _ set: QuorumSet, _ node: inout QuorumNode
+    _ request: APRequest, _ set: QuorumSet, _ node: inout APSharedState
   ) -> WriteOperation.Phase {
-    if case .given = request.versioning { return .awaitsTime }
-    return request.level == .one || set.count == 1 || !node.asksForClocks
-      ? .awaitsTime : .awaitsClocks(round: node.rounds.join())
+    if case .preassigned = request.versioning { return .awaitsTime }
+    return request.level == .one || set.count == 1 || !node.queriesClocks
+      ? .awaitsTime : .awaitsClocks(round: node.clockRounds.requestRound())
   }
 
   /// Returns the version for the write, or `nil` if the clock cannot provide it yet.
   static func version(
-    for request: QuorumRequest, now: Now, _ set: QuorumSet, _ node: inout QuorumNode
+    for request: APRequest, now: Now, _ set: QuorumSet, _ node: inout APSharedState
   ) -> Version? {
-    if case .given(let version) = request.versioning {
+    if case .preassigned(let version) = request.versioning {
       return node.clock.observe(version.time, physical: now.wallMilliseconds) ? version : nil
     }
-    return node.clock.give(physical: now.wallMilliseconds).map {
+    return node.clock.assignTimestamp(physical: now.wallMilliseconds).map {
       Version(time: $0, replica: set.own)
     }
   }
 
   /// Returns the replicas that can be sent an update now, including this one.
-  static func takers(
-    in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing QuorumNode
+  static func availableReplicas(
+    in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
   ) -> [ReplicaID] {
     var takers = [set.own]
-    for replica in set.others where takes(replica, peers, node) { takers.append(replica) }
+    for replica in set.others where isAvailable(replica, peers, node) { takers.append(replica) }
     return takers
   }
 
-  static func takes(
-    _ replica: ReplicaID, _ peers: borrowing PeerTable, _ node: borrowing QuorumNode
+  static func isAvailable(
+    _ replica: ReplicaID, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
   ) -> Bool {
     peers.connection(to: replica.node) != nil && !node.isBusy(replica.node)
   }
@@ -48,7 +48,7 @@ enum WriteReadiness {
     switch phase {
     case .awaitsClocks(let round):
       var answered = [set.own]
-      for other in set.others where rounds.hasAnswered(round, other.node) {
+      for other in set.others where rounds.hasResponded(round, other.node) {
         answered.append(other)
       }
       return set.isMet(.quorum, by: answered)
@@ -62,24 +62,24 @@ enum WriteReadiness {
   /// Returns an error if the write adds a sibling and either the value is too large or the node has
   /// no capacity to count the existing siblings.
   static func refusal(
-    ofSibling value: Bytes?, _ request: QuorumRequest, _ set: QuorumSet,
-    _ node: borrowing QuorumNode, _ context: borrowing ShardContext
+    ofSibling value: Bytes?, _ request: APRequest, _ set: QuorumSet,
+    _ node: borrowing APSharedState, _ context: borrowing ShardContext
   ) -> Failure? {
     guard WriteOperation.addsSibling(request, value) else { return nil }
     let bytes = value?.count ?? 0
     let limit = Limits.siblingBytes(ofReplicas: set.count)
-    guard bytes <= limit else { return QuorumRefusals.siblingTooLong(bytes, limit, set.count) }
+    guard bytes <= limit else { return APRefusals.siblingTooLong(bytes, limit, set.count) }
     return node.hasRoomForReads ? nil : context.overloaded("reads")
   }
 
   /// Decodes and validates the client's causal context. Returns `nil` if the request has none.
   static func context(
-    of request: QuorumRequest, _ name: KeyName, now: Now, _ node: inout QuorumNode
+    of request: APRequest, _ name: KeyName, now: Now, _ node: inout APSharedState
   ) throws(Failure) -> VersionContext? {
     guard let encoded = request.terms.context, !encoded.isEmpty else { return nil }
     guard let decoded = try? VersionContext(decoding: encoded, for: name),
       decoded.latest <= node.clock.read(physical: now.wallMilliseconds)
-    else { throw QuorumRefusals.badContext }
+    else { throw APRefusals.badContext }
     return node.claimed(decoded)
   }
 }

@@ -1,0 +1,126 @@
+/// Finds acknowledged writes that were lost, and pairs each with the write it raced with.
+extension Guarantees {
+  package struct LostWrite: Hashable, Sendable {
+    package var write: HistoryOperation
+    /// Another write to the same key that survived. For a set, this is the surviving add closest in
+    /// time, whose client had not seen the lost element.
+    package var survivor: HistoryOperation?
+
+    package init(write: HistoryOperation, survivor: HistoryOperation?) {
+      self.write = write
+      self.survivor = survivor
+    }
+
+    /// The lost write and its survivor as one line of JSON.
+    package var jsonLine: String {
+      "{\"lost\":\(write.jsonLine),\"kept\":\(survivor?.jsonLine ?? "null")}"
+    }
+  }
+
+  /// Counts how many of the additions acknowledged before the final reads were lost.
+  package struct AdditionCounts: Hashable, Sendable {
+    package var acknowledged = 0
+    package var lost: [LostWrite] = []
+    /// Number of sets that are empty despite acknowledged additions. A race with another addition
+    /// cannot explain that.
+    package var emptied = 0
+    /// Number of sets that have acknowledged additions but no final read.
+    package var unread = 0
+
+    package init() {}
+  }
+
+  /// Looks up every acknowledged element in the last read of its set that started at or after
+  /// `finalFrom`.
+  package func additions(finalFrom: UInt64) -> AdditionCounts {
+    var counts = AdditionCounts()
+    for key in keys where key.isSet(history) {
+      guard let (elements, read) = lastElements(of: key, finalFrom) else {
+        counts.unread += key.additions.contains { history[$0].outcome == .ok } ? 1 : 0
+        continue
+      }
+      let done = key.additions.map { history[$0] }.filter {
+        $0.isAcknowledged(before: history[read].startNanoseconds)
+      }
+      counts.acknowledged += done.count
+      if elements.isEmpty, !done.isEmpty { counts.emptied += 1 }
+      let kept = done.filter { $0.value.map(elements.contains) ?? true }
+      for lost in done where !(lost.value.map(elements.contains) ?? true) {
+        counts.lost.append(
+          LostWrite(write: lost, survivor: kept.min { gap($0, lost) < gap($1, lost) }))
+      }
+    }
+    return counts
+  }
+
+  /// Returns the acknowledged register writes that were lost: the final read returned an earlier
+  /// write. That earlier write is the survivor.
+  package func lostWrites(finalFrom: UInt64) -> [LostWrite] {
+    var lost: [LostWrite] = []
+    for key in keys where key.isRegister {
+      let before = AcknowledgedBefore(key.acknowledged)
+      let final = key.reads.last { history[$0].startNanoseconds >= finalFrom }
+      guard let final, let end = history[final].endNanoseconds,
+        let kept = key.lastWrite(of: history[final].value, by: end),
+        let newest = before.newest(before: history[final].startNanoseconds),
+        newest.start > kept.end
+      else { continue }
+      lost.append(
+        LostWrite(
+          write: history[newest.source],
+          survivor: kept.source >= 0 ? history[kept.source] : nil))
+    }
+    return lost
+  }
+
+  private func lastElements(
+    of key: KeyHistory, _ finalFrom: UInt64
+  ) -> (elements: Set<HistoryValue>, read: Int)? {
+    let final = key.reads.last { history[$0].startNanoseconds >= finalFrom }
+    guard let final else { return nil }
+    return (Set(history[final].value?.elements ?? []), final)
+  }
+
+  /// Returns the nanoseconds between two operations, or 0 if they were concurrent.
+  private func gap(_ one: HistoryOperation, _ other: HistoryOperation) -> UInt64 {
+    let began = max(one.startNanoseconds, other.startNanoseconds)
+    let ended = min(one.endNanoseconds ?? .max, other.endNanoseconds ?? .max)
+    return began > ended ? began - ended : 0
+  }
+
+  /// Measures the staleness of set reads. A read is stale by each element that it lacks, if the
+  /// element was acknowledged before the read started and is in the final set.
+  package func setStaleness(finalFrom: UInt64) -> Staleness {
+    var result = Staleness(versions: [], times: [], unwritten: 0)
+    for key in keys where key.isSet(history) {
+      guard let (elements, _) = lastElements(of: key, finalFrom) else { continue }
+      let added = key.additions.map { history[$0] }
+      let kept = key.additions.map { history[$0] }.filter {
+        $0.outcome == .ok && ($0.value.map(elements.contains) ?? false)
+      }
+      for read in key.reads where history[read].startNanoseconds < finalFrom {
+        let start = history[read].startNanoseconds
+        let shown = Set(history[read].value?.elements ?? [])
+        let end = history[read].endNanoseconds ?? .max
+        let started = Set(added.lazy.filter { $0.startNanoseconds <= end }.compactMap(\.value))
+        if !shown.isSubset(of: started) { result.unwritten += 1 }
+        let missing = kept.filter { addition in
+          addition.isAcknowledged(before: start) && !(addition.value.map(shown.contains) ?? true)
+        }
+        result.versions.append(missing.count)
+        let first = missing.compactMap(\.endNanoseconds).min()
+        result.times.append(first.map { start - $0 } ?? 0)
+      }
+    }
+    result.versions.sort()
+    result.times.sort()
+    return result
+  }
+}
+
+extension KeyHistory {
+  /// Returns whether the key is only ever added to and is not a counter.
+  fileprivate func isSet(_ history: [HistoryOperation]) -> Bool {
+    isAddOnly && !additions.contains { history[$0].isNumberAdded }
+  }
+}

@@ -1,0 +1,53 @@
+internal import JepsenHistory
+
+/// Checks the records that locks with fencing tokens guard. The writers' tokens must never decrease
+/// as a record's version increases, and each record must be a linearizable register. `LockModel`
+/// checks the locks themselves.
+enum FencingCheck {
+  static let name = "writes under locks are fenced"
+
+  private struct Observation {
+    var version: UInt64
+    var token: Int64
+    var operation: HistoryOperation
+  }
+
+  static func verdict(
+    _ history: [HistoryOperation], _ checker: LinearizabilityChecker
+  ) -> Verdict {
+    let guarded = history.filter { $0.kind == .read || $0.kind == .write }
+    var seen: [String: [Observation]] = [:]
+    for operation in guarded where operation.outcome == .ok {
+      guard let version = operation.index, let text = operation.value?.text else { continue }
+      guard let token = Int64(text.prefix { $0 != ":" }) else {
+        return violated(operation.key, [operation], "a guarded record holds a value with no token")
+      }
+      seen[operation.key, default: []].append(
+        Observation(version: version, token: token, operation: operation))
+    }
+    for key in seen.keys.sorted() {
+      let order = (seen[key] ?? []).sorted { $0.version < $1.version }
+      for (older, newer) in zip(order, order.dropFirst()) where newer.token < older.token {
+        return violated(
+          key, [older.operation, newer.operation],
+          "the record guarded by \(key) accepted a write with token \(newer.token) after a write "
+            + "with token \(older.token), although the writer had lost the lock")
+      }
+    }
+    var verdict = checker.check(guarded, model: .register)
+    verdict.name = name
+    if verdict.status == .passed {
+      let writes = guarded.count { $0.kind == .write && $0.outcome == .ok }
+      verdict.text = "\(writes) guarded writes, none with a lower token than an earlier write."
+    }
+    return verdict
+  }
+
+  private static func violated(
+    _ key: String, _ operations: [HistoryOperation], _ text: String
+  ) -> Verdict {
+    Verdict(
+      name, .violated, method: "order of tokens and versions", text: text,
+      witness: Witness(key: key, operations: operations, explanation: [text + "."]))
+  }
+}

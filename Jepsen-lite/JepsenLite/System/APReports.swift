@@ -1,0 +1,46 @@
+internal import KVBase
+internal import KVWire
+
+/// Checks on the state of the ap replicas, as reported by the nodes at about the same time.
+struct APReports {
+  private let reports: [NodeReport]
+
+  init(_ reports: [NodeReport]) { self.reports = reports }
+
+  /// Describes a quarantined node, meaning one that does not assign versions. `nil` if there is
+  /// none.
+  var quarantine: String? {
+    reports.first { !$0.apReport.quarantine.isEmpty }.map {
+      "node \($0.node.rawValue) is not coordinating writes: \($0.apReport.quarantine)"
+    }
+  }
+
+  /// Checks the state after writes have stopped. No hints may be pending, and all writes must be
+  /// stable, meaning that they are known to be on every replica.
+  func inspection(of nodes: Int) -> Inspection {
+    let name = "ap replicas come to rest"
+    let silent = nodes - reports.count
+    if silent > 0 {
+      return Inspection(
+        name, isPassed: false, couldCheck: false,
+        text: "\(silent) nodes did not report their status")
+    }
+    let unrest = reports.compactMap { report in
+      Self.problem(report.apReport).map { "n\(report.node.rawValue) \($0)" }
+    }
+    return Inspection(
+      name, isPassed: unrest.isEmpty,
+      text: unrest.isEmpty
+        ? "no pending hints, no alarms, and the stable time has passed all writes"
+        : unrest.joined(separator: "; "))
+  }
+
+  private static func problem(_ report: APReport) -> String? {
+    if report.alarms > 0 { return "raised \(report.alarms) alarms" }
+    if let hint = report.hints.first {
+      return "has pending hints for n\(hint.node.rawValue) (\(hint.keys) records)"
+    }
+    guard report.stableLagMilliseconds > 0 else { return nil }
+    return "has a stable time that lags by \(report.stableLagMilliseconds) ms"
+  }
+}

@@ -1,0 +1,37 @@
+internal import KVBase
+internal import KVLoop
+
+/// A connection to the JSON API of one etcd node.
+struct EtcdEndpoint: Sendable {
+  enum Result: Sendable {
+    case response(JSON)
+    /// The request was not sent or was invalid, so it did not take effect.
+    case refused(String)
+    case unknown(String)
+  }
+
+  let port: UInt16
+  private let connection: HTTPConnection
+
+  init(loop: EventLoop, port: UInt16) {
+    self.port = port
+    connection = HTTPConnection(loop: loop, port: port)
+  }
+
+  func close() { connection.close() }
+
+  func request(_ path: String, _ body: String, _ timeout: Duration) async -> Result {
+    switch await connection.post(path, body, within: timeout) {
+    case .notSent(let why): return .refused(why)
+    case .noResponse(let why): return .unknown(why)
+    case .response(let status, let bytes):
+      guard let answer = try? JSON(parsing: bytes) else {
+        return .unknown("HTTP status \(status) with a body that is not JSON")
+      }
+      if status == 200 { return .response(answer) }
+      let message = answer["message"]?.text ?? answer["error"]?.text ?? "status \(status)"
+      // Code 3 is "invalid argument". After any other error, the request may still take effect.
+      return answer["code"]?.integer == 3 ? .refused(message) : .unknown(message)
+    }
+  }
+}

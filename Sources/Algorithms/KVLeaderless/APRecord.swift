@@ -1,0 +1,195 @@
+package import KVBase
+
+/// The value or tombstone that one write stored for a key, with its version.
+package struct VersionedValue: Hashable, Sendable {
+  package var version: Version
+  /// `nil` for a tombstone. Only `lastWriteWins` records contain tombstones.
+  package var value: Bytes?
+  /// The time from which the key counts as deleted. Zero means that the value never expires.
+  package var expiry: HybridTime
+
+  package init(_ version: Version, _ value: Bytes?, expiry: HybridTime = .zero) {
+    self.version = version
+    self.value = value
+    self.expiry = expiry
+  }
+
+  /// Whether this is a tombstone or a value that has expired at `time`.
+  package func isGone(at time: HybridTime) -> Bool {
+    value == nil || expiry > .zero && expiry <= time
+  }
+}
+
+/// A replica's record of one key in an ap keyspace.
+///
+/// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
+/// associative and idempotent, so replicas that merge the same updates converge regardless of
+/// order. A record's *floor* is the stable time of the side that holds the record. That side treats
+/// every version at or below its floor as seen, because a version that was not live there by then
+/// never will be.
+///
+/// - `lastWriteWins`: `live` has one element, a value or a tombstone, and `seen` is empty.
+/// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
+///   but not in `live` is superseded.
+///
+/// Tombstones at or below the floor are no longer needed, and `trim` removes them.
+package struct APRecord: Hashable, Sendable {
+  package var policy: ConflictPolicy
+  /// The current values, sorted by version.
+  package var live: [VersionedValue]
+  package var seen: SeenVersions
+
+  package init(
+    _ policy: ConflictPolicy, live: [VersionedValue] = [], seen: SeenVersions = SeenVersions()
+  ) {
+    self.policy = policy
+    self.live = live
+    self.seen = seen
+  }
+
+  /// Whether the record has no values, tombstones or seen versions. Only the floor then describes
+  /// the key's history.
+  package var isEmpty: Bool { live.isEmpty && seen.isEmpty }
+
+  /// Returns the values that are visible to a reader at `time`, sorted by version.
+  package func visibleValues(at time: HybridTime) -> [VersionedValue] {
+    live.filter { !$0.isGone(at: time) }
+  }
+
+  package var valueBytes: Int { live.reduce(0) { $0 + ($1.value?.count ?? 0) } }
+
+  /// The latest timestamp of any live or seen version.
+  package var latest: HybridTime { max(live.last?.version.time ?? .zero, seen.latest) }
+
+  // MARK: Merging
+
+  /// Returns the merge of this record and `other`. `floor` is this record's stable time and
+  /// `otherFloor` is that of `other`. The result has the higher of the two floors and is not
+  /// trimmed.
+  ///
+  /// A version that only a floor marks as superseded is kept if the other side must have lost it
+  /// rather than superseded it (see `lost`).
+  package func merged(
+    with other: APRecord, floor: HybridTime, otherFloor: HybridTime
+  ) -> APRecord {
+    precondition(policy == other.policy, "\(policy) merged with \(other.policy)")
+    var result = APRecord(policy)
+    result.live = Self.union(live, other.live) {
+      !other.seen.contains($0)
+        && ($0.time > otherFloor || other.hasLost(self, floor: otherFloor, otherFloor: floor))
+    } keepOther: {
+      !seen.contains($0)
+        && ($0.time > floor || hasLost(other, floor: floor, otherFloor: otherFloor))
+    }
+    switch policy {
+    case .lastWriteWins: result.live = result.live.suffix(1)
+    case .siblings:
+      result.seen = seen
+      result.seen.formUnion(other.seen)
+    }
+    return result
+  }
+
+  // MARK: Detecting lost values
+
+  /// Returns the versions that are live in this record and that the replica holding `other` must
+  /// have lost.
+  ///
+  /// Replicas with stable time T have merged the same updates up to T. If a value from before T is
+  /// live on only one of two replicas, the other replica must therefore know a later write that
+  /// superseded it, which the first has not seen. If there is no such write, disk damage or manual
+  /// intervention removed the value from one replica or restored it on the other. A merge must not
+  /// treat that as a deletion, and an operator must be alerted.
+  ///
+  /// No conclusion is possible from a replica whose stable time is behind the other's. That replica
+  /// must adopt the higher stable time first.
+  package func lost(
+    by other: APRecord, floor: HybridTime, otherFloor: HybridTime
+  ) -> [Version] {
+    let missing = live.filter { value in
+      value.version.time <= otherFloor && !value.isGone(at: floor)
+        && !other.seen.contains(value.version)
+        && !other.live.contains { $0.version == value.version }
+    }
+    guard !missing.isEmpty, other.hasLost(self, floor: otherFloor, otherFloor: floor) else {
+      return []
+    }
+    return missing.map(\.version)
+  }
+
+  /// Whether this record has lost, rather than superseded, any versions at or below `floor` that
+  /// are live in `other` and missing from this record.
+  private func hasLost(
+    _ other: APRecord, floor: HybridTime, otherFloor: HybridTime
+  ) -> Bool {
+    guard otherFloor >= floor else { return false }
+    let isAnyNews = live.contains { value in
+      value.version.time > otherFloor && !other.seen.contains(value.version)
+        && !other.live.contains { $0.version == value.version }
+    }
+    guard !isAnyNews else { return false }
+    var known = other.seen
+    known.formUnion(seen)
+    return known.trimmed(through: otherFloor) == other.seen.trimmed(through: otherFloor)
+  }
+
+  /// Merges two lists that are sorted by version. Values in both lists are always kept. A value in
+  /// only one list is kept if that list's predicate (`keep` or `keepOther`) accepts it.
+  private static func union(
+    _ mine: [VersionedValue], _ others: [VersionedValue], keep: (Version) -> Bool,
+    keepOther: (Version) -> Bool
+  ) -> [VersionedValue] {
+    var union: [VersionedValue] = []
+    var rest = others[...]
+    for value in mine {
+      while let other = rest.first, other.version < value.version {
+        if keepOther(other.version) { union.append(other) }
+        rest = rest.dropFirst()
+      }
+      if rest.first?.version == value.version {
+        union.append(value)
+        rest = rest.dropFirst()
+      } else if keep(value.version) {
+        union.append(value)
+      }
+    }
+    return union + rest.filter { keepOther($0.version) }
+  }
+
+  /// Purges data that a replica with stable time `floor` no longer needs: tombstones at or below
+  /// `floor`, values whose version and expiry are both at or below it, and the part of `seen` up to
+  /// it.
+  package mutating func trim(through floor: HybridTime) {
+    if live.contains(where: { $0.version.time <= floor && $0.isGone(at: floor) }) {
+      live.removeAll { $0.version.time <= floor && $0.isGone(at: floor) }
+    }
+    seen.trim(through: floor)
+  }
+
+  package func trimmed(through floor: HybridTime) -> APRecord {
+    var copy = self
+    copy.trim(through: floor)
+    return copy
+  }
+
+  /// Whether the two records are equal after both are trimmed at the higher floor.
+  package func isEqual(to other: APRecord, floor: HybridTime, otherFloor: HybridTime) -> Bool {
+    let higher = max(floor, otherFloor)
+    return trimmed(through: higher) == other.trimmed(through: higher)
+  }
+
+  /// Filters a record from hinted handoff, read repair or anti-entropy before it is merged into
+  /// `self`, whose stable time is `floor`.
+  ///
+  /// Versions at or below `floor` that are not live in `self` are removed. They were superseded,
+  /// and the superseding write may already have been purged. The incoming `seen` is left unchanged:
+  /// if the sender's stable time is lower, only `seen` shows which versions in `self` the sender
+  /// has superseded.
+  package func admitted(of incoming: APRecord, floor: HybridTime) -> APRecord {
+    guard let first = incoming.live.first, first.version.time <= floor else { return incoming }
+    var admitted = incoming
+    let own = Set(live.map(\.version))
+    admitted.live.removeAll { $0.version.time <= floor && !own.contains($0.version) }
+    return admitted
+  }
+}

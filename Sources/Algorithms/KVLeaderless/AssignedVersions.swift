@@ -1,0 +1,50 @@
+package import KVBase
+
+/// Remembers the last version that a replica assigned to each key of a `siblings` keyspace.
+///
+/// An update marks a whole interval of the replica's own versions as seen (`SeenVersions`), and
+/// earlier versions in that interval count as superseded. The interval must therefore start no
+/// earlier than the key's previous version, because the client may not have seen that version.
+///
+/// Memory is bounded by `Limits.assignedVersions`. The most recently written keys are kept in two
+/// generations. When the younger generation is full, the older one is discarded, and later
+/// intervals start no earlier than the latest discarded version.
+///
+/// Keys are identified by hash. If two keys collide, a write to one counts as a write to both. The
+/// next interval then starts later than necessary, which is safe.
+package struct AssignedVersions: Sendable {
+  private var younger: [UInt64: HybridTime] = [:]
+  private var older: [UInt64: HybridTime] = [:]
+  /// The latest timestamp assigned to any key in `older`.
+  private var olderThrough: HybridTime
+  /// Every version assigned after this time is tracked by key.
+  private var since: HybridTime
+
+  /// - Parameter since: The node's clock when the replica is opened. It is later than every
+  ///   timestamp assigned before the restart.
+  package init(since: HybridTime) {
+    self.since = since
+    olderThrough = since
+  }
+
+  /// Records that `time` was assigned to the key, and returns the exclusive start of the interval
+  /// `(start, time]` that the update marks as seen. `time` must increase with every call.
+  ///
+  /// - Parameter stable: The stable time. Versions at or below it always count as seen.
+  package mutating func recordAssignment(
+    _ name: KeyName, _ time: HybridTime, stable: HybridTime
+  ) -> HybridTime {
+    let key = name.stableHash
+    let last = younger[key] ?? older[key] ?? .zero
+    younger[key] = time
+    let start = max(last, since, stable)
+    precondition(start < time, "assigned timestamp \(time) is not after \(start)")
+    if younger.count >= Limits.assignedVersions / 2 {
+      since = olderThrough
+      olderThrough = time
+      older = younger
+      younger = [:]
+    }
+    return start
+  }
+}

@@ -1,0 +1,127 @@
+package import KVBase
+
+/// A node's hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014). It assigns the
+/// timestamps of versions in ap keyspaces. Callers pass in the physical time, in milliseconds.
+///
+/// **No timestamp is assigned twice, regardless of how physical clocks behave.** Timestamps are
+/// assigned only up to a *ceiling* that is durable in the node's log. After a restart the clock
+/// resumes at that ceiling, so new timestamps are above all earlier ones. The ceiling is raised in
+/// advance, so writes rarely wait for it.
+package struct HybridClock: Sendable {
+  /// How far ahead of the clock a new ceiling is set. The next ceiling is written when half of this
+  /// lead is used up.
+  private static let leadMilliseconds: UInt64 = 1000
+  /// A clock that has been unused for this long stops writing ceilings, so that an idle node does
+  /// not write to its disk.
+  private static let idleMilliseconds: UInt64 = 60_000
+
+  /// At least as late as every timestamp that this clock has returned, observed or assigned.
+  package private(set) var time: HybridTime
+  private var ceiling: HybridTime
+  /// The ceiling that is being written to the log and is not yet durable.
+  private var pendingCeiling: HybridTime?
+  /// The clock's value at startup. Set to `nil` once the physical clock is close to that value.
+  private var start: HybridTime?
+
+  /// Whether the physical clock advances this clock. False while the physical clock may be far
+  /// ahead of the other nodes' clocks, because a hybrid clock can never move back. Timestamps
+  /// observed from other nodes advance the clock in either case.
+  package var followsPhysical = true
+
+  #if PlantedFaults
+    private var plantedFault: PlantedFault?
+
+    /// Enables a planted fault. Call immediately after startup.
+    package mutating func plant(_ fault: PlantedFault) {
+      plantedFault = fault
+      if fault == .versionGivenAgain { time = .zero }
+    }
+  #endif
+
+  /// Creates the clock at node startup.
+  ///
+  /// - Parameter ceiling: The highest ceiling found in the log.
+  /// - Parameter latest: The latest timestamp of any data that the node stores.
+  package init(ceiling: HybridTime, latest: HybridTime) {
+    time = max(ceiling, latest)
+    self.ceiling = ceiling
+    start = time
+  }
+
+  /// Upper bound for a replica's low-water mark in an anti-entropy round. No future version gets a
+  /// timestamp at or below this time, even after a crash.
+  package var mark: HybridTime { min(time, ceiling) }
+
+  /// Advances the clock to a timestamp received from another node or a client. Returns false, and
+  /// changes nothing, if the timestamp is more than `Limits.clockAheadMilliseconds` ahead of the
+  /// physical clock. The caller must then reject the data that carried the timestamp.
+  package mutating func observe(_ other: HybridTime, physical: UInt64) -> Bool {
+    guard other <= latestAccepted(physical) else { return false }
+    time = max(time, other)
+    return true
+  }
+
+  /// Advances the clock and returns the time to send to other nodes and clients. The result never
+  /// decreases, and is at least the physical time while `followsPhysical` is set.
+  package mutating func read(physical: UInt64) -> HybridTime {
+    time = current(physical: physical)
+    return time
+  }
+
+  /// Returns the current time without advancing the clock, so that an idle clock stays idle.
+  package func current(physical: UInt64) -> HybridTime {
+    followsPhysical ? max(time, HybridTime(milliseconds: physical)) : time
+  }
+
+  /// Assigns a timestamp for a new version, later than every timestamp returned, observed or
+  /// assigned so far.
+  ///
+  /// Returns `nil` if the timestamp would exceed the ceiling, or would be too far ahead for other
+  /// nodes to accept. After a restart only half of the usual lead is allowed, because the other
+  /// nodes' physical clocks may be behind this node's.
+  package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
+    let next = read(physical: physical).next
+    #if PlantedFaults
+      if plantedFault == .versionGivenAgain {
+        time = next
+        return next
+      }
+    #endif
+    if let start {
+      let near = HybridTime(milliseconds: physical)
+        .adding(milliseconds: Limits.clockAheadMilliseconds / 2)
+      guard start <= near else { return nil }
+      self.start = nil
+    }
+    guard next > time, next <= ceiling, next <= latestAccepted(physical) else { return nil }
+    time = next
+    return next
+  }
+
+  private func latestAccepted(_ physical: UInt64) -> HybridTime {
+    #if PlantedFaults
+      if plantedFault == .futureClockAccepted { return HybridTime(.max) }
+    #endif
+    return HybridTime(milliseconds: physical).adding(milliseconds: Limits.clockAheadMilliseconds)
+  }
+
+  // MARK: Clock ceiling
+
+  /// Returns a new ceiling if one must be written to the log now. Call `ceilingDurable` when the
+  /// write is durable. Only one ceiling is in flight at a time, unless the clock has already passed
+  /// it, in which case that write may never complete.
+  package mutating func ceilingDue(physical: UInt64) -> HybridTime? {
+    let latest = current(physical: physical)
+    guard pendingCeiling ?? .zero < latest,
+      time.adding(milliseconds: Self.idleMilliseconds) >= latest,
+      ceiling < latest.adding(milliseconds: Self.leadMilliseconds / 2)
+    else { return nil }
+    pendingCeiling = latest.adding(milliseconds: Self.leadMilliseconds)
+    return pendingCeiling
+  }
+
+  package mutating func ceilingDurable(_ ceiling: HybridTime) {
+    self.ceiling = max(self.ceiling, ceiling)
+    if let pendingCeiling, pendingCeiling <= ceiling { self.pendingCeiling = nil }
+  }
+}

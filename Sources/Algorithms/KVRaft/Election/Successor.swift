@@ -1,0 +1,63 @@
+package import KVBase
+
+/// A peer that could take over leadership. Every leadership transfer that picks a successor uses
+/// this ranking, whatever its reason.
+///
+/// Peers are ranked first by being nearly caught up, so that they can take over quickly, then by
+/// reported health, then by log length. A peer that needs a snapshot is never a successor, because
+/// it can neither win an election nor catch up in time.
+package struct Successor: Sendable {
+  /// How the successor takes over.
+  package enum Mode: Sendable {
+    /// The successor campaigns with its current log. It wins only if it has all committed entries.
+    case immediate
+    /// The successor first receives the entries that it lacks, which is fast if the leader has them
+    /// in memory.
+    case afterCatchUp
+  }
+
+  package let replica: ReplicaID
+  private let isCaughtUp: Bool
+  private let isHealthy: Bool
+  private let match: LogIndex
+
+  /// `needed` is the match index from which the peer counts as nearly caught up.
+  fileprivate init?(_ peer: borrowing Progress, needed: LogIndex) {
+    guard peer.isIncomingVoter, peer.state != .snapshot else { return nil }
+    replica = peer.replica
+    match = peer.match
+    isCaughtUp = peer.state == .replicate && match >= needed
+    isHealthy = peer.condition.isEmpty
+  }
+
+  /// Whether the peer is nearly caught up and healthy, and so preferable to an unhealthy leader.
+  package var isReady: Bool { isCaughtUp && isHealthy }
+
+  fileprivate func isBetter(than other: Self) -> Bool {
+    if isCaughtUp != other.isCaughtUp { return isCaughtUp }
+    return isHealthy == other.isHealthy ? match > other.match : isHealthy
+  }
+}
+
+extension RaftCore {
+  /// Returns the best successor among the peers that responded recently and satisfy `isReachable`.
+  /// Leader only.
+  package func bestSuccessor(
+    _ way: Successor.Mode, now: Instant, where isReachable: (NodeID) -> Bool = { _ in true }
+  ) -> Successor? {
+    let needed =
+      switch way {
+      case .immediate: volatile.commitIndex
+      case .afterCatchUp: persistent.log.tailFirst.previous
+      }
+    var best: Successor?
+    for position in replication.peers.indices {
+      guard replication.isInContact(peerAt: position, now: now),
+        let candidate = Successor(replication.peers[position], needed: needed),
+        isReachable(candidate.replica.node)
+      else { continue }
+      if best.map(candidate.isBetter) ?? true { best = candidate }
+    }
+    return best
+  }
+}

@@ -1,0 +1,115 @@
+package import KVBase
+
+/// The sagas that one group coordinates. This state is a function of the group's log, so it is
+/// identical on all replicas.
+///
+/// The group's leader keeps resending each saga's pending messages (`SagaRecord.messages`), and
+/// each response is proposed as a log entry. Ended sagas are remembered for a while, so that their
+/// IDs cannot start a new saga. IDs older than that are rejected as `expired`.
+package struct SagaCoordinator: Sendable {
+  package enum Start: Hashable, Sendable {
+    case started
+    /// The same saga was already started, by the entry at this index.
+    case known(LogIndex)
+    /// A different saga already has this ID.
+    case differentPlan
+    /// The ID is no newer than a purged saga's, so it is unknown whether it has already run.
+    case expired
+    case tooMany
+  }
+
+  package let group: GroupID
+  private let liveLimit: Int
+  /// The unfinished sagas, sorted by ID.
+  package private(set) var live: [SagaRecord] = []
+  private var ended: EndedSagaIndex
+  private var applied = LogIndex.zero
+
+  package init(_ group: GroupID, liveLimit: Int, keptLimit: Int) {
+    precondition(
+      liveLimit > 0 && keptLimit >= 0,
+      "invalid saga limits: \(liveLimit) unfinished, \(keptLimit) retained")
+    self.group = group
+    self.liveLimit = liveLimit
+    ended = EndedSagaIndex(limit: keptLimit)
+  }
+
+  package func record(of id: SagaID) -> SagaRecord? { live.first { $0.id == id } }
+
+  /// Records the index of the entry being applied, and checks that indexes never decrease.
+  private mutating func advance(to index: LogIndex) {
+    precondition(index >= applied, "saga entry \(index) applied out of order, after \(applied)")
+    applied = index
+  }
+
+  /// Starts a saga as the entry at `index`, unless its ID is known or expired or a limit is
+  /// reached.
+  ///
+  /// - Parameter milliseconds: The entry's log time.
+  package mutating func start(
+    _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation],
+    at index: LogIndex, milliseconds: UInt64
+  ) -> Start {
+    advance(to: index)
+    if let known = record(of: id) {
+      return known.digest == digest ? .known(known.age.first.index) : .differentPlan
+    }
+    if let known = ended.saga(id) {
+      return known.digest == digest ? .known(known.first) : .differentPlan
+    }
+    if ended.isExpired(id) { return .expired }
+    let bytes = operations.reduce(0) { $0 + $1.bytes }
+    // Stuck sagas must not block new ones, so they count only toward a limit twice as high.
+    guard live.count < liveLimit || live.count(where: { !$0.isStuck }) < liveLimit,
+      live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= Limits.liveSagaBytes
+    else { return .tooMany }
+    let record = SagaRecord(
+      id, title: title, digest: digest, operations, run: SagaRun(coordinator: group, index: index),
+      milliseconds: milliseconds)
+    live.insert(record, at: live.firstIndex { id < $0.id } ?? live.endIndex)
+    return .started
+  }
+
+  /// Applies a response for `run`, or an operator command if `run` is `nil`, as the entry at
+  /// `index`. A response for an earlier run is ignored.
+  ///
+  /// - Parameter milliseconds: The entry's log time.
+  /// - Returns: The updated record, or `nil` if it did not change.
+  @discardableResult
+  package mutating func apply(
+    _ id: SagaID, run: SagaRun?, at index: LogIndex, milliseconds: UInt64,
+    _ change: (inout SagaRecord) -> Void
+  ) -> SagaRecord? {
+    advance(to: index)
+    guard let at = live.firstIndex(where: { $0.id == id }), run == nil || live[at].run == run else {
+      return nil
+    }
+    let before = live[at]
+    change(&live[at])
+    live[at].finish(next: SagaRun(coordinator: group, index: index), at: milliseconds)
+    let after = live[at]
+    if after.outcome != nil {
+      live.remove(at: at)
+      ended.add(EndedSaga(after))
+    }
+    return after == before ? nil : after
+  }
+
+  /// Purges ended sagas as of log time `milliseconds`, and returns the IDs whose records can be
+  /// deleted. Must be called after each saga entry.
+  package mutating func purge(at milliseconds: UInt64) -> [SagaID] {
+    ended.purge(at: milliseconds)
+  }
+
+  /// Unknown IDs created at or before this time are rejected.
+  package var floorMilliseconds: UInt64? { ended.floorMilliseconds }
+
+  /// Restores the stored state. `ended` must be in the order in which the sagas ended.
+  package mutating func restore(
+    _ records: [SagaRecord], ended sagas: [EndedSaga], floorMilliseconds: UInt64?
+  ) {
+    live = records.sorted { $0.id < $1.id }
+    for saga in sagas { ended.add(saga) }
+    ended.restore(floorMilliseconds: floorMilliseconds)
+  }
+}

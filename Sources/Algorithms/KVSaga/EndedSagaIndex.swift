@@ -1,0 +1,63 @@
+internal import KVBase
+
+/// The ended sagas that a coordinator remembers so that their IDs cannot start a new saga, indexed
+/// by end order and by ID.
+///
+/// The earliest ones are purged when there are too many or they are too old. Unknown IDs created no
+/// later than a purged ID are then rejected, because it is impossible to tell whether they have
+/// already run.
+struct EndedSagaIndex: Sendable {
+  private let limit: Int
+  private let longestMilliseconds: UInt64
+  /// The sagas, earliest end first. Elements before index `first` have been purged.
+  private var sagas: [EndedSaga] = []
+  private var first = 0
+  /// Maps an ID's name to its position among all sagas ever added, including purged ones. Never
+  /// iterated, because dictionary order is not deterministic.
+  private var positions: [Bytes: Int] = [:]
+  /// The number of elements removed from the front of `sagas`.
+  private var dropped = 0
+  /// Unknown IDs created at or before this time are rejected.
+  private(set) var floorMilliseconds: UInt64?
+
+  init(limit: Int, longestMilliseconds: UInt64 = Limits.keptSagaMilliseconds) {
+    self.limit = limit
+    self.longestMilliseconds = longestMilliseconds
+  }
+
+  func saga(_ id: SagaID) -> EndedSaga? { positions[id.name].map { sagas[$0 - dropped] } }
+
+  /// Returns whether `id` is so old that a saga with this ID may have run and been purged.
+  func isExpired(_ id: SagaID) -> Bool {
+    guard let floorMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
+    return id.createdMilliseconds <= floorMilliseconds
+  }
+
+  mutating func add(_ saga: EndedSaga) {
+    positions[saga.id.name] = dropped + sagas.count
+    sagas.append(saga)
+  }
+
+  mutating func restore(floorMilliseconds floor: UInt64?) { floorMilliseconds = floor }
+
+  /// Purges the sagas that are too old at log time `milliseconds` or exceed the limit, and returns
+  /// their IDs. One call purges at most `Limits.sagasPurgedAtOnce`.
+  mutating func purge(at milliseconds: UInt64) -> [SagaID] {
+    var forgotten: [SagaID] = []
+    while first < sagas.count, forgotten.count < Limits.sagasPurgedAtOnce {
+      let oldest = sagas[first]
+      let hasStaleMap = oldest.milliseconds + longestMilliseconds < milliseconds
+      guard hasStaleMap || sagas.count - first > limit else { break }
+      first += 1
+      positions[oldest.id.name] = nil
+      forgotten.append(oldest.id)
+      floorMilliseconds = max(floorMilliseconds ?? 0, oldest.id.createdMilliseconds)
+    }
+    if first > 64, first * 2 > sagas.count {
+      sagas.removeFirst(first)
+      dropped += first
+      first = 0
+    }
+    return forgotten
+  }
+}

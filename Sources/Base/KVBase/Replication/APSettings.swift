@@ -1,0 +1,79 @@
+/// How an ap keyspace resolves concurrent writes to a key.
+package enum ConflictPolicy: UInt8, Sendable, CaseIterable {
+  /// The write with the latest version wins.
+  case lastWriteWins = 1
+  /// All concurrent values are kept until a later write's causal context covers them.
+  case siblings = 2
+
+  /// The policy's name on the command line.
+  package var name: String {
+    switch self {
+    case .lastWriteWins: "lww"
+    case .siblings: "siblings"
+    }
+  }
+}
+
+/// The consistency level of an ap read or write: how many replicas must respond.
+package enum QuorumLevel: UInt8, Sendable, CaseIterable {
+  /// Any one replica.
+  case one = 1
+  /// A majority of the replicas.
+  case quorum = 2
+  case all = 3
+
+  /// The level's name on the command line.
+  package var name: String { "\(self)" }
+
+  /// Returns how many of `replicas` replicas must respond at this level.
+  package func count(of replicas: Int) -> Int {
+    switch self {
+    case .one: min(1, replicas)
+    case .quorum: replicas / 2 + 1
+    case .all: replicas
+    }
+  }
+}
+
+/// The settings of an ap keyspace. They are fixed when the keyspace is created.
+package struct APSettings: Hashable, Sendable {
+  package var conflict: ConflictPolicy
+  /// The default level for requests that do not specify one.
+  package var level: QuorumLevel
+  /// Whether writes are acknowledged before they are synced. Allowed only with `lastWriteWins`.
+  package var isPeriodic: Bool
+
+  package init(
+    conflict: ConflictPolicy = .lastWriteWins, level: QuorumLevel = .quorum,
+    isPeriodic: Bool = false
+  ) {
+    self.conflict = conflict
+    self.level = level
+    self.isPeriodic = isPeriodic
+  }
+
+  /// An error message if this combination of settings is invalid, otherwise `nil`.
+  package var problem: String? {
+    guard isPeriodic, conflict != .lastWriteWins else { return nil }
+    return "durability 'periodic' is for keyspaces with conflict 'lww' only"
+  }
+
+  /// Encoding: u8 conflict policy, u8 level, u8 periodic flag.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(conflict.rawValue)
+    writer.append(level.rawValue)
+    writer.append(isPeriodic)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    let rawConflict = try reader.read(UInt8.self)
+    let rawLevel = try reader.read(UInt8.self)
+    guard let conflict = ConflictPolicy(rawValue: rawConflict) else {
+      throw .unknownValue(what: "conflict policy", value: UInt64(rawConflict))
+    }
+    guard let level = QuorumLevel(rawValue: rawLevel) else {
+      throw .unknownValue(what: "quorum level", value: UInt64(rawLevel))
+    }
+    self.init(conflict: conflict, level: level, isPeriodic: try reader.readBool())
+  }
+}

@@ -1,0 +1,141 @@
+package import KVBase
+package import KVLeaderless
+
+/// Describes how a request to an ap keyspace was served. Included in the reply.
+package struct APReceipt: Hashable, Sendable {
+  /// The level at which the request was served: `one`, `quorum`, `all` or `session`.
+  package var level: Consistency
+  /// The node that coordinated the request.
+  package var node: NodeID
+  package var partition: PartitionID
+  /// For a write, the version assigned to it. For a read, the latest version found or, if the key
+  /// is absent, the replica's stable time.
+  package var version: Version
+  /// The coordinator's hybrid clock. A client sends the latest clock that it has seen with its next
+  /// request.
+  package var clock: HybridTime
+  /// The replicas that responded, starting with the coordinator's own.
+  package var responders: [NodeID]
+  /// The replicas that read repair updated before the read returned.
+  package var repaired: [NodeID]
+  /// False if the write was acknowledged before it was synced to disk.
+  package var isSynced: Bool
+
+  package init(
+    level: Consistency, node: NodeID, partition: PartitionID, version: Version, clock: HybridTime,
+    responders: [NodeID], repaired: [NodeID] = [], isSynced: Bool = true
+  ) {
+    self.level = level
+    self.node = node
+    self.partition = partition
+    self.version = version
+    self.clock = clock
+    self.responders = responders
+    self.repaired = repaired
+    self.isSynced = isSynced
+  }
+
+  /// Encoding: u8 level, u32 node, u16 partition, version, u64 clock, u8 whether synced; then the
+  /// responding nodes and the repaired nodes, each as u8 count, u32 nodes.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(level.rawValue)
+    writer.append(node.rawValue)
+    writer.append(partition.rawValue)
+    version.encode(into: &writer)
+    writer.append(clock.rawValue)
+    writer.append(isSynced)
+    writer.append(nodes: responders)
+    writer.append(nodes: repaired)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt8.self)
+    guard let level = Consistency(rawValue: raw) else {
+      throw .unknownValue(what: "consistency", value: UInt64(raw))
+    }
+    self.level = level
+    node = NodeID(try reader.read(UInt32.self))
+    partition = PartitionID(try reader.read(UInt16.self))
+    version = try Version(from: &reader)
+    clock = HybridTime(try reader.read(UInt64.self))
+    isSynced = try reader.readBool()
+    responders = try reader.readNodes()
+    repaired = try reader.readNodes()
+  }
+}
+
+/// The values of a key in an ap keyspace. There is at most one, unless the conflict policy is
+/// `siblings`.
+package struct FoundValues: Hashable, Sendable {
+  /// Sorted by version.
+  package var values: [VersionedValue]
+  /// An encoded `VersionContext`. A write that passes it supersedes these values.
+  package var context: Bytes
+
+  package init(values: [VersionedValue], context: Bytes) {
+    self.values = values
+    self.context = context
+  }
+
+  /// Encoded size in bytes.
+  package var encodedSize: Int {
+    values.reduce(4 + context.count) { $0 + Version.encodedSize + 12 + ($1.value?.count ?? 0) }
+  }
+
+  /// Encoding: u16 count; for each value: version, u64 expiry, sized value; then the short context.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(UInt16(values.count))
+    for value in values {
+      value.version.encode(into: &writer)
+      writer.append(value.expiry.rawValue)
+      writer.append(sized: value.value ?? Bytes())
+    }
+    writer.append(short: context)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    values = []
+    for _ in 0..<(try reader.read(UInt16.self)) {
+      let version = try Version(from: &reader)
+      let expiry = HybridTime(try reader.read(UInt64.self))
+      let value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+      values.append(VersionedValue(version, value, expiry: expiry))
+    }
+    context = try reader.readShort(limit: Limits.contextBytes, what: "context")
+  }
+}
+
+/// A key returned by a scan, with its values.
+package struct FoundKey: Hashable, Sendable {
+  package var key: Bytes
+  package var found: FoundValues
+
+  package init(key: Bytes, found: FoundValues) {
+    self.key = key
+    self.found = found
+  }
+}
+
+/// The options of a request to an ap keyspace, other than its consistency level.
+package struct APRequestOptions: Hashable, Sendable {
+  /// The context returned by a read. It identifies the values that this write supersedes.
+  package var context: Bytes?
+  /// For a put, how long until the value expires.
+  package var timeToLive: TimeAmount?
+  /// The latest hybrid clock that the client has received.
+  package var clock: HybridTime?
+  /// For a `session` read, the latest version of the key that the client has written or read.
+  package var seen: Version?
+
+  package init(
+    context: Bytes? = nil, timeToLive: TimeAmount? = nil, clock: HybridTime? = nil,
+    seen: Version? = nil
+  ) {
+    self.context = context
+    self.timeToLive = timeToLive
+    self.clock = clock
+    self.seen = seen
+  }
+
+  package static let none = APRequestOptions()
+}

@@ -1,0 +1,74 @@
+package import KVBase
+
+/// The status of a node's ap replicas, aggregated over all partitions.
+package struct APReport: Hashable, Sendable {
+  /// The pending hints for another node.
+  package struct Hints: Hashable, Sendable {
+    package var node: NodeID
+    package var keys: UInt64
+    /// Approximate size of the hinted records.
+    package var bytes: UInt64
+    /// Time since the first of these hints was stored.
+    package var ageMilliseconds: UInt64
+
+    package init(node: NodeID, keys: UInt64, bytes: UInt64, ageMilliseconds: UInt64) {
+      self.node = node
+      self.keys = keys
+      self.bytes = bytes
+      self.ageMilliseconds = ageMilliseconds
+    }
+  }
+
+  /// The largest stable time lag of any partition. 0 if all writes are stable.
+  package var stableLagMilliseconds: UInt64
+  /// Number of tombstones, which are kept until all replicas have them.
+  package var tombstones: UInt64
+  /// Sorted by node ID.
+  package var hints: [Hints]
+  /// Number of problems that need an operator: replicas that cannot converge on their own.
+  package var alarms: UInt64
+  /// The reason why this node does not coordinate writes, or empty if it does.
+  package var quarantine: String
+
+  package init(
+    stableLagMilliseconds: UInt64 = 0, tombstones: UInt64 = 0, hints: [Hints] = [],
+    alarms: UInt64 = 0, quarantine: String = ""
+  ) {
+    self.stableLagMilliseconds = stableLagMilliseconds
+    self.tombstones = tombstones
+    self.hints = hints
+    self.alarms = alarms
+    self.quarantine = quarantine
+  }
+
+  /// Encoding: u64 lag, u64 tombstones, u64 alarms, u32 count of hints (each u32 node, u64 keys,
+  /// u64 bytes, u64 age), short message.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(stableLagMilliseconds)
+    writer.append(tombstones)
+    writer.append(alarms)
+    writer.append(UInt32(hints.count))
+    for hint in hints {
+      writer.append(hint.node.rawValue)
+      writer.append(hint.keys)
+      writer.append(hint.bytes)
+      writer.append(hint.ageMilliseconds)
+    }
+    writer.append(message: quarantine)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    stableLagMilliseconds = try reader.read(UInt64.self)
+    tombstones = try reader.read(UInt64.self)
+    alarms = try reader.read(UInt64.self)
+    hints = []
+    for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 28, what: "hints")) {
+      let node = NodeID(try reader.read(UInt32.self))
+      let keys = try reader.read(UInt64.self)
+      let bytes = try reader.read(UInt64.self)
+      hints.append(
+        Hints(node: node, keys: keys, bytes: bytes, ageMilliseconds: try reader.read(UInt64.self)))
+    }
+    quarantine = try reader.readMessage()
+  }
+}

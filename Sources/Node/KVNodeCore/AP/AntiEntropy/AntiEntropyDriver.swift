@@ -1,0 +1,288 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// Drives the anti-entropy rounds that raise a partition's stable time T. The first replica of the
+/// set runs one round at a time, and only while all replicas are reachable.
+///
+/// 1. *Prepare*: Each replica reports its low-water mark, a time below all writes that it is still
+///    coordinating. T is the minimum, rounded down to a whole second.
+/// 2. *Fence*: Each replica stops accepting updates at or below T from coordinators, and returns
+///    digest sums of its records up to T.
+/// 3. *Exchange*: For slots whose sums differ, the driver compares the keys. For keys that differ,
+///    it merges the whole records and sends the result to each replica that lacks part of it. This
+///    step never deletes data.
+/// 4. *Commit*: When all replicas have confirmed that the records are durable, T becomes the stable
+///    time.
+///
+/// After T is committed, every version at or below T that was or ever will be acknowledged is
+/// merged on all replicas. The values that those versions superseded cannot reappear, so tombstones
+/// up to T can be purged.
+struct AntiEntropyDriver: Sendable {
+  /// An action for the replica to execute.
+  enum Action: Sendable {
+    case request(AntiEntropyMessage, [ReplicaID])
+    /// Send a replica the records that it lacks, under this transfer ID. Call `acknowledged` when
+    /// the replica confirms them.
+    case transfer(UInt64, [KeyedRecord], ReplicaID)
+    /// The round is complete. Nothing needs to be sent.
+    case committed(Cost)
+  }
+
+  /// Statistics of a completed round. See `NodeEvent.round`.
+  struct Cost: Sendable {
+    fileprivate var keys = 0
+    fileprivate var records = 0
+    fileprivate var bytes = 0
+    fileprivate var duration = TimeAmount.zero
+
+    func event(_ partition: PartitionID) -> NodeEvent {
+      .round(
+        partition, keys: keys, records: records, bytes: bytes,
+        milliseconds: duration.milliseconds)
+    }
+  }
+
+  private enum Phase: Sendable {
+    case idle
+    case preparing(ReplicaResponses<HybridTime>)
+    case fencing(HybridTime, ReplicaResponses<[SlotSum]?>)
+    case listing(HybridTime, ReplicaResponses<[KeyDigest]>)
+    case fetching(HybridTime, ReplicaResponses<FetchedRecords>)
+    /// Waiting for these replicas to acknowledge the records that they were sent.
+    case transferring(HybridTime, [ReplicaID])
+    /// A replica cannot list all of its recent keys, so `ScrubDriver` compares all records instead.
+    case scrubbing(HybridTime)
+  }
+
+  private static let maxSlotsAtOnce = 16
+  private static let keysAtOnce = 64
+  /// A round is abandoned after this long without progress. Lost messages are not retransmitted,
+  /// because starting the next round is quicker.
+  private static let timeout = TimeAmount.seconds(2)
+
+  private var phase = Phase.idle
+  private var round: UInt64 = 0
+  /// ID of the last transfer of records to any replica. IDs are never reused.
+  private var transferID: UInt64 = 0
+  private var replicas: [ReplicaID] = []
+  /// Slots and keys that differ between replicas and have not been processed yet.
+  private var slots: [RecentSlot] = []
+  private var names: [KeyName] = []
+  /// The slots whose keys are being listed, and the number of slots per request. That number is
+  /// reduced if a replica's keys do not fit in one message.
+  private var listed: [RecentSlot] = []
+  private var slotsAtOnce = Self.maxSlotsAtOnce
+  private var startedAt = Instant.zero
+  private var progressedAt = Instant.zero
+  private var cost = Cost()
+  /// The start time of the last round that committed.
+  private(set) var lastCommittedStart = Instant.zero
+
+  var isIdle: Bool { if case .idle = phase { true } else { false } }
+
+  /// Starts a round. `number` is the current hybrid time, from which the round ID is derived.
+  mutating func begin(
+    _ number: UInt64, _ replicas: [ReplicaID], now: Instant
+  ) -> [Action] {
+    // Always use a new ID, even if the clock has not advanced. A late response to the previous
+    // round must not match this round, because its sender fenced and summed up to a lower T.
+    round = max(number, round + 1)
+    transferID = max(transferID, round & Transfer.numberMask)
+    self.replicas = replicas
+    slots = []
+    names = []
+    slotsAtOnce = Self.maxSlotsAtOnce
+    startedAt = now
+    progressedAt = now
+    cost = Cost()
+    phase = .preparing(ReplicaResponses())
+    return [.request(.prepare(round: round), replicas)]
+  }
+
+  /// Abandons the current round. Called when the replica set changes.
+  mutating func abandon() { phase = .idle }
+
+  /// Abandons the current round if it has timed out or a replica is unreachable.
+  mutating func tick(isWhole: Bool, now: Instant) {
+    // No timeout applies during a scrub. The scrub reports its own failure, and may have to wait
+    // for the scrubs of other partitions.
+    let isLate = roundAwaitingScrub == nil && now - progressedAt > Self.timeout
+    guard !isIdle, !isWhole || isLate else { return }
+    phase = .idle
+  }
+
+  /// The ID of the current round if it is waiting for a scrub, otherwise `nil`.
+  var roundAwaitingScrub: UInt64? { if case .scrubbing = phase { round } else { nil } }
+
+  /// Handles the end of a scrub. If `isEqual` is true, every replica durably has all writes from
+  /// before the write fence, and the round commits. Otherwise the round is abandoned. A scrub that
+  /// was started for an earlier round is ignored, because it did not cover this round's writes.
+  mutating func scrubEnded(_ round: UInt64, isEqual: Bool, now: Instant) -> [Action] {
+    guard case .scrubbing(let through) = phase, round == self.round else { return [] }
+    progressedAt = now
+    phase = .idle
+    return isEqual ? commit(through) : []
+  }
+
+  private mutating func commit(_ through: HybridTime) -> [Action] {
+    phase = .idle
+    lastCommittedStart = startedAt
+    cost.duration = progressedAt - startedAt
+    return [.request(.commit(through: through), replicas), .committed(cost)]
+  }
+
+  // MARK: Responses
+
+  /// Handles a replica's response in the current round.
+  ///
+  /// - Parameter stable: The sender's stable time.
+  /// - Parameter floor: The driver's stable time. The round continues only if the new T is above
+  ///   it.
+  mutating func receive(
+    _ message: AntiEntropyMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
+    now: Instant
+  ) -> [Action] {
+    guard message.round == round, replicas.contains(replica) else { return [] }
+    progressedAt = now
+    switch (phase, message) {
+    case (.preparing(var marks), .mark(_, let mark)):
+      marks.add(mark, of: replica)
+      phase = .preparing(marks)
+      guard marks.values.count == replicas.count else { return [] }
+      return fence(marks.values.map(\.value).min() ?? .zero, floor: floor)
+    case (.fencing(let through, var sums), .fenced(_, let sum)):
+      sums.add(sum, of: replica)
+      cost.bytes += sum?.encodedSize ?? 0
+      phase = .fencing(through, sums)
+      guard sums.values.count == replicas.count else { return [] }
+      return compare(sums.values.map(\.value), through)
+    case (.listing(let through, var lists), .listed(_, let outlines)):
+      lists.add(outlines, of: replica)
+      cost.keys += outlines.count
+      cost.bytes += outlines.encodedSize
+      phase = .listing(through, lists)
+      guard lists.values.count == replicas.count else { return [] }
+      names = Self.differing(lists.values.map(\.value))
+      return proceed(through)
+    // The replica's keys in the requested slots do not fit in one message.
+    case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
+    case (.fetching(let through, var held), .fetched(_, let records, let count)):
+      held.add(FetchedRecords(records: records, count: count, stable: stable), of: replica)
+      cost.bytes += records.encodedSize
+      phase = .fetching(through, held)
+      guard held.values.count == replicas.count else { return [] }
+      return sendMerged(held, through)
+    default: return []
+    }
+  }
+
+  private mutating func fence(_ least: HybridTime, floor: HybridTime) -> [Action] {
+    let through = least.wholeSecond
+    guard through > floor else {
+      phase = .idle
+      return []
+    }
+    phase = .fencing(through, ReplicaResponses())
+    return [.request(.fence(round: round, through: through), replicas)]
+  }
+
+  private mutating func compare(_ sums: [[SlotSum]?], _ through: HybridTime) -> [Action] {
+    let known = sums.compactMap { $0 }
+    guard known.count == sums.count else {
+      phase = .scrubbing(through)
+      return []
+    }
+    slots = Self.differing(known)
+    return proceed(through)
+  }
+
+  private mutating func listFewer(_ through: HybridTime) -> [Action] {
+    guard listed.count > 1 else {
+      phase = .scrubbing(through)
+      return []
+    }
+    slotsAtOnce = listed.count / 2
+    slots = listed + slots
+    return proceed(through)
+  }
+
+  /// Handles a replica's confirmation that the transferred records are durable.
+  mutating func acknowledged(_ number: UInt64, to replica: ReplicaID, now: Instant) -> [Action] {
+    guard case .transferring(let through, var left) = phase, number == transferID else { return [] }
+    progressedAt = now
+    left.removeAll { $0 == replica }
+    phase = .transferring(through, left)
+    return left.isEmpty ? proceed(through) : []
+  }
+
+  /// Fetches the next keys or lists the next slots. Commits the round if none are left.
+  private mutating func proceed(_ through: HybridTime) -> [Action] {
+    // Use a new ID, so that late or duplicate responses to the previous request are ignored.
+    round += 1
+    if !names.isEmpty {
+      phase = .fetching(through, ReplicaResponses())
+      return [.request(.fetch(round: round, Array(names.prefix(Self.keysAtOnce))), replicas)]
+    }
+    if !slots.isEmpty {
+      listed = Array(slots.prefix(slotsAtOnce))
+      slots.removeFirst(listed.count)
+      phase = .listing(through, ReplicaResponses())
+      return [.request(.list(round: round, listed), replicas)]
+    }
+    return commit(through)
+  }
+
+  /// Merges the records of the keys that all responses cover, and sends each replica the merged
+  /// records that it lacks.
+  private mutating func sendMerged(_ held: ReplicaResponses<FetchedRecords>, _ through: HybridTime)
+    -> [Action]
+  {
+    let records = held.values.map(\.value)
+    let answered = names.prefix(records.map(\.count).min() ?? 0)
+    guard !answered.isEmpty else {
+      phase = .idle
+      return []
+    }
+    let page = FetchedRecords.mergedPage(answered, records)
+    names.removeFirst(page.count)
+    transferID += 1
+    var actions: [Action] = []
+    var receivers: [ReplicaID] = []
+    for (replica, value) in held.values {
+      let lacking = page.compactMap { $0 }.filter { !value.holds($0.record, stable: $0.stable) }
+      guard !lacking.isEmpty else { continue }
+      let given = lacking.map(\.record)
+      receivers.append(replica)
+      cost.records += given.count
+      cost.bytes += given.encodedSize
+      actions.append(.transfer(transferID, given, replica))
+    }
+    phase = .transferring(through, receivers)
+    return receivers.isEmpty ? proceed(through) : actions
+  }
+
+  // MARK: Finding differences
+
+  /// Returns the slots that are missing on a replica or whose sums differ. Each input list is
+  /// sorted by slot.
+  private static func differing(_ sums: [[SlotSum]]) -> [RecentSlot] {
+    elementsThatDiffer(sums, by: { $0.slot < $1.slot }, isEqual: { $0.sum == $1.sum }).map(\.slot)
+  }
+
+  private static func differing(_ outlines: [[KeyDigest]]) -> [KeyName] {
+    elementsThatDiffer(outlines, by: { $0.name < $1.name }, isEqual: { $0.digest == $1.digest })
+      .map(\.name)
+  }
+}
+
+extension AntiEntropyMessage {
+  /// The round ID in the message, or 0 if the message has none.
+  var round: UInt64 {
+    switch self {
+    case .prepare(let round), .mark(let round, _), .fence(let round, _), .fenced(let round, _),
+      .list(let round, _), .listed(let round, _), .fetch(let round, _), .fetched(let round, _, _):
+      round
+    case .commit: 0
+    }
+  }
+}

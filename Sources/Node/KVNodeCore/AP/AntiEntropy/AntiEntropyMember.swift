@@ -1,0 +1,110 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// A replica's role in anti-entropy. It responds to the requests of the driver, and schedules
+/// rounds if this replica is the driver.
+struct AntiEntropyMember: Sendable {
+  /// A driver's request for this replica's low-water mark.
+  struct MarkRequest: Sendable {
+    var round: UInt64
+    var to: ReplicaID
+    /// The replica set epoch that the round belongs to. See `MoveMember`.
+    var epoch: Epoch
+    /// The hybrid clock when the request arrived. The response waits until `HybridClock.mark`
+    /// reaches this time, so that the reported mark is not far in the past.
+    var requestedAt: HybridTime
+  }
+
+  /// Interval between rounds.
+  private static let interval = TimeAmount.seconds(2)
+  private static let urgentInterval = TimeAmount.milliseconds(250)
+
+  /// Interval between rounds when there are no writes. Rounds are still needed because values
+  /// expire, and because this replica is not notified of writes that another replica failed to
+  /// deliver.
+  private static let idleInterval = TimeAmount.seconds(600)
+
+  var pendingMark: MarkRequest?
+  var driver = AntiEntropyDriver()
+  private var nextAt = Instant.zero
+  private var wereAllReachable = false
+
+  /// Handles a request from the round's driver. Returns an action that the replica must run
+  /// immediately, if any.
+  mutating func handleRequest(
+    _ message: AntiEntropyMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
+    _ log: inout APLog,
+    _ node: borrowing APSharedState
+  ) -> APLog.DeferredAction? {
+    switch message {
+    case .prepare(let round):
+      pendingMark = MarkRequest(round: round, to: driver, epoch: epoch, requestedAt: clock)
+      return nil
+    case .fence(let round, let through):
+      if through > log.fence { log.append(.fence(through)) }
+      return node.deferUntilApplied(.fenced(round: round, through: through, to: driver), &log)
+    case .list(let round, let slots):
+      return .query(.outlines(slots), .outlines(round: round, to: driver))
+    case .fetch(let round, let names):
+      return .query(.records(names), .records(round: round, to: driver))
+    case .commit(let through):
+      if through > log.stable, log.fence >= through { log.append(.commit(through)) }
+      return nil
+    case .mark, .fenced, .listed, .fetched: return nil
+    }
+  }
+
+  /// Returns the pending low-water mark response and its recipient, or `nil` if none is ready.
+  ///
+  /// The mark is below every unfinished write that this replica coordinates, and no future version
+  /// will be below it, even after a crash. The response therefore waits until the clock's own mark,
+  /// which is bounded by the durable ceiling, has reached the time of the request.
+  mutating func takeMark(
+    _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
+  ) -> (AntiEntropyMessage, ReplicaID)? {
+    guard let hinted = pendingMark, mark >= hinted.requestedAt,
+      MoveMember.takesPart(in: hinted.epoch, joined: joined)
+    else { return nil }
+    pendingMark = nil
+    let lowest = earliest.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
+    return (.mark(round: hinted.round, lowest), hinted.to)
+  }
+
+  /// Whether a round is needed: there are writes above the stable time, or a peer has reconnected
+  /// and this replica may have missed writes, or the last round was long ago.
+  func isDue(
+    _ latest: HybridTime, stable: HybridTime, _ peers: borrowing PeerTable, now: Instant
+  ) -> Bool {
+    latest > stable || peers.lastUp > driver.lastCommittedStart
+      || latest > .zero && now - driver.lastCommittedStart > Self.idleInterval
+  }
+
+  /// Returns whether to start a round now. If an unreachable replica has just returned, the round
+  /// starts without waiting for the interval.
+  ///
+  /// - Parameter isDue: A round is needed, for example because there are writes that no round has
+  ///   covered.
+  /// - Parameter isWhole: All replicas are reachable.
+  /// - Parameter isUrgent: A replica move is waiting for the round.
+  mutating func shouldStartRound(isDue: Bool, isWhole: Bool, isUrgent: Bool = false, now: Instant)
+    -> Bool
+  {
+    defer { wereAllReachable = isWhole }
+    driver.tick(isWhole: isWhole, now: now)
+    guard isDue, isWhole, driver.isIdle, now >= nextAt || !wereAllReachable else { return false }
+    nextAt = now + (isUrgent ? Self.urgentInterval : Self.interval)
+    return true
+  }
+}
+
+extension AntiEntropyDriver.Action {
+  /// The messages that this action sends, with their recipients.
+  var messages: [(APMessage.Body, ReplicaID)] {
+    switch self {
+    case .request(let message, let replicas): replicas.map { (.round(message), $0) }
+    case .transfer(let number, let records, let replica):
+      [(.merge(transfer: Transfer.round(number).number, records), replica)]
+    case .committed: []
+    }
+  }
+}

@@ -1,0 +1,120 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVState
+internal import KVWire
+
+/// A replica's membership in its partition. Tracks the current replica set and its epoch, and
+/// performs this replica's steps in a replica move.
+struct ReplicaMembership: Sendable {
+  private(set) var set: QuorumSet
+  /// Whether the partition has moved off this node. Operations in progress finish, and then the
+  /// local data is deleted.
+  private(set) var hasLeft = false
+  private var member = MoveMember()
+  private var copy: ReplicaCopy
+  /// The rate limit ticket of the last received page, and whether the request for the next page is
+  /// being delayed.
+  private var ticket = ReceiveBudget.Ticket()
+  private var isCopyDelayed = false
+
+  init(_ set: QuorumSet, _ random: inout SeededRandom) {
+    self.set = set
+    copy = ReplicaCopy(for: set.epoch, &random)
+  }
+
+  /// Installs a new replica set. Returns true if the set has changed or a change has been
+  /// announced.
+  mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) -> Bool {
+    defer {
+      self.set = set
+      hasLeft = false
+    }
+    guard set.epoch != self.set.epoch || hasLeft else { return false }
+    copy = ReplicaCopy(for: set.epoch, &random)
+    return true
+  }
+
+  mutating func leave() { hasLeft = true }
+
+  // MARK: Accepting requests
+
+  /// Whether the node's cluster map is older than the epoch that the replica joined before a crash.
+  private func hasStaleMap(_ status: APStatus) -> Bool { status.joined > set.epoch }
+
+  func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }
+
+  /// Whether the replica should process `message`, given its current state and joined epoch.
+  func accepts(
+    _ message: APMessage, _ status: APStatus, _ node: borrowing APSharedState
+  ) -> Bool {
+    guard message.body.isRequest else { return !set.isCopying && !hasStaleMap(status) }
+    return serves(status) && message.epoch >= node.enforced(status.joined)
+  }
+
+  /// Whether a replica move can explain why the sender's stable time is above this replica's write
+  /// fence. During a move, the other replicas may have run an anti-entropy round without this
+  /// replica before it learned of the change.
+  func isExplainedByMove(_ message: APMessage) -> Bool {
+    message.epoch > set.epoch || set.isJoint || hasLeft
+  }
+
+  // MARK: Moves
+
+  /// Whether this replica has to copy data or join an epoch for a replica move.
+  func hasWork(_ status: APStatus) -> Bool {
+    set.isCopying || MoveMember.isDue(set, joined: status.joined)
+  }
+
+  mutating func tick(
+    _ status: APStatus, _ keyspaces: [KeyspaceID], _ context: borrowing ShardContext,
+    now: Instant
+  ) -> [ReplicaAction] {
+    guard set.isCopying else {
+      let epoch = member.join(set, joined: status.joined, now: now)
+      return epoch.map { [.append(.join($0), then: nil)] } ?? []
+    }
+    // Skip the copy if it was completed before a restart, and pause it under storage pressure.
+    guard status.joined < set.epoch, !context.isUnderPressure, !context.isLogFull else { return [] }
+    if isCopyDelayed { return pageStored(keyspaces, context, now: now) }
+    let reached = set.others.filter { context.peers.connection(to: $0.node) != nil }
+    return copy.tick(keyspaces, reached, now: now)
+  }
+
+  /// Handles a page of the copy and returns the resulting actions. Returns `nil` if `message` is
+  /// not the awaited page.
+  mutating func receivePage(
+    _ message: APMessage, now: Now, _ node: inout APSharedState, _ budget: inout ReceiveBudget
+  ) -> [ReplicaAction]? {
+    guard case .pageAnswer(let operation, let records, let more) = message.body,
+      copy.awaits(operation)
+    else { return nil }
+    // Drop the page if any of its timestamps is too far ahead of the local clock. It will be
+    // requested again.
+    for time in [message.clock] + records.map(\.record.latest)
+    where !node.clock.observe(time, physical: now.wallMilliseconds) { return [] }
+    ticket = budget.received(records.reduce(0) { $0 + $1.size })
+    return copy.pageReceived(records, more: more, stable: message.stable, clock: message.clock)
+  }
+
+  /// Continues the copy after a page has been written, unless storage pressure or the rate limit
+  /// requires a delay.
+  mutating func pageStored(
+    _ keyspaces: [KeyspaceID], _ context: borrowing ShardContext, now: Instant
+  )
+    -> [ReplicaAction]
+  {
+    let isDue = context.receiveBudget.isDue(ticket)
+    isCopyDelayed = context.isUnderPressure || !isDue
+    return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
+  }
+
+  /// Returns the progress to report to the meta group's leader, or `nil` if the replica is not
+  /// taking part in a move.
+  mutating func moveProgress(
+    _ status: APStatus, clock: HybridTime
+  ) -> (ReplicaID, APMoveProgress)? {
+    guard !hasLeft, let stage = set.stage, stage != .ready else { return nil }
+    return (set.own, member.progress(status, clock: clock))
+  }
+}

@@ -1,0 +1,118 @@
+internal import KVBase
+
+/// A table of pending operations, addressed by generated IDs.
+///
+/// The low 16 bits of an ID are the slot index. The next 40 bits are a counter that starts at a
+/// random value and increases each time the slot is reused. As a result, a late response matches no
+/// entry, and neither does a response to a request from before a restart. The highest byte is left
+/// free for callers (see `Transfer`).
+struct PendingTable<Element: Sendable>: Sendable {
+  private struct Slot: Sendable {
+    var uses: UInt64
+    var element: Element?
+  }
+
+  static var limit: Int { 1 << 16 }
+  private static var usesMask: UInt64 { (1 << 40) - 1 }
+
+  private let firstUse: UInt64
+  private var slots: [Slot] = []
+  private var free: [UInt16] = []
+
+  init(_ random: inout SeededRandom) { firstUse = random.next() & Self.usesMask }
+
+  var count: Int { slots.count - free.count }
+  var isEmpty: Bool { count == 0 }
+  var isFull: Bool { count == Self.limit }
+
+  /// Inserts an element and returns its ID. The table must not be full.
+  mutating func insert(_ element: Element) -> UInt64 {
+    if free.isEmpty {
+      precondition(slots.count < Self.limit, "pending table is full: \(slots.count) elements")
+      free.append(UInt16(slots.count))
+      slots.append(Slot(uses: firstUse))
+    }
+    let at = Int(free.removeLast())
+    slots[at].element = element
+    return number(of: at)
+  }
+
+  private func number(of at: Int) -> UInt64 { slots[at].uses << 16 | UInt64(at) }
+
+  private func position(_ number: UInt64) -> Int? {
+    let at = Int(number & 0xFFFF)
+    guard at < slots.count, slots[at].uses == number >> 16, slots[at].element != nil else {
+      return nil
+    }
+    return at
+  }
+
+  /// Accesses an element in place. If the element has been removed, reads return `nil` and
+  /// modifications have no effect.
+  subscript(number: UInt64) -> Element? {
+    _read {
+      if let at = position(number) { yield slots[at].element } else { yield nil }
+    }
+    _modify {
+      if let at = position(number) {
+        yield &slots[at].element
+        precondition(slots[at].element != nil, "element \(number) was set to nil in place")
+      } else {
+        var nothing: Element?
+        yield &nothing
+      }
+    }
+  }
+
+  @discardableResult
+  mutating func remove(_ number: UInt64) -> Element? {
+    guard let at = position(number), let element = slots[at].element else { return nil }
+    slots[at].element = nil
+    slots[at].uses = (slots[at].uses + 1) & Self.usesMask
+    free.append(UInt16(at))
+    return element
+  }
+
+  /// The IDs in use, in slot order.
+  var numbers: [UInt64] {
+    guard !isEmpty else { return [] }
+    return slots.indices.compactMap { slots[$0].element == nil ? nil : number(of: $0) }
+  }
+}
+
+/// Identifies a transfer of records, so that the sender can match the acknowledgement to it. The
+/// highest byte of the encoded ID holds the purpose, and the remaining bytes hold a number.
+enum Transfer: Sendable {
+  /// Read repair.
+  case read(operation: UInt64)
+  case hint(UInt64)
+  case round(UInt64)
+  case scrub(UInt64)
+
+  static var numberMask: UInt64 { 1 << 56 - 1 }
+
+  var number: UInt64 {
+    switch self {
+    case .read(let number): 1 << 56 | number
+    case .hint(let number): 2 << 56 | number
+    case .round(let number): 3 << 56 | number
+    case .scrub(let number): 4 << 56 | number
+    }
+  }
+
+  /// Whether a client is waiting for this transfer, which is the case for read repair.
+  static func isAwaited(_ number: UInt64) -> Bool {
+    if case .read? = Transfer(number) { true } else { false }
+  }
+
+  init?(_ number: UInt64) {
+    let rest = number & Self.numberMask
+    switch number >> 56 {
+    case 1: self = .read(operation: rest)
+    case 2: self = .hint(rest)
+    case 3: self = .round(rest)
+    case 4: self = .scrub(rest)
+    default: return nil
+    }
+  }
+}

@@ -1,0 +1,50 @@
+internal import KVBase
+
+/// An adaptive timeout for stalled work, after which a leader steps down.
+///
+/// The timeout doubles each time it expires. Otherwise, if all nodes were that slow, they would do
+/// nothing but step down. It halves again, down to its initial value, after `steadyTime` in which
+/// no step took more than a quarter of the timeout. The halved timeout is then still twice as long
+/// as those steps need.
+struct AdaptiveTimeout: Sendable {
+  /// How long steps must stay fast before the timeout is halved.
+  private static let steadyTime = TimeAmount.milliseconds(500)
+  /// The minimum number of fast steps before the timeout is halved.
+  private static let steadySteps = 4
+
+  private let shortest: TimeAmount
+  private let longest: TimeAmount
+  /// The current timeout. Work that takes longer counts as stalled.
+  private(set) var limit: TimeAmount
+  /// The start and the step count of the current series of fast steps.
+  private var steady: (since: Instant, steps: Int)?
+
+  init(from shortest: TimeAmount, to longest: TimeAmount) {
+    self.shortest = shortest
+    self.longest = longest
+    limit = shortest
+  }
+
+  mutating func expired() {
+    limit = min(limit * 2, longest)
+    steady = nil
+  }
+
+  /// Records that a step of work completed and took `duration`.
+  mutating func stepDone(after duration: TimeAmount, now: Instant) {
+    guard limit > shortest else { return }
+    guard duration * 4 <= limit else {
+      steady = nil
+      return
+    }
+    guard var steady else {
+      steady = (now, 1)
+      return
+    }
+    steady.steps += 1
+    self.steady = steady
+    guard steady.steps >= Self.steadySteps, now - steady.since >= Self.steadyTime else { return }
+    limit = max(shortest, TimeAmount(nanoseconds: limit.nanoseconds / 2))
+    self.steady = nil
+  }
+}

@@ -1,0 +1,40 @@
+package import KVBase
+
+/// Carries a saga log entry to the current leader of a group. Delivery is unreliable, so the sender
+/// retries.
+package struct SagaEnvelope: Hashable, Sendable {
+  package var from: ReplicaID
+  package var to: ReplicaID
+  package var group: GroupID
+  /// The number of times that this envelope has been forwarded.
+  var hops: UInt8
+  package var entry: Bytes
+
+  static let maximumHops: UInt8 = 3
+
+  init(from: NodeID, to: NodeID, group: GroupID, hops: UInt8, entry: Bytes) {
+    self.from = ReplicaID(node: from)
+    self.to = ReplicaID(node: to)
+    self.group = group
+    self.hops = hops
+    self.entry = entry
+  }
+
+  /// Encoding: u8 kind 1, u32 group, u8 hops, then the entry with a u32 length.
+  func encode(into writer: inout ByteWriter) {
+    writer.append(UInt8(1))
+    writer.append(group.rawValue)
+    writer.append(hops)
+    writer.append(sized: entry)
+  }
+
+  init(from reader: inout ByteReader, between envelope: PeerEnvelope) throws(WireError) {
+    from = envelope.from
+    to = envelope.to
+    let kind = try reader.read(UInt8.self)
+    guard kind == 1 else { throw .unknownValue(what: "saga envelope kind", value: UInt64(kind)) }
+    group = GroupID(try reader.read(UInt32.self))
+    hops = try reader.read(UInt8.self)
+    entry = try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry").detached()
+  }
+}

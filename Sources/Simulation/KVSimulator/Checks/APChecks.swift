@@ -1,0 +1,394 @@
+import KVBase
+import KVLeaderless
+import KVPlacement
+import KVState
+import KVWire
+
+/// Checks the guarantees of ap keyspaces from outside the cores. The inputs are the entries that
+/// replicas apply, the status that replicas report, and the responses that clients receive.
+///
+/// - No version is assigned twice. Stable times, fences and ceilings never decrease, even across
+///   restarts, and no replica's stable time exceeds its fence.
+/// - Replicas that committed the same stable time hold the same data at and below it, except for
+///   keys that were written later.
+/// - Every acknowledged write is present at the end, or superseded by a write that has seen it.
+/// - At the end, replicas have converged, are stable past every write, and have no hints.
+struct APChecks {
+  /// The records of the first replica that committed a given stable time.
+  private struct Committed {
+    let stable: HybridTime
+    let records: [KeyedRecord]
+    let node: String
+  }
+
+  /// All writes to each key. Used only for lookups, so dictionary order cannot affect a run.
+  private var updates: [KeyName: [ObservedUpdate]] = [:]
+  /// Writes acknowledged before any replica logged them, which periodic durability allows.
+  private var early: [(key: KeyName, version: Version)] = []
+  /// The keys of `updates`, in the order of their first write.
+  private var names: [KeyName] = []
+  /// The latest status of each replica, indexed by node and then by partition.
+  private var statuses: [[APStatus?]]
+  private let partitions: Int
+  /// Number of replicas per partition.
+  private let replication: Int
+  /// Whether membership changes, in which case a node may lack replicas of some partitions.
+  private let changesMembers: Bool
+  /// The last eight committed stable times of each partition.
+  private var committed: [[Committed]]
+  /// For each node and key, the latest timestamp that the node has merged. Used only for lookups.
+  private var latest: [[KeyName: HybridTime]]
+  var siblings = SiblingChecks()
+  /// For each key, the highest version acknowledged at `quorum` or `all`. Used only for lookups.
+  private var highest: [KeyName: Version] = [:]
+  private var findings: [(Check, String)] = []
+  private(set) var statesCompared: UInt64 = 0
+
+  init(nodes: Int, partitions: Int, replication: Int = 3, changesMembers: Bool = false) {
+    self.replication = replication
+    self.changesMembers = changesMembers
+    statuses = Array(repeating: Array(repeating: nil, count: partitions), count: nodes)
+    committed = Array(repeating: [], count: partitions)
+    latest = Array(repeating: [:], count: nodes)
+    self.partitions = partitions
+  }
+
+  var hasFound: Bool { !findings.isEmpty }
+
+  mutating func removeFindings() -> [(Check, String)] {
+    defer { findings = [] }
+    return findings
+  }
+
+  /// Checks that a key was written exactly once, with timestamp `time`. Returns any violation.
+  func problem(withOnlyWrite name: KeyName, at time: HybridTime) -> String? {
+    let versions = (updates[name] ?? []).map(\.version)
+    guard versions.count == 1, versions[0].time == time else {
+      return "\(name.key) was written with versions \(versions); its saga recorded one at \(time)"
+    }
+    return nil
+  }
+
+  // MARK: Replica events
+
+  /// Records entries when a node submits them to its log. They count from this moment because they
+  /// may survive a crash even if the node never learns that they are durable.
+  mutating func written(_ entries: [APEntry], by node: Int) {
+    for case .update(let keyed, _, _) in entries {
+      guard let version = keyed.record.assignedVersion else { continue }
+      if updates[keyed.name] == nil { names.append(keyed.name) }
+      var known = updates[keyed.name] ?? []
+      if let same = known.first(where: { $0.version == version }) {
+        if same.record != keyed.record {
+          findings.append(
+            (
+              .versions,
+              "version \(version) of \(keyed.name.key) reused for another write on n\(node + 1)"
+            ))
+        }
+        continue
+      }
+      var update = ObservedUpdate(version: version, record: keyed.record)
+      if let at = early.firstIndex(where: { $0.key == keyed.name && $0.version == version }) {
+        early.remove(at: at)
+        update.isAcknowledged = true
+      }
+      known.append(update)
+      updates[keyed.name] = known
+    }
+  }
+
+  /// Records durable entries that a node applies to its state.
+  mutating func applied(_ entries: [APEntry], _ partition: PartitionID, by node: Int) {
+    for entry in entries {
+      switch entry {
+      case .clear: forget(partition, of: node)
+      case .update(let keyed, _, _):
+        merged(keyed, by: node)
+        let version = keyed.record.assignedVersion
+        if let at = updates[keyed.name]?.firstIndex(where: { $0.version == version }) {
+          updates[keyed.name]?[at].holders.insert(node)
+          updates[keyed.name]?[at].departed.remove(node)
+        }
+      case .merge(let records, _): for keyed in records { merged(keyed, by: node) }
+      default: continue
+      }
+    }
+  }
+
+  /// Discards the state tracked for a replica that was removed or cleared for a new copy.
+  private mutating func forget(_ partition: PartitionID, of node: Int) {
+    statuses[node][Int(partition.rawValue)] = nil
+    latest[node] = latest[node].filter { key, _ in
+      Ring.partition(of: key.key, partitions: partitions) != partition
+    }
+  }
+
+  /// Discards the state tracked for a node whose disk is replaced.
+  mutating func forget(_ node: Int, isDesynchronized: Bool) {
+    for name in names {
+      let stable = highestStable(of: Ring.partition(of: name.key, partitions: partitions))
+      for (at, update) in (updates[name] ?? []).enumerated()
+      where update.holders.contains(node) && !update.departed.contains(node) {
+        updates[name]?[at].departed.insert(node)
+        if isDesynchronized, update.version.time > stable {
+          updates[name]?[at].hasLostHolder = true
+        }
+      }
+    }
+    for at in 0..<partitions { forget(PartitionID(UInt16(at)), of: node) }
+  }
+
+  private func highestStable(of partition: PartitionID) -> HybridTime {
+    statuses.compactMap { $0[Int(partition.rawValue)]?.stable }.max() ?? .zero
+  }
+
+  private mutating func merged(_ keyed: KeyedRecord, by node: Int) {
+    latest[node][keyed.name] = max(latest[node][keyed.name] ?? .zero, keyed.record.latest)
+  }
+
+  /// Checks a replica's status. Returns true if its stable time rose; the caller then calls
+  /// `compare`.
+  mutating func reported(_ status: APStatus, by node: Int, _ name: String) -> Bool {
+    let at = Int(status.partition.rawValue)
+    let before = statuses[node][at] ?? APStatus(partition: status.partition)
+    if status.stable < before.stable || status.fence < before.fence
+      || status.ceiling < before.ceiling || status.latest < before.latest
+    {
+      findings.append(
+        (.stableTime, "\(name), \(status.partition): status regressed from \(before) to \(status)"))
+    }
+    if status.stable > status.fence {
+      findings.append(
+        (.stableTime, "\(name), \(status.partition): stable time exceeds the fence: \(status)"))
+    }
+    if status.stable > highestStable(of: status.partition) {
+      checkExchange(status.partition, through: status.stable, name)
+    }
+    statuses[node][at] = status
+    return status.stable > before.stable
+  }
+
+  /// When the first replica reaches `stable`, checks that all nodes have merged the same up to it.
+  private mutating func checkExchange(
+    _ partition: PartitionID, through stable: HybridTime, _ name: String
+  ) {
+    guard !changesMembers else { return }
+    for key in names where Ring.partition(of: key.key, partitions: partitions) == partition {
+      let merged = latest.map { $0[key] ?? .zero }
+      guard merged.allSatisfy({ $0 <= stable }), Set(merged).count > 1 else { continue }
+      findings.append(
+        (
+          .stableTime,
+          "\(name) committed stable time \(stable) before the replicas of \(key.key) converged; "
+            + "latest merged timestamps by node: \(merged)"
+        ))
+    }
+  }
+
+  /// Returns the status of each of the node's replicas as of its last apply.
+  func lastStatuses(of node: Int) -> [APStatus] { statuses[node].compactMap { $0 } }
+
+  /// Compares the records of a replica that just committed `stable` with the first one that did.
+  mutating func compare(
+    _ records: [KeyedRecord], _ partition: PartitionID, stable: HybridTime, _ name: String
+  ) {
+    let at = Int(partition.rawValue)
+    statesCompared += 1
+    guard let first = committed[at].first(where: { $0.stable == stable }) else {
+      committed[at].append(Committed(stable: stable, records: records, node: name))
+      if committed[at].count > 8 { committed[at].removeFirst() }
+      return
+    }
+    for key in Set(records.map(\.name) + first.records.map(\.name)).sorted() {
+      let theirs = first.records.first { $0.name == key }?.record
+      let mine = records.first { $0.name == key }?.record
+      // A write above the stable time may have superseded the versions below it.
+      guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
+      let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
+      if a != b {
+        findings.append(
+          (
+            .stableTime,
+            "\(key.key) diverges at stable time \(stable): \(first.node) has \(a), \(name) \(b)"
+          ))
+      }
+    }
+  }
+
+  private static func isAbove(_ stable: HybridTime, _ record: APRecord?) -> Bool {
+    record.map { $0.latest > stable } ?? false
+  }
+
+  // MARK: Client responses
+
+  /// The acknowledged writes to a key at the moment a request for it starts.
+  struct Known {
+    /// The highest version acknowledged at `quorum` or `all`.
+    fileprivate var acknowledged = Version.zero
+    fileprivate var siblings = SiblingChecks.Known()
+  }
+
+  func known(of key: KeyName) -> Known {
+    Known(acknowledged: highest[key] ?? .zero, siblings: siblings.known(of: key))
+  }
+
+  /// Checks an acknowledged write. `shown` lists the versions that its client had read. `known` is
+  /// the key's state at the start of the write, or `nil` unless the key is always accessed at
+  /// `quorum` or `all`.
+  mutating func acknowledged(
+    _ operation: PlannedOperation, _ receipt: APReceipt, shown: [Version], known: Known?,
+    isPeriodic: Bool
+  ) {
+    let (key, version) = (KeyName(operation.key), receipt.version)
+    let at = updates[key]?.firstIndex { $0.version == version }
+    if let at {
+      updates[key]?[at].isAcknowledged = true
+      updates[key]?[at].shown = shown
+      updates[key]?[at].isLevelOne = receipt.level != .quorum && receipt.level != .all
+    } else {
+      guard isPeriodic else {
+        findings.append(
+          (.acknowledgedWrite, "acknowledged write \(version) of \(key.key) is on no replica"))
+        return
+      }
+      early.append((key, version))
+    }
+    // A write with a time to live expires, so this check cannot tell when it must be present.
+    var stays = operation.timeToLive == nil
+    if case .delete = operation.kind { stays = false }
+    siblings.acknowledged(key, stays ? version : nil, shown: shown)
+    checkCopies(holders(of: version, key).count, key, receipt, isPeriodic: isPeriodic)
+    guard let known else { return }
+    highest[key] = max(highest[key] ?? .zero, version)
+    if version <= known.acknowledged {
+      findings.append(
+        (
+          .realTime,
+          "\(key.key): version \(version) is not above the acknowledged \(known.acknowledged)"
+        ))
+    }
+  }
+
+  /// Returns the nodes that have applied a write.
+  func holders(of version: Version, _ key: KeyName) -> Set<Int> {
+    updates[key]?.first { $0.version == version }?.holders ?? []
+  }
+
+  private mutating func checkCopies(
+    _ holders: Int, _ key: KeyName, _ receipt: APReceipt, isPeriodic: Bool
+  ) {
+    let needed =
+      switch receipt.level {
+      case .all: replication
+      case .quorum: replication / 2 + 1
+      default: 1
+      }
+    guard !isPeriodic, holders < needed else { return }
+    findings.append(
+      (
+        .acknowledgedWrite,
+        "write \(receipt.version) of \(key.key) was acknowledged at level '\(receipt.level)', but "
+          + "only \(holders) replicas have it"
+      ))
+  }
+
+  /// Checks a `quorum` read of a `siblings` key that is only written at `quorum` or `all`.
+  mutating func checkRead(_ found: FoundValues, _ key: KeyName, known: Known) {
+    for what in siblings.check(found.values.map(\.version), of: key, after: known.siblings) {
+      findings.append((.acknowledgedWrite, "quorum read: \(what)"))
+    }
+  }
+
+  // MARK: Final checks
+
+  /// Describes the replicas that have not converged. `holds` tells if a node replicates a
+  /// partition.
+  func unconverged(nodes: [String], holds: (Int, PartitionID) -> Bool) -> [String] {
+    var unsettled: [String] = []
+    for partition in committed.indices {
+      let all = statuses.indices.compactMap { node in
+        holds(node, PartitionID(UInt16(partition)))
+          ? statuses[node][partition].map { (nodes[node], $0) } : nil
+      }
+      for node in statuses.indices where !holds(node, PartitionID(UInt16(partition))) {
+        guard let left = statuses[node][partition], !left.isBlank else { continue }
+        unsettled.append("\(nodes[node]) still has state of a removed replica: \(left)")
+      }
+      let latest = max(latestApplied(partition), all.map(\.1.latest).max() ?? .zero)
+      for (name, status) in all
+      where status.stable < latest || !status.hints.isEmpty || all[0].1.stable != status.stable
+        || status.tombstones > 0
+      {
+        unsettled.append("\(name): \(status)")
+      }
+    }
+    return unsettled
+  }
+
+  /// Returns the timestamp of the latest write that any replica of the partition has applied.
+  private func latestApplied(_ partition: Int) -> HybridTime {
+    names.filter { Int(Ring.partition(of: $0.key, partitions: partitions).rawValue) == partition }
+      .flatMap { updates[$0] ?? [] }.filter { !$0.holders.isEmpty }.map(\.version.time).max()
+      ?? .zero
+  }
+
+  /// Checks the final records of a converged replica against all recorded writes.
+  mutating func checkEnd(
+    _ records: [KeyedRecord], stable: HybridTime, holds: (KeyName) -> Bool, _ name: String
+  ) {
+    statesCompared += 1
+    for (key, version) in early {
+      findings.append(
+        (.acknowledgedWrite, "acknowledged write \(version) of \(key.key) was never logged"))
+    }
+    early = []
+    for key in names where holds(key) {
+      let record = records.first { $0.name == key }?.record
+      let live = record?.live.map(\.version) ?? []
+      if updates[key]?.first?.record.policy == .siblings {
+        var known = siblings.known(of: key)
+        for lost in updates[key] ?? [] where lost.mayBeLost {
+          known.lose(lost.version, shown: lost.shown)
+        }
+        for what in siblings.check(live, of: key, after: known) {
+          findings.append((.acknowledgedWrite, "\(name): \(what)"))
+        }
+      }
+      for update in updates[key] ?? [] where update.isAcknowledged && !update.mayBeLost {
+        guard update.record.policy == .lastWriteWins, !isAccountedFor(update, record, key, stable)
+        else {
+          continue
+        }
+        findings.append(
+          (
+            .acknowledgedWrite,
+            "acknowledged write \(update.version) of \(key.key) was lost: \(name) holds "
+              + "\(live), and no later write superseded it"
+          ))
+      }
+      for value in record?.live ?? []
+      where !(updates[key] ?? []).contains(where: { $0.record.live == [value] }) {
+        findings.append(
+          (.acknowledgedWrite, "\(name) has \(value.version) of \(key.key), which no client wrote"))
+      }
+    }
+  }
+
+  /// Whether the write is present or superseded. An absent key needs a deletion or an expired
+  /// value.
+  private func isAccountedFor(
+    _ update: ObservedUpdate, _ record: APRecord?, _ key: KeyName, _ stable: HybridTime
+  ) -> Bool {
+    if record?.live.contains(where: { $0.version == update.version }) ?? false { return true }
+    if let last = record?.live.last { return last.version > update.version }
+    return (updates[key] ?? []).contains { later in
+      later.version >= update.version && later.record.live.last?.isGone(at: stable) ?? true
+    }
+  }
+}
+
+extension KeyName {
+  /// Creates the name of a key in the clients' keyspace.
+  init(_ key: String) { self.init(.default, Bytes(key)) }
+}

@@ -1,0 +1,309 @@
+import KVBase
+import KVLeaderless
+import KVNodeCore
+import KVState
+
+/// Checks the entries of ap replicas as they are written to the log.
+///
+/// These bugs need not be visible in any record. For example, ignoring a fence loses data only if a
+/// write happens to arrive late.
+///
+/// - The timestamps that a node assigns increase, even across restarts. They lie above the clock
+///   ceiling that the process started with and at or below a durable ceiling. No version is
+///   therefore assigned twice in a partition.
+/// - Assigned timestamps lie above every mark that the node has reported in an anti-entropy round,
+///   and a mark lies below every in-flight write.
+/// - A replica never accepts an update from a coordinator at or below its fence, and its stable
+///   time never exceeds its fence. It never merges records from a stable time that it has not
+///   adopted.
+/// - A replica accepts no timestamp that is too far ahead of its node's clock.
+/// - A replica that has joined an epoch of the replica set rejects coordinators with an older
+///   epoch.
+/// - Everything that a replica reports as durable is durable (`APDurabilityChecks`).
+struct APLogChecks {
+  private struct Replica {
+    var fence = HybridTime.zero
+    var stable = HybridTime.zero
+    /// The highest mark that the replica has reported in an anti-entropy round.
+    var mark = HybridTime.zero
+    /// The last timestamp that the replica assigned. Tracked per replica because a node may log the
+    /// writes of different partitions in any order.
+    var lastAssigned = HybridTime.zero
+    /// Whether the replica is new and is copying another replica's records. It serves no requests
+    /// yet.
+    var isFilling = false
+    var joined = Epoch(0)
+    /// The value of the logical clock `moment` when the replica joined the epoch `joined`.
+    var joinedAt: UInt64 = 0
+  }
+
+  /// Identifies an update sent to a node.
+  private struct Sent: Hashable {
+    var version: Version
+    var to: NodeID
+  }
+
+  private struct Node {
+    var replicas: [Replica]
+    /// The clock ceiling in the log when the process started.
+    var firstCeiling = HybridTime.zero
+    var ceiling = HybridTime.zero
+    /// The highest wall clock reading since the node's last log write.
+    var wallMilliseconds: UInt64 = 0
+    /// Ceilings that are not durable yet, each with the number of its log write.
+    var undurable: [(number: UInt64, ceiling: HybridTime)] = []
+    /// Writes to which this node has assigned a timestamp and that it has not applied yet.
+    var inFlight: [(partition: PartitionID, time: HybridTime)] = []
+  }
+
+  private var nodes: [Node]
+  private var durability: APDurabilityChecks
+  /// For each sent update, the coordinator's replica set epoch and the `moment` of sending. Used
+  /// only for lookups, so dictionary order cannot affect a run.
+  private var sent: [Sent: (epoch: Epoch, at: UInt64)] = [:]
+  private var moment: UInt64 = 0
+  private var findings: [(Check, String)] = []
+
+  init(nodes: Int, partitions: Int) {
+    self.nodes = Array(
+      repeating: Node(replicas: Array(repeating: Replica(), count: partitions)), count: nodes)
+    durability = APDurabilityChecks(nodes: nodes, partitions: partitions)
+  }
+
+  var hasFound: Bool { !findings.isEmpty }
+
+  mutating func removeFindings() -> [(Check, String)] {
+    defer { findings = [] }
+    return findings
+  }
+
+  private func name(_ node: Int, _ partition: PartitionID) -> String {
+    "n\(node + 1), \(partition)"
+  }
+
+  // MARK: Restarts
+
+  /// Resets a node to its durable state after a restart. Writes lost in the crash no longer
+  /// constrain the node, but the values that it sent to other nodes still do.
+  mutating func recovered(_ statuses: [APStatus], by node: Int) {
+    for at in nodes[node].replicas.indices {
+      let status = statuses.first { Int($0.partition.rawValue) == at }
+      nodes[node].replicas[at].fence = status?.fence ?? .zero
+      nodes[node].replicas[at].stable = status?.stable ?? .zero
+    }
+    nodes[node].ceiling = statuses.map(\.ceiling).max() ?? .zero
+    nodes[node].firstCeiling = nodes[node].ceiling
+    nodes[node].wallMilliseconds = 0
+    nodes[node].undurable = []
+    nodes[node].inFlight = []
+    durability.recovered(statuses, by: node)
+  }
+
+  /// Resets a node whose disk is replaced. Its new replicas have assigned no timestamps yet.
+  mutating func forget(_ node: Int) {
+    nodes[node].replicas = nodes[node].replicas.map { _ in Replica() }
+  }
+
+  // MARK: Log writes
+
+  /// Records the wall clock in an event loop iteration without a log write. Updates accepted in
+  /// that iteration may wait for a stalled log while the clock is set back (`sim --profile
+  /// ap-aborts --seconds 30`, seed 23).
+  mutating func observeClock(wallMilliseconds: UInt64, by node: Int) {
+    nodes[node].wallMilliseconds = max(nodes[node].wallMilliseconds, wallMilliseconds)
+  }
+
+  /// Checks all ap entries that a node writes in one event loop iteration.
+  mutating func written(
+    _ entries: [WrittenAPEntries], wallMilliseconds: UInt64, by node: Int
+  ) {
+    let limit = HybridTime(milliseconds: max(wallMilliseconds, nodes[node].wallMilliseconds))
+      .adding(milliseconds: Limits.clockAheadMilliseconds)
+    nodes[node].wallMilliseconds = 0
+    var given: [(partition: PartitionID, time: HybridTime)] = []
+    for written in entries {
+      durability.written(written, by: node)
+      for entry in written.entries {
+        check(entry, written.partition, limit: limit, by: node)
+        switch entry {
+        case .ceiling(let ceiling): nodes[node].undurable.append((written.number, ceiling))
+        case .update(let keyed, _, _):
+          // A saga's write uses a version that was reserved earlier, and it may arrive twice.
+          guard let version = keyed.record.assignedVersion,
+            Int(version.replica.node.rawValue) == node + 1,
+            !keyed.name.key.hasPrefix(Bytes(Workload.sagaNotePrefix))
+          else { continue }
+          given.append((written.partition, version.time))
+        default: continue
+        }
+      }
+    }
+    for (partition, time) in given.sorted(by: { $0.time < $1.time }) {
+      check(given: time, partition, by: node)
+    }
+    nodes[node].inFlight += given
+  }
+
+  private mutating func check(
+    _ entry: APEntry, _ partition: PartitionID, limit: HybridTime, by node: Int
+  ) {
+    let at = Int(partition.rawValue)
+    let replica = nodes[node].replicas[at]
+    let name = name(node, partition)
+    switch entry {
+    case .update(let keyed, _, _):
+      let latest = keyed.record.latest
+      if latest <= replica.fence {
+        findings.append(
+          (
+            .stableTime,
+            "\(name) accepted update \(latest) of \(keyed.name.key) at or below its fence "
+              + "\(replica.fence)"
+          ))
+      }
+      check(latest, keyed.name, limit: limit, name)
+      check(coordinatorOf: keyed, replica, by: node, name)
+    case .merge(let records, let floor):
+      if floor > replica.stable, !replica.isFilling {
+        findings.append(
+          (
+            .stableTime,
+            "\(name) merged records from stable time \(floor), but its own stable time is "
+              + "\(replica.stable)"
+          ))
+      }
+      for keyed in records { check(keyed.record.latest, keyed.name, limit: limit, name) }
+    case .fence(let through):
+      nodes[node].replicas[at].fence = max(replica.fence, through)
+    case .commit(let through):
+      if through > replica.fence {
+        findings.append(
+          (.stableTime, "\(name) committed stable time \(through) above fence \(replica.fence)"))
+      }
+      nodes[node].replicas[at].stable = max(replica.stable, through)
+    case .clear:
+      nodes[node].replicas[at].fence = .zero
+      nodes[node].replicas[at].stable = .zero
+      nodes[node].replicas[at].isFilling = true
+    case .join: nodes[node].replicas[at].isFilling = false
+    case .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace: return
+    }
+  }
+
+  private mutating func check(
+    _ time: HybridTime, _ name: KeyName, limit: HybridTime, _ replica: String
+  ) {
+    guard time > limit else { return }
+    findings.append(
+      (.versions, "\(replica) accepted timestamp \(time) for \(name.key); its limit is \(limit)"))
+  }
+
+  private mutating func check(
+    coordinatorOf keyed: KeyedRecord, _ replica: Replica, by node: Int, _ name: String
+  ) {
+    guard let version = keyed.record.assignedVersion,
+      let sent = sent[Sent(version: version, to: NodeID(UInt32(node + 1)))],
+      sent.epoch < replica.joined, sent.at > replica.joinedAt
+    else { return }
+    findings.append(
+      (
+        .admission,
+        "\(name) accepted update \(version) of \(keyed.name.key) from a coordinator at epoch "
+          + "\(sent.epoch) after joining epoch \(replica.joined)"
+      ))
+  }
+
+  private mutating func check(given time: HybridTime, _ partition: PartitionID, by node: Int) {
+    let before = nodes[node]
+    let name = name(node, partition)
+    let replica = before.replicas[Int(partition.rawValue)]
+    if time <= replica.lastAssigned {
+      findings.append(
+        (.versions, "\(name) assigned timestamp \(time) after \(replica.lastAssigned)"))
+    }
+    if time <= before.firstCeiling || time > before.ceiling {
+      findings.append(
+        (
+          .versions,
+          "\(name) assigned timestamp \(time) outside its clock ceilings: it must be above "
+            + "\(before.firstCeiling) and at most \(before.ceiling)"
+        ))
+    }
+    if time <= replica.mark {
+      findings.append(
+        (.stableTime, "\(name) assigned timestamp \(time) at or below its mark \(replica.mark)"))
+    }
+    nodes[node].replicas[Int(partition.rawValue)].lastAssigned = max(replica.lastAssigned, time)
+  }
+
+  /// Records that the node's log writes up to `number` are durable.
+  mutating func persisted(_ number: UInt64, by node: Int) {
+    let count = nodes[node].undurable.prefix { $0.number <= number }.count
+    for written in nodes[node].undurable.prefix(count) {
+      nodes[node].ceiling = max(nodes[node].ceiling, written.ceiling)
+    }
+    nodes[node].undurable.removeFirst(count)
+    durability.persisted(number, by: node)
+  }
+
+  mutating func applied(_ entries: [APEntry], _ partition: PartitionID, by node: Int) {
+    for case .join(let epoch) in entries {
+      moment += 1
+      nodes[node].replicas[Int(partition.rawValue)].joined = epoch
+      nodes[node].replicas[Int(partition.rawValue)].joinedAt = moment
+    }
+    guard !nodes[node].inFlight.isEmpty else { return }
+    for case .update(let keyed, _, _) in entries {
+      let time = keyed.record.assignedVersion?.time
+      nodes[node].inFlight.removeAll { $0.partition == partition && $0.time == time }
+    }
+  }
+
+  // MARK: Outgoing messages
+
+  mutating func sends(_ message: APMessage, from node: Int) {
+    if case .update(_, let keyed, _, _) = message.body, let version = keyed.record.assignedVersion {
+      moment += 1
+      sent[Sent(version: version, to: message.to.node)] = (message.epoch, moment)
+    }
+    if let claim = durability.sends(message, from: node) {
+      findings.append(
+        (
+          .sentBeforeDurable,
+          "\(name(node, message.partition)) acknowledged \(claim) to \(message.to) before it "
+            + "was durable"
+        ))
+    }
+    guard case .round(.mark(_, let mark)) = message.body else { return }
+    let at = Int(message.partition.rawValue)
+    nodes[node].replicas[at].mark = max(nodes[node].replicas[at].mark, mark)
+    for open in nodes[node].inFlight where open.partition == message.partition && open.time <= mark
+    {
+      findings.append(
+        (
+          .stableTime,
+          "\(name(node, message.partition)) reported anti-entropy mark \(mark) while write "
+            + "\(open.time) was in flight"
+        ))
+    }
+  }
+}
+
+/// The entries of one ap replica within one write to a node's log.
+struct WrittenAPEntries {
+  var number: UInt64
+  var partition: PartitionID
+  var entries: [APEntry]
+}
+
+extension APRecord {
+  /// The version of the write that produces this record when applied to an absent key.
+  var assignedVersion: Version? {
+    if let last = live.last { return last.version }
+    // A sibling deletion has no live value. Its own version is the latest one that it marks as
+    // seen.
+    return seen.rows.compactMap { row in
+      row.intervals.last.map { Version(time: $0.through, replica: row.replica) }
+    }.max()
+  }
+}

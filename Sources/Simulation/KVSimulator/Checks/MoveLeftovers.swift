@@ -1,0 +1,55 @@
+import KVBase
+import KVCommand
+import KVState
+
+/// Finds data that a node should no longer have after all replica moves have finished:
+///
+/// - a replica that the cluster map does not assign to the node;
+/// - a Raft configuration that differs from the map's, such as extra learners or a joint one;
+/// - rows of removed replicas, of abandoned snapshots, or of hints for removed replicas.
+///
+/// The meta rows of a removed ap replica may remain, because they are its tombstone.
+enum MoveLeftovers {
+  static func find(on node: SimulatedNode, _ map: ClusterMap, _ raft: RaftChecks) -> [String] {
+    var found: [String] = []
+    var allowed: [(from: Bytes, to: Bytes)] = []
+    for (at, set) in map.replicaSets.enumerated() {
+      let group = GroupID(UInt32(at))
+      let view = raft.groups[at].replicas[node.index]
+      let isNamed = set.replica(on: node.id) != nil
+      if let partition = group.partition {
+        allowed += apRanges(StateKey(partition), replicas: isNamed ? set.voters : [])
+      }
+      guard isNamed, let generation = view.generation else {
+        if isNamed { found.append("no replica of \(group)") }
+        if view.generation != nil { found.append("a replica of \(group) that has moved away") }
+        continue
+      }
+      allowed.append(StateKey(group, generation).range)
+      guard let present = raft.groups[at].configurations.inForce(at: view) else { continue }
+      let named = GroupConfiguration(voters: set.voters, learners: set.learners, move: present.move)
+      if present != named { found.append("\(present) in \(group), but the map has \(named)") }
+    }
+    do throws(StorageError) {
+      let view = try node.state.machines.store.makeView()
+      try view.scan(from: Bytes(), to: Bytes([0xFF]), descending: false) { key, _ in
+        if allowed.contains(where: { $0.from <= key && key < $0.to }) { return true }
+        found.append("the row \(key.hexadecimal), which belongs to none of its replicas")
+        return false
+      }
+    } catch {
+      found.append("an unreadable store: \(error)")
+    }
+    return found.map { "after all replica moves finished, \(node.id) has \($0)" }
+  }
+
+  /// Returns the key ranges in which a node may have rows of an ap partition. `replicas` lists the
+  /// partition's replicas, or is empty if the node is not one of them.
+  private static func apRanges(
+    _ key: StateKey, replicas: [ReplicaID]
+  ) -> [(from: Bytes, to: Bytes)] {
+    guard !replicas.isEmpty else { return [(key.start(of: .meta), key.start(of: .session))] }
+    return [(key.start(of: .meta), key.start(of: .hint)), (key.start(of: .due), key.end)]
+      + replicas.map { (key.hints(for: $0), key.hints(of: $0).to) }
+  }
+}

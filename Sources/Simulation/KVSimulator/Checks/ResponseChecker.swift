@@ -1,0 +1,215 @@
+internal import JepsenHistory
+import KVBase
+import KVClientCore
+import KVCommand
+import KVLeaderless
+import KVWire
+
+/// Checks the responses that clients receive.
+///
+/// Each response is checked immediately against the applied log and earlier acknowledgements. At
+/// the end of the run, the recorded history is checked for linearizability.
+struct ResponseChecker {
+  private(set) var history: [HistoryOperation] = []
+  /// Number of responses, indexed by the raw value of `Receipt.Served`.
+  private var servedCounts = [UInt64](repeating: 0, count: 8)
+
+  func count(of served: Receipt.Served) -> UInt64 { servedCounts[Int(served.rawValue)] }
+
+  mutating func check(
+    _ outcome: Outcome, _ pending: SimulatedClient.Pending, _ client: SimulatedClient, lane: Int,
+    _ world: inout World
+  ) {
+    var operation = Self.historyOperation(pending, process: client.process(lane: lane))
+    operation.endNanoseconds = world.time
+    switch outcome {
+    case .applied(let result, let receipt):
+      add(receipt, pending, client)
+      world.observer.effects.checkRealTime(
+        receipt.index, group: receipt.group, floors: pending.floors,
+        what: "c\(client.index + 1)'s \(operation.kind.rawValue) of \(operation.key)")
+      world.observer.effects.acknowledge(receipt.index, group: receipt.group)
+      world.observer.staleness.acknowledge(receipt.index, group: receipt.group, at: world.time)
+      Self.record(result, in: &operation)
+    case .record(let record, let receipt):
+      add(receipt, pending, client)
+      Self.check(record, receipt, pending, client, &world.observer.effects)
+      Self.checkAge(receipt, pending, client, &world.observer.staleness)
+      operation.value = Workload.historyValue(record?.value.text, of: operation.key)
+      operation.outcome = .ok
+      client.lanes[lane].lastSeen[operation.key] = .some(record?.value.text)
+    case .rejected(let failure):
+      operation.outcome = .refused(failure.message)
+      world.observer.counts.refusals += 1
+    case .unknown:
+      operation.outcome = .unknown
+      operation.endNanoseconds = nil
+    case .stored(let receipt):
+      client.apSession.wrote(receipt, operation.key)
+      world.observer.ap.acknowledged(
+        pending.operation, receipt, shown: pending.shown, known: pending.known,
+        isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
+      let holders = world.observer.ap.holders(of: receipt.version, KeyName(operation.key))
+      if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
+        world.violate(.acknowledgedWrite, "\(operation.key): \(problem)")
+      }
+      operation.outcome = .ok
+    case .values(let found, let receipt):
+      check(found, receipt, pending, client, &world)
+      operation.value = found.values.last?.value?.text.map { .text($0) }
+      operation.outcome = .ok
+    case .records, .page, .sessionsEnded, .map, .status, .health, .valuesOfKeys, .keyPage,
+      .repair:
+      return world.violate(
+        .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
+    }
+    let kind = pending.operation.counted.index
+    world.observer.counts.kinds[kind].tried += 1
+    if operation.outcome == .ok { world.observer.counts.kinds[kind].succeeded += 1 }
+    switch operation.outcome {
+    case .ok, .mismatch: world.observer.counts.definite += 1
+    case .refused: break
+    case .unknown: world.observer.counts.unknown += 1
+    }
+    if case .read(let level) = pending.operation.kind, level == .stale || level == .session {
+      return
+    }
+    if pending.operation.isSaga { return }
+    // In an ap keyspace, only `lastWriteWins` keys that are always accessed at `quorum` or `all`
+    // are linearizable.
+    if let quorum = world.options.profile.apSettings,
+      quorum.conflict != .lastWriteWins || !pending.operation.isStrictQuorumKey
+    {
+      return
+    }
+    history.append(operation)
+  }
+
+  private func check(
+    _ found: FoundValues, _ receipt: APReceipt, _ pending: SimulatedClient.Pending,
+    _ client: SimulatedClient, _ world: inout World
+  ) {
+    let key = pending.operation.key
+    var seen: Version?
+    if case .read(.session) = pending.operation.kind { seen = pending.seen }
+    let problem = client.apSession.read(
+      found, receipt, key, after: seen,
+      world.options.profile.apSettings?.conflict ?? .lastWriteWins)
+    if let problem {
+      world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) returned \(problem)")
+    }
+    if world.options.profile.apSettings?.conflict == .siblings, let known = pending.known {
+      world.observer.ap.checkRead(found, KeyName(key), known: known)
+    }
+  }
+
+  private mutating func add(
+    _ receipt: Receipt, _ pending: SimulatedClient.Pending, _ client: SimulatedClient
+  ) {
+    client.seen.add(receipt, of: pending.operation.key)
+    servedCounts[Int(receipt.served.rawValue)] += 1
+  }
+
+  private static func check(
+    _ record: Record?, _ receipt: Receipt, _ pending: SimulatedClient.Pending,
+    _ client: SimulatedClient, _ effects: inout EffectChecks
+  ) {
+    let key = pending.operation.key
+    let what = "c\(client.index + 1)'s read of \(key) on \(receipt.node) (\(receipt.served))"
+    effects.checkContent(
+      record, key: Bytes(key), keyspace: .default, group: receipt.group, at: receipt.index,
+      what: what)
+    guard case .read(let level) = pending.operation.kind else { return }
+    switch level {
+    case .linearizable, .quorum:
+      effects.checkRealTime(
+        receipt.index, group: receipt.group, floors: pending.floors, what: what)
+      // Every linearizable operation that starts from now on must observe the index of this read.
+      effects.acknowledge(receipt.index, group: receipt.group)
+    case .session:
+      effects.checkSession(
+        receipt.index, group: receipt.group, after: pending.after, what: what)
+    case .stale, .one, .all: break
+    }
+  }
+
+  private static func checkAge(
+    _ receipt: Receipt, _ pending: SimulatedClient.Pending, _ client: SimulatedClient,
+    _ staleness: inout StalenessChecks
+  ) {
+    guard let limit = pending.maximumAge else { return }
+    staleness.check(
+      receipt.index, group: receipt.group, maximumAge: limit, start: pending.start,
+      what: "c\(client.index + 1)'s read of \(pending.operation.key) on \(receipt.node)")
+  }
+
+  private static func record(_ result: CommandResult, in operation: inout HistoryOperation) {
+    switch result.conclusion {
+    case .effective:
+      operation.outcome = .ok
+      if case .added(let sum, _) = result { operation.result = .integer(sum) }
+    case .conditionFailed: operation.outcome = .mismatch
+    case .sessionRefused:
+      operation.outcome = .unknown
+      operation.endNanoseconds = nil
+    case .outOfRange, .keyspaceDropped, .refused, .misuse, .other:
+      operation.outcome = .refused("\(result)")
+    }
+  }
+
+  private static func historyOperation(
+    _ pending: SimulatedClient.Pending, process: Int
+  ) -> HistoryOperation {
+    var operation = HistoryOperation(
+      process: process, kind: .read, key: pending.operation.key, startNanoseconds: pending.start,
+      endNanoseconds: nil, outcome: .unknown)
+    switch pending.operation.kind {
+    case .read: break
+    case .write(let value):
+      operation.kind = .write
+      operation.value = .text(value)
+    case .cas(let expected, let new):
+      operation.kind = .cas
+      operation.expected = expected.map { .text($0) }
+      operation.value = .text(new)
+    case .delete: operation.kind = .delete
+    case .add(let delta):
+      operation.kind = .add
+      operation.value = .integer(delta)
+    case .append(let element):
+      operation.kind = .append
+      operation.value = .text(element)
+    case .saga, .abort, .createKeyspace: operation.kind = .write
+    }
+    return operation
+  }
+
+  /// Checks that the history of each key is linearizable.
+  func checkHistory() -> [LinearizabilityFinding] {
+    let checker = LinearizabilityChecker()
+    var findings: [LinearizabilityFinding] = []
+    var hasWitness = false
+    for (key, verdict) in checker.check(history, model: Workload.model(of:)) {
+      switch verdict {
+      case .linearizable: break
+      case .violated(let what):
+        // Finding a witness is slow, and one is enough to demonstrate the violation.
+        var witness: Witness?
+        if !hasWitness {
+          let operations = history.filter { $0.key == key }
+          witness = checker.check(operations, model: Workload.model(of: key)).witness
+        }
+        hasWitness = true
+        findings.append(.violated("\(key): \(what)", witness))
+      case .unknown: findings.append(.undecided(key: key))
+      }
+    }
+    return findings
+  }
+}
+
+enum LinearizabilityFinding {
+  case violated(String, Witness?)
+  /// The checker reached its search limit for this key without a verdict.
+  case undecided(key: String)
+}

@@ -1,0 +1,65 @@
+import KVBase
+import KVClientCore
+import KVLeaderless
+import KVWire
+
+/// A client's session state for an ap keyspace, used to build requests and to check session reads.
+struct APSession {
+  private var memory = SessionMemory()
+  /// For each key, the causal context and the versions that the last read returned.
+  private var contexts: [String: (context: Bytes, shown: [Version])] = [:]
+  /// For each key, the latest version that the client has written or read.
+  private var latest: [String: Version] = [:]
+
+  /// Returns `operation`, or a read of its key if it is a delete that cannot be issued yet. In a
+  /// `siblings` keyspace, a delete needs the causal context of an earlier read.
+  func executable(_ operation: PlannedOperation, _ settings: APSettings?) -> PlannedOperation {
+    guard settings?.conflict == .siblings, case .delete = operation.kind,
+      contexts[operation.key] == nil
+    else { return operation }
+    return PlannedOperation(kind: .read(.quorum), key: operation.key, level: operation.level)
+  }
+
+  /// Sets the session or causal context in `options`. Returns the versions that a write will
+  /// supersede, as far as the client knows.
+  mutating func fill(
+    _ options: inout CallOptions, _ operation: PlannedOperation, _ random: inout SeededRandom
+  ) -> [Version] {
+    switch operation.kind {
+    case .read(let level):
+      options.consistency = level
+      if level == .session { options.session = memory }
+      return []
+    // Most writes carry the context of the last read, and so supersede the values that it returned.
+    default:
+      let isDelete = if case .delete = operation.kind { true } else { false }
+      guard random.chance(4, in: 5) || isDelete, let seen = contexts[operation.key] else {
+        return []
+      }
+      options.context = seen.context
+      return seen.shown
+    }
+  }
+
+  mutating func wrote(_ receipt: APReceipt, _ key: String) {
+    memory.add(receipt, keyspace: "default", key: Bytes(key))
+    latest[key] = max(latest[key] ?? .zero, receipt.version)
+  }
+
+  /// Returns the latest version of `key` that the client has written or read.
+  func seen(_ key: String) -> Version { latest[key] ?? .zero }
+
+  /// Records a read. Returns a description of the violation if a session read returned a version
+  /// older than `seen`, otherwise `nil`.
+  mutating func read(
+    _ found: FoundValues, _ receipt: APReceipt, _ key: String, after seen: Version?,
+    _ conflict: ConflictPolicy
+  ) -> String? {
+    if !found.context.isEmpty { contexts[key] = (found.context, found.values.map(\.version)) }
+    memory.add(receipt, keyspace: "default", key: Bytes(key))
+    if receipt.version.replica.rawValue != 0 { latest[key] = max(self.seen(key), receipt.version) }
+    // With siblings, a write with an earlier version may legitimately supersede the latest one.
+    guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }
+    return "version \(receipt.version), but the client had already seen \(seen)"
+  }
+}

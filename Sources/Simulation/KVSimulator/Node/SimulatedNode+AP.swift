@@ -1,0 +1,215 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVLog
+import KVNodeCore
+import KVPlacement
+import KVState
+
+/// Executes a node's ap outputs in the same way as the server's driver.
+extension SimulatedNode {
+  /// Executes the ap applies and reads. Returns true if the core received an input.
+  func executeAPOutputs(
+    _ carried: NodeOutputs, now: Now, _ world: inout World
+  ) throws(StorageError) -> Bool {
+    var hasInput = false
+    if !carried.apApplies.isEmpty {
+      hasInput = apply(carried.apApplies, now: now, &world)
+    }
+    for read in carried.apReads {
+      guard let answer = response(to: read, &world) else { continue }
+      // Short reads complete inline. Long reads and simulated cache misses go to the read thread.
+      let isShort =
+        switch read.query {
+        case .record: !random.chance(1, in: 16)
+        case .sums, .outlines: true
+        default: false
+        }
+      if isShort {
+        process.step(answer, now: now, &outputs)
+        hasInput = true
+      } else {
+        // The result reflects the state at this moment, even though it is delivered later.
+        world.schedule(.input(life, .core(answer)), at: machine.disk.readEnds(world.time))
+      }
+    }
+    return hasInput
+  }
+
+  /// Applies ap entries. One call in eight simulates a cache miss for the records that they need.
+  /// Returns true if the core received an input.
+  @discardableResult
+  func apply(_ requests: [APApplyRequest], now: Now, _ world: inout World) -> Bool {
+    do throws(StorageError) {
+      state.machines.store.missesMemory = random.chance(1, in: 8)
+      defer { state.machines.store.missesMemory = false }
+      for request in requests {
+        applied(request.batches.flatMap(\.entries), request.partition, &world)
+      }
+      let outcome = try state.apStates.apply(requests, tier: .memory)
+      state.machines.store.missesMemory = false
+      for parked in outcome.parked {
+        let records = try state.machines.lookUp(parked.keys[...])
+        world.observer.counts.parkedApplies += 1
+        world.schedule(
+          .input(life, .apLookedUp(parked.resumed(with: records))),
+          at: machine.disk.readEnds(world.time))
+      }
+      for partition in outcome.backgroundTasks {
+        world.schedule(.input(life, .apStep(partition)), at: machine.disk.readEnds(world.time))
+      }
+      try check(outcome.results, &world)
+      guard !outcome.results.isEmpty else { return false }
+      process.step(.apApplied(outcome.results), now: now, &outputs)
+      return true
+    } catch {
+      stop(because: error, &world)
+      return false
+    }
+  }
+
+  private func applied(
+    _ entries: [APEntry], _ partition: PartitionID, _ world: inout World
+  ) {
+    world.observer.ap.applied(entries, partition, by: index)
+    world.observer.apLogs.applied(entries, partition, by: index)
+  }
+
+  /// Passes the node's ap log writes to the checks. Must run before the writes are executed.
+  func observeAPWrites(_ carried: NodeOutputs, now: Now, _ world: inout World) {
+    guard world.options.profile.apSettings != nil else { return }
+    if world.options.profile.changesMembers, let map = process.map {
+      world.observer.jointQuorums.recordMap(map, node: index, at: world.time)
+    }
+    guard !carried.persists.isEmpty else {
+      return world.observer.apLogs.observeClock(wallMilliseconds: now.wallMilliseconds, by: index)
+    }
+    var written: [WrittenAPEntries] = []
+    for persist in carried.persists {
+      for case .data(.ap, let partition, let payload) in persist.records {
+        guard let entries = try? APEntries(decoding: payload).entries else {
+          return world.violate(
+            .nodeStopped, "\(id) wrote undecodable ap entries for \(partition)")
+        }
+        world.observer.ap.written(entries, by: index)
+        written.append(
+          WrittenAPEntries(number: persist.number, partition: partition, entries: entries))
+      }
+    }
+    world.observer.apLogs.written(
+      written, wallMilliseconds: now.wallMilliseconds, by: index)
+    world.collectFindings()
+  }
+
+  /// Checks the ap replicas after a restart has replayed the log into their state.
+  func recovered(
+    _ replayed: [(partition: PartitionID, entries: [APEntry])], _ statuses: [APStatus],
+    _ world: inout World
+  ) throws(StorageError) {
+    guard world.options.profile.apSettings != nil else { return }
+    world.observer.apLogs.recovered(statuses, by: index)
+    for (partition, entries) in replayed { applied(entries, partition, &world) }
+    if lostDisk == nil { try checkReplay(statuses, &world) }
+    try check(statuses, &world)
+  }
+
+  /// Saves the ap replicas' records when the process ends, for `checkReplay`.
+  func saveRecordsBeforeStop(_ world: inout World) {
+    guard world.options.profile.apSettings != nil, lostDisk == nil else { return }
+    do throws(StorageError) {
+      for status in world.observer.ap.lastStatuses(of: index) {
+        recordsBeforeStop.append((status, try records(of: status.partition)))
+      }
+    } catch {
+      world.violate(.durability, "cannot read the state of \(id): \(error)")
+    }
+  }
+
+  /// Checks that log replay is deterministic. A replica that recovers to the same sequence number
+  /// as before the crash must hold the same records, even if some entries had to be applied again.
+  private func checkReplay(
+    _ statuses: [APStatus], _ world: inout World
+  ) throws(StorageError) {
+    for (before, held) in recordsBeforeStop {
+      guard let after = statuses.first(where: { $0.partition == before.partition }),
+        after.sequence == before.sequence
+      else { continue }
+      let records = try records(of: after.partition)
+      guard records != held else { continue }
+      let lost = held.filter { !records.contains($0) }
+      world.violate(
+        .durability,
+        "log replay changed \(after.partition) on \(id): \(records.count) records after the "
+          + "restart, \(held.count) before; changed or missing keys: \(lost.map(\.name.key))")
+    }
+    recordsBeforeStop = []
+  }
+
+  private func check(
+    _ statuses: [APStatus], _ world: inout World
+  ) throws(StorageError) {
+    for status in statuses {
+      guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
+      world.observer.ap.compare(
+        try records(of: status.partition), status.partition, stable: status.stable, "\(id)")
+    }
+    world.collectFindings()
+  }
+
+  /// Returns all records of the clients' keyspace in the node's replica of `partition`.
+  private func records(of partition: PartitionID) throws(StorageError) -> [KeyedRecord] {
+    let all = RecordRange(.default, from: Bytes(), to: nil, limit: Limits.pageRecords)
+    guard
+      case .page(let records, let more)? = try state.apStates.read(
+        partition, .page(all), tier: .all)?.result
+    else { return [] }
+    precondition(!more, "the records of \(partition) do not fit in one page")
+    return records
+  }
+
+  /// Checks the node's ap records at the end of a run, after all replicas have converged.
+  func checkAPReplicas(_ world: inout World) {
+    let partitions = world.options.profile.partitions
+    for at in 0..<partitions {
+      let partition = PartitionID(UInt16(at))
+      let status = world.observer.ap.lastStatuses(of: index).first {
+        $0.partition == partition
+      }
+      do throws(StorageError) {
+        guard process.map?.replicaSets[at + 1].replica(on: id) != nil else {
+          let left = try records(of: partition).count
+          if left > 0 {
+            world.violate(
+              .leftOver, "\(id) no longer replicates \(partition) but holds \(left) of its records")
+          }
+          continue
+        }
+        world.observer.ap.checkEnd(
+          try records(of: partition), stable: status?.stable ?? .zero,
+          holds: { Ring.partition(of: $0.key, partitions: partitions) == partition }, "\(id)")
+      } catch {
+        world.violate(.acknowledgedWrite, "cannot read the state of \(id): \(error)")
+      }
+    }
+    world.collectFindings()
+  }
+
+  func takeStep(_ partition: PartitionID, now: Now, _ world: inout World) {
+    do throws(StorageError) {
+      try state.apStates.runBackgroundTask(partition)
+      apply([], now: now, &world)
+    } catch {
+      stop(because: error, &world)
+    }
+  }
+
+  private func response(to read: NodeOutputs.APRead, _ world: inout World) -> NodeInput? {
+    do throws(StorageError) {
+      return try state.apStates.read(read.partition, read.query, tier: .all)
+        .map { .apRead(read.number, $0) }
+    } catch {
+      stop(because: error, &world)
+      return nil
+    }
+  }
+}

@@ -1,0 +1,399 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// Does the work of one `APStates.apply` call: turns entries into changes to the replicas'
+/// in-memory state and into one batch for the store.
+///
+/// **Blind writes.** A `lastWriteWins` version above the stable time replaces the stored record
+/// unless that record is newer, and `RecentKeys` has all versions above the stable time. Such a put
+/// needs only a table lookup and no read. All other records are merged with the stored record.
+struct APApplier<Store: StateStore> {
+  /// Where records may be read from. With `.memory`, an entry that needs a disk read is parked.
+  var tier = ReadTier.all
+  /// Maximum number of keys in one replica's `RecentKeys`.
+  var maxRecentKeys = 0
+  #if PlantedFaults
+    var plantedFault: PlantedFault?
+  #endif
+  private var batch = Store.Batch()
+  private var writes = APBatchWrites()
+  private var scratch = RowScratch()
+  private var digests = APDigests()
+
+  mutating func write(to store: Store) throws(StorageError) { try store.write(&batch) }
+
+  /// Resets the batch and releases the buffers that it references.
+  mutating func end() {
+    batch.removeAll()
+    writes.removeAll()
+  }
+
+  mutating func writeRows(of state: inout APState) {
+    state.writeRows(into: &batch, scratch: &scratch)
+  }
+
+  // MARK: Entries
+
+  /// Applies one entry. Returns false if it needs a record outside `tier` and must be retried.
+  mutating func apply(
+    _ entry: APEntry, to state: inout APState, _ store: Store
+  ) throws(StorageError) -> Bool {
+    #if PlantedFaults
+      forgetByAge(&state)
+    #endif
+    switch entry {
+    case .update(let record, let floor, let hints):
+      guard !state.isDropped(record.name.keyspace) else { return true }
+      let incoming = Incoming(record, floor: floor, isFromCoordinator: true, &digests)
+      guard try merge(incoming, into: &state, store) else { return false }
+      for replica in hints {
+        let bytes = record.record.hintedBytes(record.name)
+        addHint(replica, record.name, hash: incoming.hash, bytes: bytes, &state)
+      }
+      forgetTooManyRecentKeys(&state)
+    case .merge(let records, let floor):
+      // Check all records first, so that one trip to the disk can fetch every missing record.
+      if tier == .memory, records.count > 1 {
+        guard try areReady(records, floor: floor, &state, store) else { return false }
+      }
+      for record in records where !state.isDropped(record.name.keyspace) {
+        let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
+        guard try merge(incoming, into: &state, store) else { return false }
+      }
+      forgetTooManyRecentKeys(&state)
+    case .fence(let through): state.progress.fence = max(state.progress.fence, through)
+    case .commit(let through):
+      guard through > state.progress.stable else { return true }
+      state.progress.stable = through
+      state.recent.raise(to: through, &digests)
+      if state.knowsRecentKeys { state.scanCursor = nil }
+    case .ceiling(let through): state.progress.ceiling = max(state.progress.ceiling, through)
+    case .hint(let replica, let names):
+      for name in names where !state.isDropped(name.keyspace) {
+        let hash = digests.hash(of: name)
+        let known = state.recent.position(of: name, hash: hash).map { state.recent.bytes(at: $0) }
+        let bytes = known ?? UInt32(name.key.count)
+        addHint(replica, name, hash: hash, bytes: bytes, &state)
+      }
+    case .hintsDone(let replica, let names):
+      for name in names {
+        batch.delete(key: state.key.hint(replica, name.keyspace, name.key))
+        if state.hints.remove(replica, name.keyspace, hash: digests.hash(of: name)) {
+          batch.delete(key: state.key.hints(for: replica))
+        }
+      }
+    case .dropHints(let replica):
+      state.hints.remove(replica)
+      let rows = state.key.hints(of: replica)
+      batch.deleteRange(from: rows.from, to: rows.to)
+    case .dropKeyspace(let keyspace): drop(keyspace, &state)
+    case .join(let epoch):
+      state.progress.joined = max(state.progress.joined, epoch)
+      state.findRecentKeys()
+    case .clear:
+      writes.clear(state.partition)
+      state.clear(in: &batch)
+    }
+    return true
+  }
+
+  /// Call only at the end of an entry. Earlier, it would invalidate the check by `areReady`, and
+  /// the entry would be parked midway. Its first records would then be written and counted twice.
+  private func forgetTooManyRecentKeys(_ state: inout APState) {
+    if state.recent.weight > maxRecentKeys { state.forgetRecentKeys() }
+  }
+
+  #if PlantedFaults
+    private mutating func forgetByAge(_ state: inout APState) {
+      guard plantedFault == .deletionForgottenByAge else { return }
+      let latest = state.progress.latest.milliseconds
+      let age = HybridTime(milliseconds: max(latest, 2_000) - 2_000)
+      for (name, policy, due) in state.recent.deletions(before: age) {
+        let hash = digests.hash(of: name)
+        batch.delete(key: state.key.record(name.keyspace, name.key))
+        writes.note(state.partition, name, APRecord(policy))
+        setDue(due, name, isAccountedFor: false, &state)
+        let position = state.recent.position(of: name, hash: hash)
+        state.recent.set(name, hash: hash, at: position, to: nil)
+      }
+    }
+  #endif
+
+  private mutating func addHint(
+    _ replica: ReplicaID, _ name: KeyName, hash: UInt64, bytes: UInt32, _ state: inout APState
+  ) {
+    let since = state.progress.latest
+    if !state.hints.insert(replica, name.keyspace, hash: hash, bytes: bytes, since: since) {
+      batch.put(
+        key: state.key.hints(for: replica), header: Bytes(),
+        value: APRowFormat.hintsSince(since))
+    }
+    batch.put(
+      key: state.key.hint(replica, name.keyspace, name.key), header: Bytes(),
+      value: APRowFormat.hint(bytes: bytes))
+  }
+
+  private mutating func drop(_ keyspace: KeyspaceID, _ state: inout APState) {
+    guard state.dropped.insert(keyspace) else { return }
+    state.isDropChanged = true
+    state.progress.tombstones.removeAll { $0.keyspace == keyspace }
+    state.recent.drop(keyspace)
+    state.due.drop(keyspace)
+    var ranges = [state.key.records(of: keyspace), state.key.due(keyspace)]
+    for replica in state.hints.replicas {
+      ranges.append(state.key.hints(of: replica, keyspace))
+      if state.hints.remove(replica, keyspace) {
+        batch.delete(key: state.key.hints(for: replica))
+      }
+    }
+    for range in ranges { batch.deleteRange(from: range.from, to: range.to) }
+  }
+
+  // MARK: Background tasks
+
+  /// Applies the result of a background task. Rows that are not purged now are found again later.
+  mutating func apply(_ step: APBackgroundTask, to state: inout APState) {
+    // A record that changed since the task was created is in the table of recent keys, unless the
+    // stable time has advanced or the table was emptied.
+    if step.stable == state.progress.stable, step.emptied == state.recent.emptied {
+      for next in step.next where !state.isDropped(next.keyspace) {
+        state.due.note(next.keyspace, next.time)
+      }
+      for due in step.due where !state.isDropped(due.name.keyspace) { remove(due, of: &state) }
+    } else {
+      for requested in step.requested where !state.isDropped(requested.keyspace) {
+        state.due.note(requested.keyspace, requested.time)
+      }
+    }
+    guard let scanned = step.scanCursor, scanned == state.scanCursor,
+      step.emptied == state.recent.emptied
+    else { return }
+    for recent in step.recent where !state.isDropped(recent.name.keyspace) {
+      let hash = digests.hash(of: recent.name)
+      guard state.recent.position(of: recent.name, hash: hash) == nil else { continue }
+      guard state.recent.weight < maxRecentKeys else { return state.forgetRecentKeys() }
+      let record = recent.record.raised(
+        to: state.progress.stable, recent.name, hash: hash, &digests)
+      state.recent.set(recent.name, hash: hash, at: nil, to: record)
+    }
+    state.scanCursor = step.nextScanCursor
+    if state.scanCursor == nil { state.recent.complete() }
+  }
+
+  private mutating func remove(_ due: APBackgroundTask.Due, of state: inout APState) {
+    state.isTouched = true
+    batch.delete(key: due.row)
+    if due.isDeletion { state.progress.countTombstone(due.name.keyspace, by: -1) }
+    guard due.isGone,
+      state.recent.position(of: due.name, hash: digests.hash(of: due.name)) == nil
+    else { return }
+    batch.delete(key: state.key.record(due.name.keyspace, due.name.key))
+  }
+
+  // MARK: Records
+
+  /// A record to merge. `isFromCoordinator` is false for hints, read repair and anti-entropy.
+  private struct Incoming {
+    let name: KeyName
+    let record: APRecord
+    let floor: HybridTime
+    let isFromCoordinator: Bool
+    let hash: UInt64
+
+    init(
+      _ record: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool, _ digests: inout APDigests
+    ) {
+      name = record.name
+      self.record = record.record
+      self.floor = floor
+      self.isFromCoordinator = isFromCoordinator
+      hash = digests.hash(of: name)
+    }
+  }
+
+  /// The outcome of a merge, if it can be determined without reading the stored record.
+  private enum Shortcut {
+    case replace
+    case keep
+    case none
+  }
+
+  private func shortcut(
+    _ incoming: Incoming, at position: Int?, _ state: borrowing APState
+  ) -> Shortcut {
+    guard incoming.record.policy == .lastWriteWins,
+      let version = incoming.record.live.last?.version, version.time > state.progress.stable
+    else { return .none }
+    guard let position else {
+      return version.time > state.recent.unknownThrough ? .replace : .none
+    }
+    let known = state.recent.version(at: position)
+    if version > known { return .replace }
+    return version == known || known.time > incoming.floor ? .keep : .none
+  }
+
+  /// Merges a record into the state. Returns false if the stored record is outside `tier`.
+  private mutating func merge(
+    _ incoming: Incoming, into state: inout APState, _ store: Store
+  ) throws(StorageError) -> Bool {
+    let name = incoming.name
+    let position = state.recent.position(of: name, hash: incoming.hash)
+    switch shortcut(incoming, at: position, state) {
+    case .keep: return true
+    case .replace:
+      let due = position.flatMap { state.recent.due(at: $0) }
+      write(incoming.record, incoming, at: position, before: due, &state)
+      return true
+    case .none:
+      let stable = state.progress.stable
+      guard var own = try find(name, incoming.record.policy, state, store) else { return false }
+      // An index row that is already due is removed by the background purge, with its record.
+      let due = PurgeTime(own).flatMap { $0.time > stable ? $0 : nil }
+      own.trim(through: stable)
+      let admitted =
+        incoming.isFromCoordinator
+        ? incoming.record : own.admitted(of: incoming.record, floor: stable)
+      var merged = own.merged(with: admitted, floor: stable, otherFloor: incoming.floor)
+      merged.trim(through: stable)
+      if merged != own { write(merged, incoming, at: position, before: due, &state) }
+      return true
+    }
+  }
+
+  /// Returns the key's record, including this batch's writes, or `nil` if it needs a disk read.
+  private mutating func find(
+    _ name: KeyName, _ policy: ConflictPolicy, _ state: borrowing APState, _ store: Store
+  ) throws(StorageError) -> APRecord? {
+    if let written = writes.lookup(state.partition, name) { return written }
+    // The store still has the data from before the partition was cleared in this batch.
+    if writes.isCleared(state.partition) { return APRecord(policy) }
+    scratch.key.removeAll()
+    state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
+    let key = Bytes(scratch.key.bytes)
+    if let stored = state.records.stored(key) {
+      return try APRecord(stored: stored, name, policy)
+    }
+    switch try store.get(key, tier: tier) {
+    case .value(let stored): return try APRecord(stored: stored, name, policy)
+    case .absent: return APRecord(policy)
+    case .incomplete: return nil
+    }
+  }
+
+  /// Returns whether all records can be merged without a disk read. Caches the records it finds.
+  private mutating func areReady(
+    _ records: [KeyedRecord], floor: HybridTime, _ state: inout APState, _ store: Store
+  ) throws(StorageError) -> Bool {
+    for key in missing(of: records, floor: floor, &state) {
+      switch try store.get(key, tier: tier) {
+      case .value(let stored): state.records.set(key, to: stored)
+      case .absent: state.records.set(key, to: nil)
+      case .incomplete: return false
+      }
+    }
+    return true
+  }
+
+  /// Returns the store keys that must be read to merge `records` and are not cached yet.
+  private mutating func missing(
+    of records: [KeyedRecord], floor: HybridTime, _ state: inout APState
+  ) -> [Bytes] {
+    var keys: [Bytes] = []
+    guard !writes.isCleared(state.partition) else { return keys }
+    for record in records where !state.isDropped(record.name.keyspace) {
+      let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
+      let position = state.recent.position(of: record.name, hash: incoming.hash)
+      guard case .none = shortcut(incoming, at: position, state) else { continue }
+      let key = state.key.record(record.name.keyspace, record.name.key)
+      if state.records.stored(key) == nil { keys.append(key) }
+    }
+    return keys
+  }
+
+  /// Returns up to `Limits.applyLookups` store keys that the next entries need to read. `batches`
+  /// must not contain a fully applied batch.
+  mutating func missing(
+    of batches: some Sequence<APEntries>, _ state: inout APState
+  ) -> [Bytes] {
+    var keys: [Bytes] = []
+    for entries in batches {
+      let applied = entries.sequence == state.progress.sequence + 1 ? state.progress.entries : 0
+      for entry in entries.entries.dropFirst(Int(applied)) {
+        switch entry {
+        case .update(let record, let floor, _):
+          keys += missing(of: [record], floor: floor, &state)
+        case .merge(let records, let floor):
+          keys += missing(of: records, floor: floor, &state)
+        default: continue
+        }
+        if keys.count >= Limits.applyLookups { return Array(keys.prefix(Limits.applyLookups)) }
+      }
+    }
+    return keys
+  }
+
+  /// Writes a record. `before` is its current purge index row, if known.
+  private mutating func write(
+    _ record: APRecord, _ incoming: Incoming, at position: Int?, before: PurgeTime?,
+    _ state: inout APState
+  ) {
+    let name = incoming.name
+    scratch.key.removeAll()
+    state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
+    if record.isEmpty {
+      batch.delete(key: Bytes(scratch.key.bytes))
+    } else {
+      scratch.value.removeAll()
+      let value = record.encodeHeader(into: &scratch.value)
+      batch.put(key: Bytes(scratch.key.bytes), header: Bytes(scratch.value.bytes), value: value)
+    }
+    writes.note(state.partition, name, record)
+    state.isTouched = true
+    state.progress.latest = max(state.progress.latest, record.latest)
+    let due = PurgeTime(record)
+    if due != before {
+      if let before { setDue(before, name, isAccountedFor: false, &state) }
+      if let due { setDue(due, name, isAccountedFor: true, &state) }
+    }
+    let recent = RecentRecord(
+      name, hash: incoming.hash, record, after: state.progress.stable, &digests)
+    state.recent.set(name, hash: incoming.hash, at: position, to: recent)
+  }
+
+  private mutating func setDue(
+    _ due: PurgeTime, _ name: KeyName, isAccountedFor: Bool, _ state: inout APState
+  ) {
+    let row = state.key.due(name.keyspace, due.time, name.key)
+    if isAccountedFor {
+      batch.put(key: row, header: Bytes(), value: APRowFormat.due(isDeletion: due.isDeletion))
+      state.due.note(name.keyspace, due.time)
+    } else {
+      batch.delete(key: row)
+    }
+    if due.isDeletion { state.progress.countTombstone(name.keyspace, by: isAccountedFor ? 1 : -1) }
+  }
+}
+
+extension APRecord {
+  init(stored: Bytes, _ name: KeyName) throws(StorageError) {
+    do throws(WireError) {
+      try self.init(decoding: stored)
+    } catch {
+      throw .damaged("record \(name.key) of \(name.keyspace): \(error)")
+    }
+  }
+
+  /// Decodes a stored record and checks its policy. Creates an empty record if `stored` is `nil`.
+  fileprivate init(
+    stored: Bytes?, _ name: KeyName, _ policy: ConflictPolicy
+  ) throws(StorageError) {
+    guard let stored else {
+      self.init(policy)
+      return
+    }
+    try self.init(stored: stored, name)
+    guard self.policy == policy else {
+      throw .damaged("record \(name.key) of \(name.keyspace): policy is not '\(policy.name)'")
+    }
+  }
+}

@@ -1,0 +1,138 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// Disk reads for a replica's state that must not block the apply thread: finding the records that
+/// are due to be purged and, after a restart, rebuilding the table of recent keys. Another thread
+/// calls `find`, and the next `APStates.apply` uses the result.
+struct APBackgroundTask: Sendable {
+  /// A purge index row that is due.
+  struct Due: Sendable {
+    var row: Bytes
+    var name: KeyName
+    var isDeletion: Bool
+    /// Whether the record can be purged. False if a later write has replaced it.
+    var isGone: Bool
+  }
+
+  struct Recent: Sendable {
+    var name: KeyName
+    var record: RecentRecord
+  }
+
+  let partition: PartitionID
+  private let key: StateKey
+  /// The replica's stable time when the task was created.
+  let stable: HybridTime
+  let emptied: Int
+  let requested: [PurgeSchedule.Next]
+  /// The store key at which the scan for recent keys continues, or `nil` if no scan is needed.
+  let scanCursor: Bytes?
+
+  private(set) var isDone = false
+  private(set) var due: [Due] = []
+  /// For each requested keyspace that has purge index rows left, when the next row is due.
+  private(set) var next: [PurgeSchedule.Next] = []
+  private(set) var recent: [Recent] = []
+  /// Where the next task continues the scan, or `nil` if the scan is complete.
+  private(set) var nextScanCursor: Bytes?
+
+  init(_ state: borrowing APState, requested: [PurgeSchedule.Next]) {
+    partition = state.partition
+    key = state.key
+    stable = state.progress.stable
+    emptied = state.recent.emptied
+    self.requested = requested
+    scanCursor = state.scanCursor
+  }
+
+  mutating func find<View: StateView>(in view: View) throws(StorageError) {
+    for keyspace in requested { try findDue(keyspace, view) }
+    if let scanCursor { try findRecent(from: scanCursor, view) }
+    isDone = true
+  }
+
+  private mutating func findDue<View: StateView>(
+    _ requested: PurgeSchedule.Next, _ view: View
+  ) throws(StorageError) {
+    var problem: WireError?
+    var found: [Due] = []
+    var next: PurgeSchedule.Next?
+    let room = Limits.dueRows - due.count
+    try view.scan(
+      from: key.due(requested.keyspace, requested.time, Bytes()),
+      to: key.due(requested.keyspace).to,
+      descending: false
+    ) { row, value in
+      do throws(WireError) {
+        let (name, time) = try StateKey.due(inSuffix: StateKey.suffix(of: row))
+        guard time <= stable, found.count < room else {
+          next = PurgeSchedule.Next(keyspace: requested.keyspace, time: time)
+          return false
+        }
+        let isDeletion = try APRowFormat.isDeletion(due: value)
+        found.append(Due(row: row, name: name, isDeletion: isDeletion, isGone: false))
+        return true
+      } catch {
+        problem = error
+        return false
+      }
+    }
+    if let problem { throw .damaged("purge index of \(requested.keyspace): \(problem)") }
+    if let next { self.next.append(next) }
+    for at in found.indices {
+      let name = found[at].name
+      guard let stored = try view.get(key.record(name.keyspace, name.key)) else { continue }
+      let record = try APRecord(stored: stored, name)
+      found[at].isGone = record.trimmed(through: stable).isEmpty
+    }
+    due += found
+  }
+
+  private mutating func findRecent<View: StateView>(
+    from: Bytes, _ view: View
+  ) throws(StorageError) {
+    var digests = APDigests()
+    var recent: [Recent] = []
+    let stable = stable
+    nextScanCursor = try view.scanRecords(from: from, to: key.start(of: .hint)) { name, record in
+      let hash = digests.hash(of: name)
+      let trimmed = record.trimmed(through: stable)
+      if let known = RecentRecord(name, hash: hash, trimmed, after: stable, &digests) {
+        recent.append(Recent(name: name, record: known))
+      }
+    }
+    self.recent = recent
+  }
+}
+
+extension StateView {
+  /// Visits records until `limit` records or `Limits.scannedBytes` have been read. Returns the key
+  /// at which to continue, or `nil` if the range is exhausted.
+  func scanRecords(
+    from: Bytes, to: Bytes, limit: Int = Limits.scannedRecords,
+    visit: (KeyName, APRecord) -> Void
+  ) throws(StorageError) -> Bytes? {
+    var next: Bytes?
+    var problem: StorageError?
+    var count = 0
+    var bytes = 0
+    try scan(from: from, to: to, descending: false) { key, stored in
+      guard count < limit, bytes < Limits.scannedBytes else {
+        next = key
+        return false
+      }
+      count += 1
+      bytes += stored.count
+      do throws(StorageError) {
+        let name = try StateKey.recordName(in: key)
+        visit(name, try APRecord(stored: stored, name))
+        return true
+      } catch {
+        problem = error
+        return false
+      }
+    }
+    if let problem { throw problem }
+    return next
+  }
+}

@@ -1,0 +1,117 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// Computes the key hashes and record digests that replicas compare.
+struct APDigests {
+  private var writer = ByteWriter(capacity: 512)
+
+  /// Returns the XXH3-64 of the encoded key name, which is identical on all replicas.
+  mutating func hash(of name: KeyName) -> UInt64 {
+    writer.removeAll()
+    name.encode(into: &writer)
+    return writer.checksum(from: 0)
+  }
+
+  /// Returns the digest of a key and its record's versions after `floor`. Values are omitted,
+  /// because a version uniquely identifies its value.
+  mutating func digest(of name: KeyName, _ record: APRecord, after floor: HybridTime)
+    -> RecordDigest
+  {
+    writer.removeAll()
+    name.encode(into: &writer)
+    for value in record.live where value.version.time > floor {
+      value.version.encode(into: &writer)
+      writer.append(value.value == nil)
+      writer.append(value.expiry.rawValue)
+    }
+    if record.policy == .siblings { record.seen.encode(into: &writer) }
+    let hash = unsafe writer.bytes.withUnsafeBytes { unsafe XXH3.hash128($0) }
+    return RecordDigest(low: hash.low, high: hash.high)
+  }
+}
+
+/// The summary of a record that `RecentKeys` keeps in memory.
+struct RecentRecord {
+  var slot: RecentSlot
+  var digest: RecordDigest
+  /// The latest live version.
+  var version: Version
+  var due: PurgeTime?
+  /// Size of the key and record, in bytes.
+  var bytes: UInt32
+  /// For `siblings` only: the part of the record above the stable time, without values. Used to
+  /// recompute the slot and digest when the stable time advances.
+  var outline: APRecord?
+
+  /// Returns `nil` if the record has nothing above `floor`. `record` must be trimmed at `floor`.
+  init?(
+    _ name: KeyName, hash: UInt64, _ record: APRecord, after floor: HybridTime,
+    _ digests: inout APDigests
+  ) {
+    guard let earliest = record.earliest(after: floor) else { return nil }
+    slot = RecentSlot(
+      second: earliest.seconds, bucket: UInt8(hash % RecentSlot.bucketsPerSecond))
+    digest = digests.digest(of: name, record, after: floor)
+    version = record.live.last?.version ?? .zero
+    due = PurgeTime(record)
+    bytes = record.hintedBytes(name)
+    guard record.policy == .siblings else { return }
+    outline = APRecord(
+      .siblings,
+      live: record.live.filter { $0.version.time > floor }.map {
+        VersionedValue($0.version, Bytes(), expiry: $0.expiry)
+      }, seen: record.seen)
+  }
+
+  /// Returns the summary after the stable time has advanced to `floor`, or `nil` if nothing remains
+  /// above it.
+  func raised(
+    to floor: HybridTime, _ name: KeyName, hash: UInt64, _ digests: inout APDigests
+  ) -> RecentRecord? {
+    guard let outline else { return version.time > floor ? self : nil }
+    var raised = RecentRecord(
+      name, hash: hash, outline.trimmed(through: floor), after: floor, &digests)
+    // These fields describe the whole record, so they cannot be derived from the outline.
+    raised?.version = version
+    raised?.due = due
+    raised?.bytes = bytes
+    return raised
+  }
+}
+
+/// The stable time at which a record can be purged, because it then has only tombstones and expired
+/// values.
+struct PurgeTime: Equatable {
+  var time: HybridTime
+  var isDeletion: Bool
+
+  /// Returns `nil` if the record has a value that never expires.
+  init?(_ record: APRecord) {
+    time = record.seen.latest
+    isDeletion = true
+    for value in record.live {
+      if value.value != nil {
+        guard value.expiry > .zero else { return nil }
+        isDeletion = false
+      }
+      time = max(time, value.version.time, value.value == nil ? .zero : value.expiry)
+    }
+    guard time > .zero else { return nil }
+  }
+}
+
+extension APRecord {
+  /// Approximate size in bytes of the data that a hint for this record would deliver.
+  func hintedBytes(_ name: KeyName) -> UInt32 {
+    let values = live.reduce(0) { $0 + Self.headerSize + ($1.value?.count ?? 0) }
+    return UInt32(name.key.count + values)
+  }
+
+  /// The earliest timestamp after `floor` in `live` or `seen`, or `nil` if there is none.
+  fileprivate func earliest(after floor: HybridTime) -> HybridTime? {
+    var earliest = live.first { $0.version.time > floor }?.version.time
+    // `seen` is already trimmed, so it starts at or after the floor.
+    if let after = seen.earliest { earliest = min(earliest ?? after.next, after.next) }
+    return earliest
+  }
+}

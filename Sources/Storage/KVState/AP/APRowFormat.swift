@@ -1,0 +1,133 @@
+package import KVBase
+
+/// The apply progress of an ap replica. Every batch writes it atomically with the data that it
+/// describes.
+package struct APProgress: Hashable, Sendable {
+  /// The number of tombstones stored in one keyspace.
+  package struct TombstoneCount: Hashable, Sendable {
+    package var keyspace: KeyspaceID
+    package var count: UInt64
+  }
+
+  /// Sequence number of the last data record that is fully applied.
+  package var sequence: UInt64 = 0
+  /// Number of entries of the next data record that are already applied.
+  package var entries: UInt32 = 0
+  package var stable: HybridTime = .zero
+  package var fence: HybridTime = .zero
+  package var ceiling: HybridTime = .zero
+  package var latest: HybridTime = .zero
+  /// The latest replica set epoch that the replica has joined. See `APEntry.join`.
+  package var joined = Epoch(0)
+  /// Tombstone counts, sorted by keyspace. Keyspaces without tombstones are omitted.
+  package var tombstones: [TombstoneCount] = []
+
+  package init() {}
+
+  mutating func countTombstone(_ keyspace: KeyspaceID, by change: Int) {
+    let at = tombstones.firstIndex { $0.keyspace >= keyspace } ?? tombstones.count
+    if at == tombstones.count || tombstones[at].keyspace != keyspace {
+      tombstones.insert(TombstoneCount(keyspace: keyspace, count: 0), at: at)
+    }
+    tombstones[at].count = UInt64(max(0, Int(tombstones[at].count) + change))
+    if tombstones[at].count == 0 { tombstones.remove(at: at) }
+  }
+}
+
+/// Encodes the values of all of an ap replica's rows except records, which `APRecord` encodes. Each
+/// value starts with a format version byte.
+///
+/// - progress: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest, u64
+///   joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64 count
+/// - dropped keyspaces: as in `GroupMetaFormat`
+/// - hint header of a replica: u8 1, u64 since
+/// - hint for a key: u8 1, u32 bytes
+/// - purge index: u8 1, u8 flag for a tombstone
+package enum APRowFormat {
+  package static let formatVersion: UInt8 = 1
+
+  package static func encode(_ progress: APProgress, into writer: inout ByteWriter) {
+    writer.append(formatVersion)
+    writer.append(progress.sequence)
+    writer.append(progress.entries)
+    writer.append(progress.stable.rawValue)
+    writer.append(progress.fence.rawValue)
+    writer.append(progress.ceiling.rawValue)
+    writer.append(progress.latest.rawValue)
+    writer.append(progress.joined.rawValue)
+    writer.append(UInt32(progress.tombstones.count))
+    for deletions in progress.tombstones {
+      writer.append(deletions.keyspace.rawValue)
+      writer.append(deletions.count)
+    }
+  }
+
+  package static func progress(_ row: Bytes) throws(WireError) -> APProgress {
+    var reader = ByteReader(row)
+    try checkVersion(&reader)
+    var progress = APProgress()
+    progress.sequence = try reader.read(UInt64.self)
+    progress.entries = try reader.read(UInt32.self)
+    progress.stable = HybridTime(try reader.read(UInt64.self))
+    progress.fence = HybridTime(try reader.read(UInt64.self))
+    progress.ceiling = HybridTime(try reader.read(UInt64.self))
+    progress.latest = HybridTime(try reader.read(UInt64.self))
+    progress.joined = Epoch(try reader.read(UInt64.self))
+    let count = try reader.readCount(limit: Int(UInt32.max), minimumSize: 12, what: "deletions")
+    for _ in 0..<count {
+      let keyspace = KeyspaceID(try reader.read(UInt32.self))
+      progress.tombstones.append(.init(keyspace: keyspace, count: try reader.read(UInt64.self)))
+    }
+    try reader.finish()
+    return progress
+  }
+
+  package static func hintsSince(_ time: HybridTime) -> Bytes {
+    var writer = ByteWriter(capacity: 9)
+    writer.append(formatVersion)
+    writer.append(time.rawValue)
+    return writer.take()
+  }
+
+  package static func hintsSince(of row: Bytes) throws(WireError) -> HybridTime {
+    var reader = ByteReader(row)
+    try checkVersion(&reader)
+    let since = HybridTime(try reader.read(UInt64.self))
+    try reader.finish()
+    return since
+  }
+
+  package static func hint(bytes: UInt32) -> Bytes {
+    var writer = ByteWriter(capacity: 5)
+    writer.append(formatVersion)
+    writer.append(bytes)
+    return writer.take()
+  }
+
+  package static func hintBytes(of row: Bytes) throws(WireError) -> UInt32 {
+    var reader = ByteReader(row)
+    try checkVersion(&reader)
+    let bytes = try reader.read(UInt32.self)
+    try reader.finish()
+    return bytes
+  }
+
+  package static func due(isDeletion: Bool) -> Bytes {
+    Bytes([formatVersion, isDeletion ? 1 : 0])
+  }
+
+  package static func isDeletion(due row: Bytes) throws(WireError) -> Bool {
+    var reader = ByteReader(row)
+    try checkVersion(&reader)
+    let isDeletion = try reader.readBool()
+    try reader.finish()
+    return isDeletion
+  }
+
+  private static func checkVersion(_ reader: inout ByteReader) throws(WireError) {
+    let format = try reader.read(UInt8.self)
+    guard format == formatVersion else {
+      throw .unknownValue(what: "ap row format", value: UInt64(format))
+    }
+  }
+}

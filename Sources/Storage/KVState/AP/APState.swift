@@ -1,0 +1,177 @@
+internal import KVBase
+internal import KVLeaderless
+
+/// The in-memory state of one ap replica. It mirrors all of the replica's rows except the records.
+struct APState {
+  let partition: PartitionID
+  let key: StateKey
+  var progress: APProgress
+  var dropped: KeyspaceIDSet
+  var hints: HintTable
+  var recent: RecentKeys
+  var due: PurgeSchedule
+  /// The store key at which the background scan that rebuilds `recent` continues. `nil` if the scan
+  /// is complete or was abandoned.
+  var scanCursor: Bytes?
+
+  /// Whether a background task has been requested and its result is not applied yet.
+  var hasBackgroundTask = false
+  /// Whether the current batch changes this state, and whether it changes the dropped keyspaces.
+  var isTouched = false
+  var isDropChanged = false
+
+  /// The log position from which unapplied entries still need the log.
+  var end: LogPosition?
+  /// Requests that are waiting for records to be read from disk, followed by later requests.
+  var waiting: [APApplyRequest] = []
+  var isParked: Bool { !waiting.isEmpty }
+  /// Records that were read from disk for the first waiting request.
+  var records = LookedUpRecords()
+
+  /// Creates the state of an empty replica.
+  init(_ partition: PartitionID) {
+    self.partition = partition
+    key = StateKey(partition)
+    progress = APProgress()
+    dropped = KeyspaceIDSet()
+    hints = HintTable()
+    recent = RecentKeys(unknownThrough: .zero)
+    due = PurgeSchedule()
+  }
+
+  func isDropped(_ keyspace: KeyspaceID) -> Bool { !dropped.isEmpty && dropped.contains(keyspace) }
+
+  var knowsRecentKeys: Bool { recent.unknownThrough <= progress.stable }
+
+  /// Deletes all data. The apply position, the clock ceiling and the joined epoch are kept, because
+  /// they are guarantees that must outlive the data.
+  mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
+    batch.deleteRange(from: key.start(of: .record), to: key.end)
+    var kept = APProgress()
+    kept.sequence = progress.sequence
+    kept.entries = progress.entries
+    kept.ceiling = progress.ceiling
+    kept.joined = progress.joined
+    progress = kept
+    hints = HintTable()
+    recent.removeAll(latest: .zero)
+    due = PurgeSchedule()
+    scanCursor = nil
+    records = LookedUpRecords()
+    isTouched = true
+  }
+
+  /// Starts a background scan of the store if the table of recent keys is incomplete, as it can be
+  /// on a newly copied replica.
+  mutating func findRecentKeys() {
+    guard !knowsRecentKeys, scanCursor == nil else { return }
+    recent.removeAll(latest: progress.latest)
+    scanCursor = key.start(of: .record)
+  }
+
+  /// Empties the table of recent keys when it is full. Its contents must then be read from the
+  /// store again.
+  mutating func forgetRecentKeys() {
+    recent.removeAll(latest: progress.latest)
+    scanCursor = nil
+  }
+
+  var status: APStatus {
+    var status = APStatus(partition: partition)
+    status.sequence = progress.sequence
+    status.stable = progress.stable
+    status.fence = progress.fence
+    status.ceiling = progress.ceiling
+    status.latest = progress.latest
+    status.joined = progress.joined
+    status.tombstones = progress.tombstones.reduce(0) { $0 + Int($1.count) }
+    status.hints = hints.backlogs
+    status.knowsRecentKeys = knowsRecentKeys
+    return status
+  }
+
+  /// Returns the next background task, or `nil` if one is already running or none is needed.
+  mutating func nextBackgroundTask() -> APBackgroundTask? {
+    guard !hasBackgroundTask, scanCursor != nil || due.isAnyDue(at: progress.stable) else {
+      return nil
+    }
+    hasBackgroundTask = true
+    let requested = due.take(through: progress.stable)
+    return APBackgroundTask(self, requested: requested)
+  }
+
+  /// Finishes a batch by adding the changed metadata rows, so that they are written atomically with
+  /// the data that they describe.
+  mutating func writeRows<Batch: StateBatch>(into batch: inout Batch, scratch: inout RowScratch) {
+    isTouched = false
+    scratch.value.removeAll()
+    APRowFormat.encode(progress, into: &scratch.value)
+    batch.put(key: key.meta(.progress), header: Bytes(), value: Bytes(scratch.value.bytes))
+    guard isDropChanged else { return }
+    isDropChanged = false
+    scratch.value.removeAll()
+    GroupMetaFormat.encode(dropped: dropped, into: &scratch.value)
+    batch.put(
+      key: key.meta(.droppedKeyspaces), header: Bytes(), value: Bytes(scratch.value.bytes))
+  }
+
+  // MARK: Loading
+
+  /// Loads a partition's state from a view of the store.
+  static func load<View: StateView>(
+    _ partition: PartitionID, from view: View
+  ) throws(StorageError) -> APState {
+    var state = try loadHead(partition, from: view)
+    state.due = try PurgeSchedule(of: state.key, from: view)
+    // A scan for recent keys is needed only if some version is above the stable time.
+    state.recent = RecentKeys(unknownThrough: state.progress.latest)
+    if !state.knowsRecentKeys { state.scanCursor = state.key.start(of: .record) }
+    try state.loadHints(from: view)
+    return state
+  }
+
+  /// Loads only the progress and the dropped keyspaces.
+  static func loadHead<View: StateView>(
+    _ partition: PartitionID, from view: View
+  ) throws(StorageError) -> APState {
+    var state = APState(partition)
+    guard let row = try view.get(state.key.meta(.progress)) else { return state }
+    let droppedRow = try view.get(state.key.meta(.droppedKeyspaces))
+    do throws(WireError) {
+      state.progress = try APRowFormat.progress(row)
+      if let droppedRow {
+        state.dropped = try GroupState.decode(droppedRow, GroupMetaFormat.dropped(from:))
+      }
+      return state
+    } catch {
+      throw .damaged("state of \(partition) (ap): \(error)")
+    }
+  }
+
+  private mutating func loadHints<View: StateView>(from view: View) throws(StorageError) {
+    var digests = APDigests()
+    var since = HybridTime.zero
+    var hints = HintTable()
+    var problem: WireError?
+    try view.scan(
+      from: key.start(of: .hint), to: key.start(of: .due), descending: false
+    ) { row, value in
+      do throws(WireError) {
+        let (replica, name) = try StateKey.hint(inSuffix: StateKey.suffix(of: row))
+        guard let name else {
+          since = try APRowFormat.hintsSince(of: value)
+          return true
+        }
+        _ = hints.insert(
+          replica, name.keyspace, hash: digests.hash(of: name),
+          bytes: try APRowFormat.hintBytes(of: value), since: since)
+        return true
+      } catch {
+        problem = error
+        return false
+      }
+    }
+    if let problem { throw .damaged("hints of \(partition): \(problem)") }
+    self.hints = hints
+  }
+}

@@ -1,0 +1,221 @@
+package import KVBase
+package import KVLeaderless
+
+extension APStates {
+  /// Runs a query against a replica's current state. Returns `nil` if the data is not available in
+  /// `tier`, which never happens with `.all`. `.sums` and `.outlines` queries must run on the apply
+  /// thread, regardless of the tier. All other queries may run on any thread.
+  package func read(
+    _ partition: PartitionID, _ query: APQuery, tier: ReadTier
+  ) throws(StorageError) -> APQueryResponse? {
+    switch query {
+    case .sums(let through): return recentSums(partition, through: through)
+    case .outlines(let slots): return recentKeyDigests(partition, slots)
+    case .record(let name, let policy):
+      if let answer = try read(partition, name, policy, tier) { return answer }
+    default: break
+    }
+    guard tier == .all else { return nil }
+    return try APView(partition, store.makeView()).run(query)
+  }
+
+  /// Reads one record without creating a store view, which would cost more than the read. If the
+  /// published stable time is unchanged across the read, it is the record's stable time. Otherwise
+  /// returns `nil`.
+  private func read(
+    _ partition: PartitionID, _ name: KeyName, _ policy: ConflictPolicy, _ tier: ReadTier
+  ) throws(StorageError) -> APQueryResponse? {
+    let before = published.withLock { $0[partition] }
+    guard before?.isChanging != true else { return nil }
+    let stable = before?.stable ?? .zero
+    if before?.dropped.contains(name.keyspace) == true {
+      return APQueryResponse(.keyspaceDropped, stable: stable)
+    }
+    let found = try store.get(StateKey(partition).record(name.keyspace, name.key), tier: tier)
+    var record = APRecord(policy)
+    switch found {
+    case .value(let stored): record = try APRecord(stored: stored, name)
+    case .absent: break
+    case .incomplete: return nil
+    }
+    guard published.withLock({ $0[partition]?.changes }) == before?.changes else { return nil }
+    record.trim(through: stable)
+    return APQueryResponse(.record(record), stable: stable)
+  }
+}
+
+/// Reads a replica's state from a store view, so that records and stable time are consistent.
+struct APView<View: StateView> {
+  private let key: StateKey
+  private let view: View
+  private let stable: HybridTime
+  private let dropped: KeyspaceIDSet
+
+  init(_ partition: PartitionID, _ view: View) throws(StorageError) {
+    key = StateKey(partition)
+    self.view = view
+    let head = try APState.loadHead(partition, from: view)
+    stable = head.progress.stable
+    dropped = head.dropped
+  }
+
+  func run(_ query: APQuery) throws(StorageError) -> APQueryResponse {
+    let answer: APQueryResult =
+      switch query {
+      case .record(let name, let policy): try record(name, policy)
+      case .records(let names): try records(names)
+      case .page(let range): try page(range)
+      case .hints(let replica, let after, let limit):
+        try hints(replica, after: after, limit: limit)
+      case .digests(let range): try digests(range)
+      case .sums, .outlines: .sums(nil)
+      }
+    return APQueryResponse(answer, stable: stable)
+  }
+
+  private func record(
+    _ name: KeyName, _ policy: ConflictPolicy
+  ) throws(StorageError) -> APQueryResult {
+    guard !dropped.contains(name.keyspace) else { return .keyspaceDropped }
+    return .record(try find(name) ?? APRecord(policy))
+  }
+
+  /// Returns the key's trimmed record, or `nil` if it is absent or empty.
+  private func find(_ name: KeyName) throws(StorageError) -> APRecord? {
+    guard let stored = try view.get(key.record(name.keyspace, name.key)) else { return nil }
+    let record = try APRecord(stored: stored, name).trimmed(through: stable)
+    return record.isEmpty ? nil : record
+  }
+
+  private func records(_ names: [KeyName]) throws(StorageError) -> APQueryResult {
+    var records: [KeyedRecord] = []
+    var bytes = 0
+    for (at, name) in names.enumerated() where !dropped.contains(name.keyspace) {
+      guard let record = try find(name).map({ KeyedRecord(name, $0) }) else { continue }
+      bytes += record.size
+      guard records.isEmpty || bytes <= Limits.pageBytes else { return .records(records, of: at) }
+      records.append(record)
+    }
+    return .records(records, of: names.count)
+  }
+
+  private func page(_ range: RecordRange) throws(StorageError) -> APQueryResult {
+    guard !dropped.contains(range.keyspace) else { return .keyspaceDropped }
+    let all = key.records(of: range.keyspace)
+    let from = range.from.isEmpty ? all.from : key.record(range.keyspace, range.from)
+    let to = range.to.map { key.record(range.keyspace, $0) } ?? all.to
+    let limit = min(max(range.limit, 0), Limits.pageRecords)
+    var records: [KeyedRecord] = []
+    var bytes = 0
+    var more = false
+    var problem: StorageError?
+    try view.scan(from: from, to: to, descending: range.descending) { row, stored in
+      do throws(StorageError) {
+        let name = KeyName(range.keyspace, StateKey.userKey(in: row))
+        let record = KeyedRecord(
+          name, try APRecord(stored: stored, name).trimmed(through: stable))
+        guard !record.record.isEmpty else { return true }
+        bytes += record.size
+        guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
+          more = true
+          return false
+        }
+        records.append(record)
+        return true
+      } catch {
+        problem = error
+        return false
+      }
+    }
+    if let problem { throw problem }
+    return .page(records, more: more)
+  }
+
+  private func hints(
+    _ replica: ReplicaID, after: KeyName?, limit: Int
+  ) throws(StorageError) -> APQueryResult {
+    let all = key.hints(of: replica)
+    // Appending a zero byte gives the smallest key after `after`.
+    let from = after.map { Bytes(key.hint(replica, $0.keyspace, $0.key).array + [0]) } ?? all.from
+    var names: [KeyName] = []
+    var more = false
+    var problem: WireError?
+    try view.scan(from: from, to: all.to, descending: false) { row, _ in
+      do throws(WireError) {
+        guard let name = try StateKey.hint(inSuffix: StateKey.suffix(of: row)).1 else {
+          return true
+        }
+        guard names.count < limit else {
+          more = true
+          return false
+        }
+        names.append(name)
+        return true
+      } catch {
+        problem = error
+        return false
+      }
+    }
+    if let problem { throw .damaged("hints for \(replica): \(problem)") }
+    return .hints(names, more: more)
+  }
+
+  private func digests(_ range: ScrubRange) throws(StorageError) -> APQueryResult {
+    let all = key.records(of: range.keyspace)
+    // Always report the next keyspace. If another replica has dropped this one, the scrub skips the
+    // rest of it.
+    let nextKeyspace = try view.firstKeyspace(from: all.to, key)
+    guard !dropped.contains(range.keyspace) else {
+      return .digests(RangeSums([], next: nextKeyspace, isDropped: true))
+    }
+    // Appending a zero byte gives the smallest key after `last`.
+    func next(_ last: Bytes) -> Bytes { Bytes(key.record(range.keyspace, last).array + [0]) }
+    var digests = APDigests()
+    var sums: [RangeSum] = []
+    var open: RangeSum?
+    var visited = range.after
+    var bytes = 0
+    let left = try view.scanRecords(
+      from: range.after.map(next) ?? all.from, to: range.through.map(next) ?? all.to,
+      limit: min(max(1, range.limit), Limits.scannedRecords)
+    ) { name, record in
+      visited = name.key
+      let record = record.trimmed(through: stable)
+      guard !record.isEmpty else { return }
+      var sum = open ?? RangeSum(last: name.key, sum: RecordSum())
+      sum.last = name.key
+      sum.sum.add(digests.digest(of: name, record, after: .zero))
+      open = sum
+      // Limit the response size, because adversarial keys could all be range boundaries.
+      guard digests.hash(of: name) % UInt64(range.recordsPerSum) == 0, bytes < Limits.pageBytes
+      else { return }
+      bytes += name.key.count
+      sums.append(sum)
+      open = nil
+    }
+    if let open { sums.append(open) }
+    return .digests(
+      RangeSums(sums, through: left == nil ? nil : visited, next: nextKeyspace))
+  }
+}
+
+extension StateView {
+  /// Returns the first keyspace, from `row` on, in which the replica has records. Takes one seek,
+  /// regardless of the number of records.
+  func firstKeyspace(from row: Bytes, _ key: StateKey) throws(StorageError) -> KeyspaceID? {
+    let first = try firstRow(from: row, to: key.records(of: KeyspaceID(.max)).to)
+    return try first.map { row throws(StorageError) in try StateKey.recordName(in: row).keyspace }
+  }
+
+  /// Returns the key of the first row in the range, or of the last row if `descending` is set.
+  func firstRow(
+    from: Bytes, to: Bytes, descending: Bool = false
+  ) throws(StorageError) -> Bytes? {
+    var first: Bytes?
+    try scan(from: from, to: to, descending: descending) { row, _ in
+      first = row.detached()
+      return false
+    }
+    return first
+  }
+}

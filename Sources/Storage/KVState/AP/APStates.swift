@@ -1,0 +1,269 @@
+package import KVBase
+internal import KVLeaderless
+
+/// The state machines of a node's ap replicas, kept in the same store as its Raft groups. The
+/// server and the simulator both use this implementation to apply entries and read records.
+///
+/// **Threading.** At startup, the apply thread (in the server, the event loop thread) calls `open`
+/// for each partition in the log, which may block on disk reads. It then passes to `apply` the log
+/// entries that the state lacks, and from then on each entry as it becomes durable. A partition
+/// that was not opened is empty. `read` and `runBackgroundTask` may be called on any thread.
+///
+/// **Atomicity.** One call of `apply` writes all of its changes, for all partitions, in one batch:
+/// records, hints, purge index rows and each partition's progress. Even after a crash, the store
+/// therefore has each replica's state as of a single entry, and replay resumes from there.
+///
+/// **Purging.** When the stable time advances, deleted, expired and superseded data at or below it
+/// disappears immediately, because every record is trimmed when it is read. The rows are removed
+/// later: a background task (`APApplyOutcome.backgroundTasks`) finds up to `Limits.dueRows` of
+/// them, and the next `apply` deletes them.
+///
+/// If a mutating call throws, the in-memory state may be ahead of the store, and the node must
+/// stop.
+package final class APStates<Store: StateStore> {
+  package let store: Store
+  private let recentKeyLimit: Int
+  private var states = GroupSlots<APState>()
+  private var applier = APApplier<Store>()
+  /// Partitions that may need a background task, without duplicates.
+  private var mayNeedTask: [PartitionID] = []
+  /// Partitions with a background task whose result has not been applied yet.
+  private var runningTasks: [PartitionID] = []
+  private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
+  let published = Locked<[PartitionID: PublishedAPState]>([:])
+  #if PlantedFaults
+    /// The planted fault to enable, which verifies that the checks detect it.
+    package var plantedFault: PlantedFault?
+  #endif
+
+  /// Pass a `recentKeyLimit` below the production value to make the tables of recent keys overflow.
+  package init(store: Store, recentKeyLimit: Int = Limits.recentKeys) {
+    self.store = store
+    self.recentKeyLimit = recentKeyLimit
+  }
+
+  /// Loads a partition from the store at node startup. The status is all zeros if the store has no
+  /// data for it.
+  package func open(_ partition: PartitionID) throws(StorageError) -> APStatus {
+    let state = try APState.load(partition, from: store.makeView())
+    states.set(GroupID(partition: partition), to: state)
+    publish(state, isChanging: false)
+    mayNeedTask.append(partition)
+    applier.maxRecentKeys = max(1, recentKeyLimit / states.groups.count)
+    return state.status
+  }
+
+  /// Returns the keyspaces in which the partition has records.
+  package func keyspaces(of partition: PartitionID) throws(StorageError) -> [KeyspaceID] {
+    let key = StateKey(partition)
+    let view = try store.makeView()
+    var from = key.records(of: KeyspaceID(0)).from
+    var keyspaces: [KeyspaceID] = []
+    while let next = try view.firstKeyspace(from: from, key) {
+      keyspaces.append(next)
+      from = key.records(of: next).to
+    }
+    return keyspaces
+  }
+
+  private func slot(of partition: PartitionID) throws(StorageError) -> Int {
+    let group = GroupID(partition: partition)
+    if let slot = states.slot(of: group) { return slot }
+    _ = try open(partition)
+    return states.groups.count - 1
+  }
+
+  // MARK: Applying
+
+  /// Applies entries of several partitions. An entry that needs a record outside `tier` is parked.
+  /// Throws `.misuse` if there is a gap in the sequence numbers.
+  package func apply(
+    _ requests: [APApplyRequest], tier: ReadTier
+  ) throws(StorageError) -> APApplyOutcome {
+    var outcome = APApplyOutcome()
+    applier.tier = tier
+    #if PlantedFaults
+      applier.plantedFault = plantedFault
+    #endif
+    var touched = applyFinishedTasks()
+    for request in requests {
+      let slot = try slot(of: request.partition)
+      if !touched.contains(slot) { touched.append(slot) }
+      if let parked = try apply(request, to: &states[slot: slot]) { outcome.parked.append(parked) }
+    }
+    try write(touched)
+    for slot in touched {
+      outcome.results.append(states[slot: slot].status)
+      let partition = states[slot: slot].partition
+      if !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
+    }
+    // Only startup replay may block on disk reads, and it does not dispatch background tasks.
+    if tier == .memory { scheduleTasks(&outcome) }
+    return outcome
+  }
+
+  private func apply(
+    _ request: APApplyRequest, to state: inout APState
+  ) throws(StorageError) -> ParkedAPApply? {
+    if let records = request.records {
+      state.records.merge(records)
+    } else {
+      state.waiting.append(request)
+      // An earlier request is still waiting for a disk read, so this one stays queued.
+      guard state.waiting.count == 1 else { return nil }
+    }
+    let before = (state.progress.sequence, state.progress.entries)
+    while let next = state.waiting.first {
+      guard try apply(next.batches, to: &state) else { break }
+      state.end = next.end
+      state.waiting.removeFirst()
+    }
+    // Records read from disk are valid only until the next entry is applied.
+    if before != (state.progress.sequence, state.progress.entries) || !state.isParked {
+      state.records = LookedUpRecords()
+    }
+    guard state.isParked else { return nil }
+    let applied = state.progress.sequence
+    state.waiting[0].batches.removeAll { $0.sequence <= applied }
+    let waiting = state.waiting
+    let keys = applier.missing(of: waiting.lazy.flatMap(\.batches), &state)
+    return ParkedAPApply(partition: state.partition, keys: keys)
+  }
+
+  /// Returns false if an entry needs a record that must first be read from disk.
+  private func apply(
+    _ batches: [APEntries], to state: inout APState
+  ) throws(StorageError) -> Bool {
+    for batch in batches where batch.sequence > state.progress.sequence {
+      guard batch.sequence == state.progress.sequence + 1 else {
+        throw .misuse(
+          "sequence gap in \(state.partition): \(batch.sequence) after \(state.progress.sequence)")
+      }
+      while Int(state.progress.entries) < batch.entries.count {
+        let entry = batch.entries[Int(state.progress.entries)]
+        guard try applier.apply(entry, to: &state, store) else { return false }
+        state.progress.entries += 1
+        state.isTouched = true
+      }
+      state.progress.sequence = batch.sequence
+      state.progress.entries = 0
+      state.isTouched = true
+    }
+    return true
+  }
+
+  /// Writes the batch. Concurrent readers must not pair a record with the wrong stable time, so a
+  /// change of the stable time is published both before and after the store is written.
+  private func write(_ slots: [Int]) throws(StorageError) {
+    let touched = slots.filter { states[slot: $0].isTouched }
+    guard !touched.isEmpty else { return applier.end() }
+    var changed: [Int] = []
+    for slot in touched {
+      if needsPublishing(states[slot: slot]) {
+        changed.append(slot)
+        publish(states[slot: slot], isChanging: true)
+      }
+      applier.writeRows(of: &states[slot: slot])
+    }
+    try applier.write(to: store)
+    applier.end()
+    for slot in changed { publish(states[slot: slot], isChanging: false) }
+  }
+
+  private func needsPublishing(_ state: borrowing APState) -> Bool {
+    guard !state.isDropChanged else { return true }
+    let stable = state.progress.stable
+    let partition = state.partition
+    return published.withLock { $0[partition]?.stable != stable }
+  }
+
+  private func publish(_ state: APState, isChanging: Bool) {
+    published.withLock {
+      let changes = ($0[state.partition]?.changes ?? 0) + 1
+      $0[state.partition] = PublishedAPState(
+        stable: state.progress.stable, dropped: state.dropped, isChanging: isChanging,
+        changes: changes)
+    }
+  }
+
+  /// Returns, for each partition, the log position from which unapplied entries need the log.
+  /// Capture the positions before flushing the store; after the flush, the log before them can be
+  /// released. Call on the apply thread.
+  package func releasePositions() -> [(PartitionID, LogPosition)] {
+    states.groups.indices.compactMap { slot in
+      let partition = states[slot: slot].partition
+      return states[slot: slot].end.map { (partition, $0) }
+    }.sorted { $0.0 < $1.0 }
+  }
+
+  // MARK: Background tasks
+
+  /// Performs the disk reads for a partition listed in `APApplyOutcome.backgroundTasks`. May be
+  /// called on any thread. The next `apply` uses the result.
+  package func runBackgroundTask(_ partition: PartitionID) throws(StorageError) {
+    guard var step = steps.withLock({ $0[partition] }), !step.isDone else { return }
+    try step.find(in: store.makeView())
+    steps.withLock { $0[partition] = step }
+  }
+
+  /// Applies the results of finished background tasks, and returns the slots of their partitions.
+  private func applyFinishedTasks() -> [Int] {
+    guard !runningTasks.isEmpty else { return [] }
+    let done = steps.withLock { steps in
+      let done = runningTasks.compactMap { steps[$0] }.filter(\.isDone)
+      for step in done { steps[step.partition] = nil }
+      return done
+    }
+    return done.compactMap { step in
+      runningTasks.removeAll { $0 == step.partition }
+      guard let slot = states.slot(of: GroupID(partition: step.partition)) else { return nil }
+      states[slot: slot].hasBackgroundTask = false
+      applier.apply(step, to: &states[slot: slot])
+      return slot
+    }
+  }
+
+  private func scheduleTasks(_ outcome: inout APApplyOutcome) {
+    for partition in mayNeedTask {
+      guard let slot = states.slot(of: GroupID(partition: partition)) else { continue }
+      guard let step = states[slot: slot].nextBackgroundTask() else { continue }
+      steps.withLock { $0[partition] = step }
+      runningTasks.append(partition)
+      outcome.backgroundTasks.append(partition)
+    }
+    mayNeedTask.empty()
+  }
+
+  // MARK: Recent keys
+
+  /// Returns the digest sums of recent keys, or `.sums(nil)` if the table of recent keys is
+  /// incomplete or the sums do not fit in one message. Call on the apply thread.
+  func recentSums(_ partition: PartitionID, through: HybridTime) -> APQueryResponse {
+    let state = states[GroupID(partition: partition)] ?? APState(partition)
+    let sums = state.knowsRecentKeys ? state.recent.sums(through: through) : nil
+    return APQueryResponse(.sums(sums), stable: state.progress.stable)
+  }
+
+  /// Returns the recent keys in `slots` with their digests. Returns `.sums(nil)` if they do not fit
+  /// in one message or the table has become incomplete, so that anti-entropy does not mistake
+  /// forgotten keys for equal ones. Call on the apply thread.
+  func recentKeyDigests(_ partition: PartitionID, _ slots: [RecentSlot]) -> APQueryResponse {
+    let state = states[GroupID(partition: partition)] ?? APState(partition)
+    let known = state.knowsRecentKeys ? state.recent.outlines(slots) : nil
+    return APQueryResponse(
+      known.map { .outlines($0) } ?? .sums(nil), stable: state.progress.stable)
+  }
+}
+
+/// The part of a partition's state that threads other than the apply thread may read.
+struct PublishedAPState: Sendable {
+  var stable: HybridTime
+  var dropped: KeyspaceIDSet
+  /// Whether a write is in progress, so that the store may still reflect the previous stable time.
+  var isChanging: Bool
+  var changes: UInt64
+}
+
+/// Methods that other threads may call use only the store, which is thread-safe, and lock-protected
+/// properties. All other state is confined to the apply thread.
+extension APStates: @unchecked Sendable where Store: Sendable {}

@@ -1,0 +1,57 @@
+import KVBase
+import KVLeaderless
+import Testing
+
+@Suite struct GivenVersionsTests {
+  private func name(_ number: UInt64) -> KeyName {
+    KeyName(KeyspaceID(UInt32(number % 3)), Bytes("key \(number / 3)"))
+  }
+
+  /// A claim covers no version given on its key before: the client may not have seen it.
+  @Test func aClaimBeginsNoEarlierThanTheLastVersionOfItsKey() {
+    for (seed, keys) in [(1, 10), (2, 4000), (3, 60_000)] as [(UInt64, UInt64)] {
+      var random = SeededRandom(seed: seed)
+      var all: [KeyName: HybridTime] = [:]
+      var time = HybridTime(1000)
+      var stable = HybridTime.zero
+      var start = time
+      var given = AssignedVersions(since: start)
+      var exact = 0
+      var wrong: [String] = []
+      for _ in 0..<30_000 {
+        time = HybridTime(time.rawValue + 1 + random.below(3))
+        if random.chance(1, in: 20_000) {
+          // A restart: what was given before lies at or below the clock that it begins with.
+          start = time
+          given = AssignedVersions(since: start)
+          time = time.next
+        }
+        if random.chance(1, in: 1000) { stable = HybridTime(time.rawValue - random.below(500) - 1) }
+        // Most of them of a few keys.
+        let name = self.name(random.below(random.chance(1, in: 2) ? 10 : keys))
+        let after = given.recordAssignment(name, time, stable: stable)
+        let least = max(all[name] ?? .zero, stable)
+        if after < least || after >= time { wrong.append("\(name): \(after), not \(least)") }
+        if after == max(least, start) { exact += 1 }
+        all[name] = time
+      }
+      #expect(wrong == [])
+      // With few keys it forgets nothing, and claims all that it may.
+      #expect(exact == 30_000 || keys > UInt64(Limits.assignedVersions) / 2 && exact > 15_000)
+    }
+  }
+
+  /// Keys written last are known, however many others there were.
+  @Test func whatIsWrittenOftenIsNotForgotten() {
+    var given = AssignedVersions(since: .zero)
+    var last = HybridTime.zero
+    for time in UInt64(1)...30_000 {
+      let isHot = time % 1000 == 0
+      let after = given.recordAssignment(name(isHot ? 0 : time), HybridTime(time), stable: .zero)
+      if isHot {
+        #expect(after == last)
+        last = HybridTime(time)
+      }
+    }
+  }
+}

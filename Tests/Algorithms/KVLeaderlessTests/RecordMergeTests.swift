@@ -1,0 +1,132 @@
+import KVBase
+import KVLeaderless
+import Testing
+
+@Suite struct RecordMergeTests {
+  /// What a replica or a read shows is a plain merge of all updates that it knows, whatever was
+  /// trimmed: so nothing that was deleted comes back, and nothing that was not goes.
+  @Test(arguments: ConflictPolicy.allCases)
+  func recordsShowThePlainMergeOfAllThatTheyKnow(_ policy: ConflictPolicy) {
+    var rounds = 0
+    for seed in UInt64(1)...500 {
+      var history = RecordHistory(policy, seed: seed)
+      history.run(steps: 120)
+      #expect(history.problems == [], "seed \(seed)")
+      rounds += history.rounds
+    }
+    #expect(rounds > 80)
+  }
+
+  @Test(arguments: ConflictPolicy.allCases)
+  func mergingIsCommutativeAssociativeAndIdempotent(_ policy: ConflictPolicy) {
+    for seed in UInt64(1)...200 {
+      var history = RecordHistory(policy, seed: seed)
+      history.run(steps: 100)
+      var random = SeededRandom(seed: seed)
+      func any() -> RecordHistory.Holding {
+        history.snapshots[Int(random.below(UInt64(history.snapshots.count)))]
+      }
+      for _ in 0..<40 {
+        let (a, b, c) = (any(), any(), any())
+        let ab = RecordHistory.merged(a, b)
+        #expect(ab.record == RecordHistory.merged(b, a).record, "seed \(seed)")
+        expectEqual(
+          RecordHistory.merged(ab, c), RecordHistory.merged(a, RecordHistory.merged(b, c)), seed)
+        expectEqual(RecordHistory.merged(ab, b), ab, seed)
+        #expect(RecordHistory.merged(a, a).record == a.record, "seed \(seed)")
+        // Whoever keeps to the protocol has lost nothing, however old what it said is.
+        #expect(
+          a.record.lost(by: b.record, floor: a.floor, otherFloor: b.floor).isEmpty, "seed \(seed)")
+      }
+    }
+  }
+
+  private func expectEqual(
+    _ a: RecordHistory.Holding, _ b: RecordHistory.Holding, _ seed: UInt64
+  ) {
+    #expect(
+      a.record.isEqual(to: b.record, floor: a.floor, otherFloor: b.floor),
+      "seed \(seed): \(a) and \(b)")
+  }
+
+  // MARK: Cases
+
+  private func version(_ time: UInt64, _ replica: UInt64 = 1) -> Version {
+    Version(time: HybridTime(time), replica: ReplicaID(rawValue: replica))
+  }
+
+  /// A replica that is stable further than the other side hears there what superseded its value.
+  @Test func whatIsAdmittedStillSupersedes() {
+    let old = VersionedValue(version(15), "old")
+    let new = VersionedValue(version(30, 2), "new")
+    let mine = APRecord(.siblings, live: [old])
+    var seen = SeenVersions([old.version])
+    seen.formUnion(SeenVersions(new.version.replica, after: HybridTime(5), through: HybridTime(30)))
+    let theirs = APRecord(.siblings, live: [new], seen: seen)
+    let admitted = mine.admitted(of: theirs, floor: HybridTime(20))
+    let merged = mine.merged(with: admitted, floor: HybridTime(20), otherFloor: HybridTime(5))
+    #expect(merged.live == [new])
+  }
+
+  @Test func whatWasDeletedBelowTheFloorIsNotAdmitted() {
+    let deleted = VersionedValue(version(10), "deleted")
+    for policy in ConflictPolicy.allCases {
+      let mine = APRecord(policy)
+      let theirs = APRecord(policy, live: [deleted])
+      let floor = HybridTime(20)
+      #expect(mine.admitted(of: theirs, floor: floor).live.isEmpty)
+      #expect(mine.merged(with: theirs, floor: floor, otherFloor: .zero).live.isEmpty)
+      #expect(theirs.merged(with: mine, floor: .zero, otherFloor: floor).live.isEmpty)
+    }
+  }
+
+  /// Replicas that are stable through the same time hold the same up to it. Where one does not, it
+  /// has lost a value, and its floor would delete that everywhere.
+  @Test func whatAReplicaHasLostIsNotTakenForADeletion() {
+    let old = VersionedValue(version(10), "old")
+    let later = VersionedValue(version(30, 2), "later")
+    let floor = HybridTime(20)
+    for policy in ConflictPolicy.allCases {
+      let (whole, nothing) = (APRecord(policy, live: [old]), APRecord(policy))
+      #expect(whole.lost(by: nothing, floor: floor, otherFloor: floor) == [old.version])
+      #expect(nothing.lost(by: whole, floor: floor, otherFloor: floor).isEmpty)
+      #expect(whole.merged(with: nothing, floor: floor, otherFloor: floor) == whole)
+      #expect(nothing.merged(with: whole, floor: floor, otherFloor: floor) == whole)
+      // One that is behind may not have heard of the deletion.
+      let behind = HybridTime(15)
+      #expect(whole.lost(by: nothing, floor: behind, otherFloor: floor).isEmpty)
+      #expect(whole.merged(with: nothing, floor: behind, otherFloor: floor).live.isEmpty)
+      // The later write may have superseded it.
+      var replaced = APRecord(policy, live: [later])
+      if policy == .siblings { replaced.seen = SeenVersions([later.version]) }
+      #expect(whole.lost(by: replaced, floor: floor, otherFloor: floor).isEmpty)
+      #expect(whole.merged(with: replaced, floor: floor, otherFloor: floor) == replaced)
+    }
+    // The one that has lost it has heard of nothing that the other one does not know.
+    let seen = SeenVersions([later.version])
+    let whole = APRecord(.siblings, live: [old, later], seen: seen)
+    for other in [APRecord(.siblings), APRecord(.siblings, live: [later], seen: seen)] {
+      #expect(whole.lost(by: other, floor: floor, otherFloor: floor) == [old.version])
+      #expect(other.merged(with: whole, floor: floor, otherFloor: floor) == whole)
+    }
+    // What has deleted `later` there may have superseded `old` too.
+    let deleted = APRecord(.siblings, seen: SeenVersions([later.version, version(31, 2)]))
+    #expect(whole.lost(by: deleted, floor: floor, otherFloor: floor).isEmpty)
+  }
+
+  /// Each side's floor would delete the other's value, and nothing would be left.
+  @Test func recordsWhoseFloorsCoverEachOthersValuesLoseNothing() {
+    let first = VersionedValue(version(10), "first")
+    let second = VersionedValue(version(15, 2), "second")
+    let floor = HybridTime(20)
+    for policy in ConflictPolicy.allCases {
+      let one = APRecord(policy, live: [first])
+      let other = APRecord(policy, live: [second])
+      #expect(one.lost(by: other, floor: floor, otherFloor: floor) == [first.version])
+      #expect(one.lost(by: one, floor: floor, otherFloor: floor).isEmpty)
+      let merged = one.merged(with: other, floor: floor, otherFloor: floor)
+      #expect(merged.live == (policy == .siblings ? [first, second] : [second]))
+      #expect(merged == other.merged(with: one, floor: floor, otherFloor: floor))
+    }
+  }
+}
