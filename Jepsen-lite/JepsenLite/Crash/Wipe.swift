@@ -30,7 +30,7 @@ enum Wipe {
     let status = await wiped.waitForExit(within: HarnessLimits.processExit)
     let elapsed = (SystemClock.instant() - restartedAt).nanoseconds
     let output = Scratch.read(cluster.log(of: victim), from: logAt).split(separator: "\n")
-    let advice = output.last { $0.contains("new id") }
+    let advice = output.last { $0.contains("\(DirectoryAdvice.lostDisk)") }
     switch status {
     case nil: report.violated("the wiped node was still running after 10 s")
     case .code(0): report.violated("the wiped node exited with 0")
