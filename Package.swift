@@ -174,7 +174,7 @@ let package = Package(
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "kvnode", "kvctl"]),
-    tests("KvctlTests", in: .tools, ["kvctl", "Loopback"]),
+    tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
     tests("KVSimulatorTests", in: .simulation, ["KVSimulator"]),
     tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),

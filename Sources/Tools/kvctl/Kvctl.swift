@@ -267,7 +267,7 @@ enum Kvctl {
       .max { $0.name.count < $1.name.count }
   }
 
-  private static let exitCodes =
+  static let exitCodes =
     "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed,"
     + " 5 unavailable (nothing was changed), 6 timeout or outcome unknown, 8 saga compensated,"
     + " 9 saga needs an operator."

@@ -16,7 +16,7 @@ import Testing
     arrivals(new, old)
   }
 
-  /// The goals of ARCHITECTURE.md, which hold where a node has at least 16 replicas.
+  /// The goals of placement, which hold where a node has at least 16 replicas.
   private func expectBalanced(
     _ placement: Placement, _ members: [PlacementMember], replication: Int, _ comment: Comment
   ) {

@@ -5,7 +5,7 @@ import KVWire
 import Testing
 
 /// What a client does where a partition does not admit its session, and when it leaves
-/// (ARCHITECTURE.md, "Exactly once").
+/// (docs/internals/client-sessions.md).
 @Suite struct SessionTests {
   private func put(_ key: Bytes) -> ClientOperation { .mutate(key: key, .put(value: "v")) }
 

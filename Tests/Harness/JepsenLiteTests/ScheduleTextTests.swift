@@ -102,7 +102,7 @@ import Testing
 
   private static let readme =
     URL(filePath: #filePath).deletingLastPathComponent().appending(
-      path: "../../../Jepsen-lite/README.md"
+      path: "../../../docs/testing/schedules.md"
     ).path
 
   @Test func faultsThatCanNotBeAreRefused() throws {

@@ -59,7 +59,8 @@ enum Banned {
       $0.isSwift && $0.path != "Package.swift"
     },
     Rule(
-      word: "DESIGN" + ".md", instead: "ARCHITECTURE.md", inText: true, applies: everything),
+      word: "DESIGN" + ".md", instead: "a page of docs/internals", inText: true, applies: everything
+    ),
     Rule(word: "print(", instead: "an event, or a tool's own output") {
       $0.isSource && !tools.contains($0.module)
     },

@@ -1,30 +1,27 @@
-/// Names of the code in ARCHITECTURE.md's way of a request, held against the sources.
+/// Checks that the Swift names in the internals pages exist in the code.
 enum Documents {
-  static let section = "## The way of a request"
+  /// On this page every backticked word must be declared in the sources. On the other pages only
+  /// words in mixed case are checked, and tests may declare them.
+  static let requestPath = "docs/internals/request-path.md"
 
-  /// The backticked names of the section, with their lines: `Module.Type.member`, `Type.member`,
+  /// The page's backticked names, with their lines: `Module.Type.member`, `Type.member`,
   /// `Module.Type`, or one name.
   static func names(in document: SourceFile) -> [(line: Int, name: String)] {
-    var result: [(line: Int, name: String)] = []
-    var isInside = false
-    for number in 0..<document.lineCount {
-      let line = document.text(ofLine: number)
-      if line.hasPrefix("## ") { isInside = line == section }
-      guard isInside else { continue }
-      let parts = line.split(separator: "`", omittingEmptySubsequences: false)
-      for position in stride(from: 1, to: parts.count, by: 2) {
-        result.append((number, String(parts[position])))
+    document.proseLines.flatMap { number, text in
+      text.matches(of: /`([^`]*)`/).compactMap { span in
+        guard let name = span.1.wholeMatch(of: /([A-Za-z][\w.]*)(?:\(.*\))?/)?.1,
+          !name.hasSuffix(".swift"), !name.hasSuffix(".md")
+        else { return nil }
+        let isMixedCase = name.contains(where: \.isUppercase) && name.contains(where: \.isLowercase)
+        return isMixedCase || document.path == requestPath ? (number, String(name)) : nil
       }
     }
-    return result
   }
 
   static func findings(_ document: SourceFile, _ index: CodeIndex) -> [Finding] {
     let names = names(in: document)
-    guard !names.isEmpty else {
-      return [document.finding(0, "\(section) is gone, or names nothing")]
-    }
-    let known = Known(index)
+    guard !names.isEmpty else { return [document.finding(0, "the page names no code")] }
+    let known = Known(index, withTests: document.path != requestPath)
     return names.compactMap { line, name in
       known.holds(name)
         ? nil : document.finding(line, "`\(name)` is declared nowhere: name what there is")
@@ -39,8 +36,8 @@ enum Documents {
     var members: [Name: Set<Name>] = [:]
     var all: Set<Name> = []
 
-    init(_ index: CodeIndex) {
-      for file in index.files where file.source.isSource {
+    init(_ index: CodeIndex, withTests: Bool) {
+      for file in index.files where withTests || file.source.isSource {
         let module = file.source.module
         modules.insert(module)
         for declaration in file.declarations {
@@ -73,7 +70,7 @@ enum Documents {
   }
 }
 
-/// Suites, tests and faults that Tests/TRACK-RECORD.md names, held against the code.
+/// Suites, tests and faults that docs/testing/track-record.md names, held against the code.
 enum TrackRecord {
   static func findings(_ document: SourceFile, _ index: CodeIndex) -> [Finding] {
     let known = Known(index)

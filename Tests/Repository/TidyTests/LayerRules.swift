@@ -1,5 +1,5 @@
-/// The layers of ARCHITECTURE.md: what each module may import. A module may also import what those
-/// import.
+/// The layers of docs/internals/architecture.md: what each module may import. A module may also
+/// import what those import.
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CEpoll", []),

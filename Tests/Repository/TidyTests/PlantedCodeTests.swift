@@ -159,8 +159,8 @@ import Testing
         "struct NodeCore {}\nextension NodeCore { func finish() {} }"
       ))
     func findings(_ line: String) -> Int {
-      let text = "## Words\n`gone`\n## The way of a request\n\n\(line)\n\n## Layers\n`gone`\n"
-      return Documents.findings(SourceFile(path: "ARCHITECTURE.md", text: text), code).count
+      let text = "```text\n`gone`\n```\n\n\(line)\n"
+      return Documents.findings(SourceFile(path: Documents.requestPath, text: text), code).count
     }
     #expect(
       findings("`KVWire.Request` `KVWire.Request.Kind.get` `NodeCore.finish` `send` `KVWire`") == 0)

@@ -24,6 +24,7 @@ struct SourceFile: Sendable {
   }
 
   var isSwift: Bool { path.hasSuffix(".swift") }
+  var isPage: Bool { path.hasSuffix(".md") }
   var isSource: Bool { isSwift && (path.hasPrefix("Sources/") || path.hasPrefix("Jepsen-lite/")) }
 
   /// The file's module: `Sources/GROUP/MODULE`, `Tests/GROUP/MODULE` or `Jepsen-lite/MODULE`.
@@ -61,6 +62,15 @@ struct SourceFile: Sendable {
 
   func code(ofLine number: Int) -> String {
     String(decoding: code[range(ofLine: number)], as: UTF8.self)
+  }
+
+  /// The lines of a Markdown page that are outside its code blocks.
+  var proseLines: [(number: Int, text: String)] {
+    var isCode = false
+    return (0..<lineCount).map { ($0, text(ofLine: $0)) }.filter { _, text in
+      if text.drop(while: { $0 == " " }).hasPrefix("```") { isCode.toggle() }
+      return !isCode
+    }
   }
 
   func finding(_ line: Int, _ what: String) -> Finding {
@@ -107,7 +117,7 @@ enum Repository {
   /// What is written by hand and belongs to the repository. Each file is read once.
   static let files: [SourceFile] = {
     var found: [String] = []
-    for folder in ["Sources", "Tests", "Jepsen-lite", "deploy", ".ci"] {
+    for folder in ["Sources", "Tests", "Jepsen-lite", "deploy", "docs", ".ci"] {
       let base = root.appending(path: folder).path
       for path in FileManager.default.enumerator(atPath: base)?.compactMap({ $0 as? String }) ?? []
       {

@@ -69,12 +69,15 @@ import Testing
     expectNone(Imports.manifestFindings(try manifest(), Repository.files))
   }
 
-  @Test func theWayOfARequestNamesWhatThereIs() throws {
-    expectNone(Documents.findings(try file("ARCHITECTURE.md"), try index()))
+  @Test func namesInTheInternalsPagesExist() throws {
+    _ = try file(Documents.requestPath)
+    for page in try Repository.files(where: { $0.path.hasPrefix("docs/internals/") }) {
+      expectNone(Documents.findings(page, try index()))
+    }
   }
 
   @Test func theTrackRecordNamesWhatThereIs() throws {
-    expectNone(TrackRecord.findings(try file("Tests/TRACK-RECORD.md"), try index()))
+    expectNone(TrackRecord.findings(try file("docs/testing/track-record.md"), try index()))
   }
 
   @Test func scriptsCanBeRun() throws {

@@ -3,7 +3,8 @@ import KVCommand
 import KVState
 import Testing
 
-/// Which sessions a partition gives up, and whom it then admits (ARCHITECTURE.md, "Exactly once").
+/// Which sessions a partition gives up, and whom it then admits
+/// (docs/internals/client-sessions.md).
 @Suite struct StateEvictionTests {
   private let group = GroupID(1)
 

@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// ARCHITECTURE.md, "Exactly once".
+/// docs/internals/client-sessions.md.
 @Suite struct StateOnceTests {
   private struct Sent {
     var stamp: SessionStamp

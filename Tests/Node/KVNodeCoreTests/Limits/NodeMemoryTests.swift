@@ -11,7 +11,7 @@ import Testing
   private static let partitions = 32
   /// Of clients, to each node.
   private static let connections: UInt64 = 16
-  /// ARCHITECTURE.md, without RocksDB's part.
+  /// docs/reference/limits.md, without RocksDB's part.
   private static let bound =
     Limits.nodeUncommittedBytes + Limits.undurableBytes + Limits.nodeTailBytes
     + Limits.heldReadBytes + Limits.nodeLookupBytes

@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVNodeCore
 
-/// Clients that would lock others out (ARCHITECTURE.md, "Exactly once").
+/// Clients that would lock others out (docs/internals/client-sessions.md).
 @Suite struct SessionAttackTests {
   private func put(_ key: Bytes, by client: ClientID, sequence: UInt64 = 1) -> Request {
     let command = Command(
