@@ -2,7 +2,7 @@
 import Foundation
 import PackageDescription
 
-/// Warnings are errors where CI says so, and never on a user's newer compiler.
+/// Warnings are errors only in CI, so that a user's newer compiler can still build the package.
 let strict: [SwiftSetting] =
   ProcessInfo.processInfo.environment["CI"] != nil ? [.treatAllWarnings(as: .error)] : []
 
@@ -16,7 +16,7 @@ let settings: [SwiftSetting] =
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
   ] + strict
 
-/// Set when the fuzzer of the decoders is built with `--sanitize=fuzzer`, which brings a `main`.
+/// Applies when the decoder fuzzer is built with `--sanitize=fuzzer`, which supplies its `main`.
 let fuzzing: [SwiftSetting] =
   ProcessInfo.processInfo.environment["KV_FUZZ"] != nil
   ? [.define("LIBFUZZER"), .enableExperimentalFeature("Extern")] : []
@@ -47,15 +47,15 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], path: String? = n
     swiftSettings: settings)
 }
 
-/// Not optimised in any build: that would take longer than it saves.
+/// Tests are never optimized, because optimizing them takes longer than it saves.
 func tests(_ name: String, in group: Group, _ dependencies: [Target.Dependency]) -> Target {
   .testTarget(
     name: name, dependencies: dependencies, path: "Tests/\(group.rawValue)/\(name)",
     swiftSettings: settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])])
 }
 
-/// Layered: a target imports only what its row names, and what those import.
-/// `Tests/TidyTests` holds the sources against this table.
+/// The targets form layers. A target may import only its direct and indirect dependencies.
+/// `TidyTests` checks the sources against this list.
 let package = Package(
   name: "kvstore",
   products: [
@@ -64,7 +64,7 @@ let package = Package(
     .executable(name: "kvctl", targets: ["kvctl"]),
     .executable(name: "kvbench", targets: ["kvbench"]),
     .executable(name: "jepsen-lite", targets: ["jepsen-lite"]),
-    // Loaded into the processes that the harness disturbs.
+    // The harness preloads this library into nodes to inject disk and clock faults.
     .library(name: "jepsen-faults", type: .dynamic, targets: ["FaultInjector"]),
   ],
   traits: [
@@ -145,11 +145,11 @@ let package = Package(
     .executableTarget(
       name: "wire-fuzz", dependencies: ["KVNodeCore"], path: "Tests/Support/Fuzz",
       swiftSettings: settings + fuzzing),
-    // What the faults of disk and clocks are tried on.
+    // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
-    // What encoded bytes are held against.
+    // Compares encoded bytes with the files in Tests/Golden.
     .target(name: "GoldenBytes", path: "Tests/Support/GoldenBytes", swiftSettings: settings),
-    // A server of one dictionary, for clients.
+    // An in-memory server for client tests.
     .target(
       name: "Loopback", dependencies: ["KVLoop", "KVWire"], path: "Tests/Support/Loopback",
       swiftSettings: settings),
@@ -185,8 +185,8 @@ let package = Package(
   ]
 )
 
-/// A target may import what its dependencies import, and an incremental build looks for changes
-/// only in those that it names: so each names all of them.
+/// Collects a target's transitive dependencies. An incremental build notices changes only in
+/// direct dependencies, so every module that a target may import has to be a direct one.
 @MainActor func allDependencies(of target: Target, _ found: inout [String]) {
   for dependency in target.dependencies {
     guard case .byNameItem(let name, _) = dependency, !found.contains(name) else { continue }
