@@ -50,7 +50,8 @@ int64_t monotonic_change(const struct clock_settings *settings) {
          + since % 1000000 * settings->rate / 1000000;
 }
 
-/// Keeps a monotonic clock from going backward, even if another reader still used a faster rate.
+/// Clamps a monotonic reading so that the clock never goes backward. After a rate change, another
+/// thread may already have returned a later time computed with the previous, faster rate.
 static uint64_t never_before_the_last(clockid_t clock, uint64_t shown) {
   static uint64_t last[16];
   uint64_t before = __atomic_load_n(&last[clock], __ATOMIC_RELAXED);

@@ -69,7 +69,8 @@ static uint64_t *take_control(const char *path) {
   if (words != NULL && fault_load(words, FAULT_MAGIC) == FAULT_CONTROL_MAGIC
       && fault_load(words, FAULT_VERSION) == FAULT_CONTROL_VERSION)
     return words;
-  // If the file was mapped, the small mapping is leaked for the lifetime of the process.
+  // The control file is unusable or locked by another process. If it was mapped, the small mapping
+  // is deliberately leaked.
   REAL(close)(descriptor);
   return NULL;
 }
@@ -84,7 +85,7 @@ __attribute__((constructor)) static void start(void) {
   mapped = take_control(path);
   if (mapped != NULL) {
     files_start(root);
-    // From this point on, the counters of untracked changes must be accessible.
+    // Publish the control file now, because journal_start and later calls update its counters.
     __atomic_store_n(&faults_words, mapped, __ATOMIC_RELEASE);
     if (!journal_start(undo, fault_load(mapped, FAULT_JOURNAL_LIMIT))) {
       fprintf(stderr, "jepsen-faults: can't use %s: no faults in this process\n", undo);

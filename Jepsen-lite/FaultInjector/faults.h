@@ -72,7 +72,8 @@ uint64_t real_clock(clockid_t clock);
 
 // files.c
 
-/// A tracked file: a regular file or directory under the root, identified by its inode.
+/// A tracked file: a regular file or directory under the root (the node's data directory),
+/// identified by its inode.
 struct file {
   struct file *next;
   uint64_t device, inode;
@@ -82,10 +83,11 @@ struct file {
   pthread_mutex_t lock;
   /// Protected by `lock`.
   char *path;
-  // List of this file's live journal records, as journal offsets (0 if the list is empty), and its
-  // length. Protected by the journal lock.
+  // Linked list of this file's undo records: the journal offsets of the first and last record (0 if
+  // the list is empty), and the number of records. Protected by the journal lock.
   uint64_t first, last, records;
-  /// Records with a lower sequence number may be included in a sync that has already started.
+  /// The journal's next sequence number when the latest sync of this file started. That sync may
+  /// cover the records with lower numbers.
   uint64_t sync_begun;
 };
 
@@ -107,7 +109,7 @@ void set_path(struct file *file, const char *path);
 bool file_matches(struct file *file, enum fault_pattern pattern);
 
 /// The canonical path of a directory entry and the inode of its parent directory. find_place
-/// returns false if the parent is not under the root.
+/// returns false if the parent is outside the node's data directory.
 struct place {
   char path[PATH_MAX];
   uint64_t device, directory;
@@ -130,7 +132,8 @@ uint64_t journal_name(enum fault_record_kind kind, const struct place *place,
 void journal_cancel_name(uint64_t sequence);
 /// Returns a lower bound for the sequence numbers of all future records.
 uint64_t journal_sequence(void);
-/// Records the result of a sync that covers the sequence numbers in [low, high).
+/// Records the result of a sync that covers the file's undo records with sequence numbers in [low,
+/// high).
 void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeeded);
 void journal_directory_synced(struct file *directory, uint64_t high);
 /// Discards the records of an inode that was just created or deleted. They describe an earlier file

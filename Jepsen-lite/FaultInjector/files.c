@@ -1,4 +1,5 @@
-// Table of the tracked files under the root and of the descriptors that refer to them.
+// Table of the tracked files under the root (the node's data directory) and of the descriptors that
+// refer to them.
 #include "faults.h"
 
 #ifdef __linux__

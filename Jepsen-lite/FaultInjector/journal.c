@@ -1,7 +1,9 @@
 // Undo journal of the changes that are not yet durable. Each record is written before its change is
-// made. The journal is a mapped file, so it survives the process. One half holds the records. When
-// that half fills up, the live records are copied to the other half, and a single store makes the
-// other half active.
+// made. The journal is a mapped file, so it survives the process.
+//
+// The file has two record areas (halves), of which one is active. When the active half fills up,
+// the records that are still needed are copied to the other half. A single store then switches
+// halves.
 #include "faults.h"
 
 #ifdef __linux__
@@ -9,7 +11,7 @@
 #include <stdio.h>
 #include <sys/mman.h>
 
-/// Once a file has this many records, consecutive appends are merged into its last record.
+/// Once a file has this many undo records, further appends extend its last record if possible.
 enum { RECORDS_BEFORE_JOINING = 64 };
 /// Compaction is not worthwhile below this many bytes.
 enum { COMPACT_FROM = 1 << 20 };
@@ -59,7 +61,8 @@ static void enlist_again(struct fault_record *record) {
   enlist(record, offset, file);
 }
 
-/// Copies the live records to the other half and makes that half active.
+/// Compacts the undo journal: copies the records that are still needed to the inactive half of the
+/// journal file, and then makes that half active.
 static void compact(void) {
   uint64_t old = active(), new = 1 - old;
   uint64_t from = half_start(old), end = from + fault_load(head, tail_word(old));
@@ -132,8 +135,8 @@ static uint64_t read_before(int descriptor, char *into, uint64_t length, uint64_
   return filled;
 }
 
-/// Tries to merge a write into the file's last record. The write must be a pure append that starts
-/// at the end of that record, and no sync may have started in between.
+/// Tries to merge a write into the file's last undo record. The write must be a pure append that
+/// starts where the recorded write ended, and no sync may have started in between.
 static bool join(struct file *file, uint64_t offset, uint64_t length, uint64_t size,
                  uint64_t *sequence) {
   if (file->records < RECORDS_BEFORE_JOINING || offset != size || file->last == 0) return false;
@@ -206,7 +209,8 @@ uint64_t journal_name(enum fault_record_kind kind, const struct place *place,
   return sequence;
 }
 
-/// Returns the saved file's name, which is the third string in a directory operation's payload.
+/// Returns the name of the backup link to the file that a directory operation removed or replaced.
+/// The name is the third string in the record's payload.
 static const char *kept_of(struct fault_record *record) {
   const char *text = payload_of(record);
   text += strlen(text) + 1;
@@ -237,7 +241,7 @@ void journal_keep(int directory, const char *path, char kept[32]) {
 
 uint64_t journal_sequence(void) { return fault_load(head, FAULT_JOURNAL_NEXT_SEQUENCE); }
 
-/// Removes the dead records from a list.
+/// Unlinks the dead records (those with nothing left to undo) from a list of undo records.
 static void unlist_dead(uint64_t *first, uint64_t *last, uint64_t *live) {
   uint64_t offset = *first, before = 0;
   *first = *last = 0;
@@ -271,8 +275,9 @@ void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeed
   pthread_mutex_unlock(&journal_lock);
 }
 
-/// Retires the next directory operation that a sync of `directory` made durable, and stores the
-/// name of its saved file in `kept`. Returns false if none is left.
+/// Finds the next directory operation that a sync of `directory` made durable and discards its undo
+/// record. Stores the name of the operation's backup link in `kept`. Returns false if there is no
+/// such operation.
 static bool take_durable_name(struct file *directory, uint64_t high, char kept[32]) {
   bool found = false;
   pthread_mutex_lock(&journal_lock);
@@ -314,8 +319,8 @@ void journal_forget(uint64_t device, uint64_t inode) {
   pthread_mutex_unlock(&journal_lock);
 }
 
-/// Resumes the journal of the previous process, whose unsynced data is still only in the page
-/// cache.
+/// Takes over the undo records left by the node's previous process. That process's unsynced data is
+/// still only in the page cache, so a power loss must still be able to undo it.
 static void attach(void) {
   uint64_t offset = half_start(active());
   uint64_t end = offset + fault_load(head, tail_word(active()));

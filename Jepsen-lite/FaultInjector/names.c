@@ -24,8 +24,8 @@ static int finish(int answer, uint64_t sequence, const char *kept) {
   return answer;
 }
 
-/// If the path is under the root, enters the library and takes names_lock. Returns false if the
-/// call should go directly to libc.
+/// If the path is under the node's data directory, increments faults_depth and takes names_lock.
+/// Returns false if the call should go directly to libc.
 static bool enter(int directory, const char *path, struct place *place) {
   if (!faults_active()) return false;
   faults_depth++;
@@ -61,7 +61,7 @@ int remove(const char *path) {
   return unlinkat(AT_FDCWD, path, is_directory ? AT_REMOVEDIR : 0);
 }
 
-/// Updates a renamed file's path so that patterns match against the new name.
+/// Updates a renamed file's path, so that the faults' path patterns match against the new name.
 static void follow_name(int directory, const char *path, const struct place *place) {
   struct stat status;
   if (fstatat(directory, path, &status, AT_SYMLINK_NOFOLLOW) != 0) return;
@@ -69,8 +69,8 @@ static void follow_name(int directory, const char *path, const struct place *pla
   if (file != NULL) set_path(file, place->path);
 }
 
-/// Counts an operation that the journal does not track, such as a move into or out of the root or
-/// an exchange of two paths.
+/// Counts an operation that the undo journal does not track, such as a move into or out of the data
+/// directory, or an exchange of two paths.
 static void note_untracked(int directory, const char *path) {
   struct place place;
   if (!faults_active()) return;

@@ -9,8 +9,8 @@ static int pass_on(int descriptor, enum kind kind) {
   return kind == SYNC_ALL ? REAL(fsync)(descriptor) : REAL(fdatasync)(descriptor);
 }
 
-/// Starts a sync and returns the sequence number below which it covers all records. The lock
-/// ensures that no write or directory operation has been journaled but not yet performed.
+/// Starts a sync and returns a sequence number. The sync covers the file's undo records below that
+/// number. The lock ensures that every journaled change has also been performed.
 static uint64_t begin(struct file *file) {
   pthread_mutex_t *lock = file->is_directory ? &names_lock : &file->lock;
   pthread_mutex_lock(lock);
@@ -66,7 +66,7 @@ static int sync_anyhow(int descriptor, enum kind kind) {
 int fsync(int descriptor) { return sync_anyhow(descriptor, SYNC_ALL); }
 int fdatasync(int descriptor) { return sync_anyhow(descriptor, SYNC_DATA); }
 
-// sync and syncfs apply to every record that was journaled before they started.
+// sync and syncfs cover every change that was journaled before the call started.
 
 static void begin_all(struct file *file, void *context) {
   (void)context;

@@ -126,8 +126,8 @@ ssize_t pwritev64v2(int, const struct iovec *, int, off_t, int) __attribute__((a
 
 // Truncation and allocation.
 
-/// If the descriptor refers to a tracked file, enters the library and locks the file. Returns NULL
-/// if the call should go directly to libc.
+/// If the descriptor refers to a tracked file, increments faults_depth, applies any injected delay
+/// and locks the file. Returns NULL if the call should go directly to libc.
 static struct file *enter(int descriptor) {
   if (!faults_active()) return NULL;
   faults_depth++;

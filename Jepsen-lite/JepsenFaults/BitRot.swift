@@ -14,9 +14,9 @@ package struct BitRot: Sendable {
   package let flips: [Flip]
   private let copies: [(file: String, copy: String)]
 
-  /// Flips `bits` bits in randomly chosen files, weighted by size. All-zero blocks are skipped
-  /// because space that was never written holds no data. The original files are backed up for
-  /// `restore()`.
+  /// Flips `bits` bits in randomly chosen files, weighted by size. All-zero 512-byte blocks are
+  /// skipped because space that was never written holds no data. The original files are backed up
+  /// for `restore()`.
   ///
   /// - Parameter pattern: A substring of the paths to corrupt, such as `/log/` or `.sst`.
   /// - Parameter backup: Directory for the backups, outside `folder`. It is created or emptied.
@@ -78,7 +78,7 @@ package struct BitRot: Sendable {
   }
 }
 
-/// The byte offsets of a file that lie in blocks with at least one nonzero byte.
+/// The byte offsets of a file at which a bit may be flipped. All-zero 512-byte blocks are excluded.
 private struct WrittenPositions {
   private static let block = 512
   let path: String

@@ -17,7 +17,7 @@ package struct FaultCounters: Hashable, Sendable {
   package var syncsLied: UInt64
   /// Writes that were shortened or rejected, and file creations that failed, due to a full disk.
   package var spaceRefusals: UInt64
-  /// Number of delayed writes and syncs, and the total added delay.
+  /// Number of delayed writes and syncs, and the total time that they were delayed or stalled.
   package var delays: UInt64
   package var delayNanoseconds: UInt64
   /// Number of calls currently blocked by a stall, and the total number ever blocked.
@@ -32,13 +32,13 @@ package struct FaultCounters: Hashable, Sendable {
   package var clockReadsChanged: UInt64
   /// Waits whose timeout or deadline was adjusted for a clock fault.
   package var waitsChanged: UInt64
-  /// This counter and the next three count changes that the journal could not track. A simulated
-  /// power loss is exact only if all four are zero.
+  /// This counter and the next three count file changes that the undo journal could not track. A
+  /// simulated power loss is exact only if all four are zero.
   package var journalOverflows: UInt64
   package var sharedMappings: UInt64
   package var untrackedWrites: UInt64
   package var untrackedNames: UInt64
-  /// Bytes of the journal that are in use.
+  /// Bytes in use in the undo journal, which records unsynced changes for a simulated power loss.
   package var journalBytes: UInt64
   package var compactions: UInt64
   /// For tests: number of file operations (open, read, write, sync, directory operations) by the
@@ -75,8 +75,8 @@ package struct FaultCounters: Hashable, Sendable {
     watchedCalls = control[FAULT_WATCHED_CALLS]
   }
 
-  /// Descriptions of the changes that the journal could not track. Empty if a simulated power loss
-  /// is exact.
+  /// Descriptions of the file changes that the undo journal could not track. Empty if a simulated
+  /// power loss is exact.
   package var caveats: [String] {
     var found: [String] = []
     if journalOverflows > 0 { found.append("the journal was full \(journalOverflows) times") }
@@ -106,8 +106,8 @@ package struct ClockReading: Hashable, Sendable {
     bootReal = control[FAULT_LAST_BOOT_REAL]
   }
 
-  /// Offset of the last wall clock reading from real time, reported as in `clock read back: +5.0
-  /// s`.
+  /// Offset of the process's last skewed wall clock reading from real time, as evidence of a clock
+  /// fault.
   package var wallOffsetNanoseconds: Int64 { Int64(bitPattern: wallShown &- wallReal) }
   package var monotonicOffsetNanoseconds: Int64 {
     Int64(bitPattern: monotonicShown &- monotonicReal)

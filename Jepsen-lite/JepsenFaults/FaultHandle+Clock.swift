@@ -23,7 +23,8 @@ extension FaultHandle {
     change { control.set(FAULT_WALL_OFFSET_NS, signed: Int64(milliseconds) * 1_000_000) }
   }
 
-  /// Makes the wall clock jump back and forth: the offset applies during every second `period`.
+  /// Makes the wall clock jump back and forth: it is offset by `milliseconds` for one `period`,
+  /// then not for the next, and so on.
   package func strobeWall(milliseconds: Int, periodMilliseconds period: Int) {
     change {
       control.set(FAULT_STROBE_OFFSET_NS, signed: Int64(milliseconds) * 1_000_000)
@@ -82,7 +83,8 @@ extension FaultHandle {
   /// The last skewed clock values that the process read.
   package var clockReading: ClockReading { ClockReading(control) }
 
-  /// Folds the drift accumulated so far into the fixed shift, and measures further drift from now.
+  /// Adds the drift accumulated so far to the monotonic clocks' fixed offset, and measures further
+  /// drift from now. This keeps the clocks continuous when the rate changes.
   private func anchor() {
     let shift = monotonicOffsetNanoseconds
     control.set(FAULT_RATE_SHIFT_NS, signed: shift)

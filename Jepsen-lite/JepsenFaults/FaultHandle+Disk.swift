@@ -2,7 +2,7 @@ internal import FaultControl
 internal import Glibc
 
 /// Disk faults. `pattern` limits a fault to the paths that contain it, such as `/log/` or `.sst`.
-/// An empty pattern matches every file under the root.
+/// An empty pattern matches every file in the node's data directory.
 extension FaultHandle {
   /// Makes the next `count` syncs fail with EIO. The data that they cover never becomes durable.
   package func failSyncs(_ count: Int, of pattern: String = "") {
@@ -44,7 +44,7 @@ extension FaultHandle {
   }
 
   /// Blocks every sync (and every write, if `includesWrites`) until the given time has elapsed or
-  /// `endStall()` is called. Shares its pattern setting with `slowDisk`.
+  /// `endStall()` is called. The path pattern is shared with `slowDisk`; the last call sets it.
   package func stall(
     forMilliseconds length: Int, includesWrites: Bool = false, of pattern: String = ""
   ) {
@@ -59,13 +59,15 @@ extension FaultHandle {
     control[FAULT_WRITE_STALL_UNTIL] = 0
   }
 
-  /// Flips one bit in the data returned by `perMillion` out of a million reads. 0 ends the fault.
+  /// Flips one bit in the data returned by a read, with a probability of `perMillion` in a million.
+  /// 0 ends the fault.
   package func flipReads(perMillion: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_READ, pattern)
     control[FAULT_READ_FLIPS_PPM] = UInt64(perMillion)
   }
 
-  /// Delays each file read. 0 ends the fault. Shares its pattern setting with `flipReads`.
+  /// Delays each file read. 0 ends the fault. The path pattern is shared with `flipReads`; the last
+  /// call sets it.
   package func delayReads(byMicroseconds delay: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_READ, pattern)
     control[FAULT_READ_DELAY_NS] = UInt64(delay) * 1000

@@ -19,7 +19,7 @@ package final class FaultHandle: Sendable {
   let control: ControlFile
   let undo: String
   private let journal: MemoryFile
-  /// Held while several related control words are updated together.
+  /// Held while several related settings in the shared control file are updated together.
   let changes = Locked(())
 
   /// Creates the undo directory and, if it is missing, the root. The handle must outlive the node's

@@ -22,8 +22,8 @@ package enum FaultLibrary {
     return nil
   }
 
-  /// Returns the reason why disk and clock faults cannot be injected into `program`, or `nil` if
-  /// the program is dynamically linked and can load the library.
+  /// For tests: returns the reason why disk and clock faults cannot be injected into `program`, or
+  /// `nil` if the program is dynamically linked and can load the library.
   package static func incompatibility(with program: String) -> String? {
     guard let head = Folder.head(of: program, count: 1 << 16) else {
       return "\(program) can't be read"

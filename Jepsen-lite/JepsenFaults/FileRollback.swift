@@ -61,7 +61,7 @@ struct FileRollback {
 
   private func fates(_ random: inout SeededRandom) -> [Fate] {
     let pending = records.indices.filter { records[$0].state == .pending }
-    // In `tornTail` mode, the number of pending changes that survive intact.
+    // In `tornTail` mode, the number of unsynced changes that survive intact before the torn one.
     let stay = mode == .tornTail ? Int(random.below(UInt64(pending.count + 1))) : 0
     var fates = records.map { $0.state == .durable ? Fate.survives : .lost }
     for (position, index) in pending.enumerated() {
@@ -126,7 +126,8 @@ struct FileRollback {
     return kept
   }
 
-  /// Chooses how many bytes of a torn write survive: up to a sector boundary, or any number.
+  /// Chooses how many bytes of a torn write survive. Half of the time, the cut is rounded down to a
+  /// sector boundary.
   private func tear(_ piece: Piece, _ random: inout SeededRandom) -> Int {
     let kept = Int(random.below(UInt64(piece.bytes.count + 1)))
     guard random.chance(1, in: 2) else { return kept }

@@ -30,8 +30,8 @@ struct Journal {
     var path: String
     /// The destination of a `rename`.
     var newPath: String
-    /// Name under which the replaced or removed file was saved in the journal's directory. May be
-    /// empty.
+    /// Name of the backup link to the replaced or removed file, in the undo journal's directory.
+    /// Empty if no file was saved.
     var kept: String
   }
 
@@ -76,7 +76,8 @@ struct Journal {
     }
   }
 
-  /// Parses one record. Returns `nil` for a dead record, which needs no undo.
+  /// Parses one undo record. Returns `nil` if the record is dead (its change is durable or never
+  /// happened) or malformed.
   private static func record(_ bytes: ArraySlice<UInt8>) -> Record? {
     func field(_ at: Int, _ count: Int = 8) -> Int {
       Int(number(bytes, bytes.startIndex + at, count))

@@ -3,7 +3,7 @@ internal import Glibc
 /// Undoes one directory operation. All later operations must already have been undone.
 struct NameRollback {
   let change: Journal.NameChange
-  /// The journal's directory, which holds the saved copies of removed files.
+  /// The undo journal's directory, which holds backup links to removed files.
   let kept: String
 
   /// Returns false if there was nothing to undo because the process died before the operation.

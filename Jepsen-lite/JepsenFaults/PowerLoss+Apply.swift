@@ -1,8 +1,8 @@
 internal import KVBase
 
 extension PowerLoss {
-  /// Rolls back the files under the handle's root. The node's process must be dead. Afterward, the
-  /// file contents count as durable.
+  /// Simulates a power loss by rolling back unsynced changes in the node's data directory. The
+  /// node's process must be dead. Afterward, the file contents count as durable.
   package static func apply(
     _ handle: FaultHandle, mode: Mode, seed: UInt64
   ) throws(FaultError) -> PowerLossReport {
@@ -37,7 +37,8 @@ extension PowerLoss {
     return report
   }
 
-  /// Undoes a suffix of the directory operations, because they become durable in order.
+  /// Undoes the most recent unsynced directory operations. Directory operations become durable in
+  /// order, so only a suffix of them can be lost.
   private static func undo(
     _ names: [Journal.NameChange], _ handle: FaultHandle, _ random: inout SeededRandom,
     _ report: inout PowerLossReport

@@ -4,9 +4,10 @@
 /// unsynced data may be lost entirely or in part. `apply` rolls the files of a dead process back to
 /// a state that a real power loss could have left.
 package enum PowerLoss {
-  /// The effect of a power loss on unsynced writes. In every mode, directory operations (create,
-  /// rename, remove) that no directory sync has made durable are lost from some point in their
-  /// sequence onward.
+  /// The effect of a power loss on unsynced writes.
+  ///
+  /// The modes also apply to directory operations (create, rename, remove) that no directory sync
+  /// has made durable. `loseAll` undoes all of them. The other modes undo a random suffix.
   package enum Mode: String, Hashable, Sendable, CaseIterable {
     /// All unsynced writes are lost.
     case loseAll
@@ -30,7 +31,7 @@ package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
   package var writesDropped = 0
   package var bytesDropped = 0
   package var namesDropped = 0
-  /// Paths of the changed or removed files, relative to the root.
+  /// Paths of the files that the power loss changed or removed, relative to the data directory.
   package var files: [String] = []
   /// Descriptions of the torn writes: file, offset, and surviving bytes out of the total.
   package var torn: [String] = []

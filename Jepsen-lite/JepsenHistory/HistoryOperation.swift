@@ -5,8 +5,8 @@
 /// concurrent.
 package struct HistoryOperation: Hashable, Sendable {
   package enum Kind: String, Sendable, CaseIterable {
-    /// `value` is the value read, or `nil` if the key was absent. A list or a set is read as a
-    /// `.list`, a bank as a `.map`.
+    /// `value` is the value read, or `nil` if the key was absent. A read of a list or a set returns
+    /// a `.list`. A read of a bank returns a `.map` of balances.
     case read
     /// `value` is the value written.
     case write
@@ -18,9 +18,11 @@ package struct HistoryOperation: Hashable, Sendable {
     case add
     /// `value` is the element appended to the list.
     case append
+    /// A bank transfer or a workflow (saga).
+    ///
     /// For a bank, `value` has the fields `from`, `to` and `amount`. For a workflow, `key` is the
-    /// workflow ID, `value` holds the amount added to each counter and the records created, and
-    /// `result` is the workflow's final state.
+    /// workflow ID and `result` is the final state. `value` then lists the amount added to each
+    /// counter and the records created.
     case transfer
     /// `value` is the sorted list of keys found under the prefix `key`.
     case scan
@@ -50,8 +52,8 @@ package struct HistoryOperation: Hashable, Sendable {
   /// `nil` if no response arrived.
   package var endNanoseconds: UInt64?
   package var outcome: Outcome
-  /// The node that served the request, if the client reported it. Like `index` and `served`, this
-  /// field does not affect linearizability checking.
+  /// The node that served the request, if the client reported it. The linearizability checks ignore
+  /// `node`, `index` and `served`.
   package var node: UInt32?
   /// The version or log index in the response. For a given key, a higher number is newer.
   package var index: UInt64?

@@ -18,7 +18,7 @@ package struct RunRecord: Sendable {
   /// Wall-clock start time of the load, such as `2026-01-31 12:00:00 UTC`.
   package var startedAt: String
   package var loadEndNanoseconds: UInt64
-  /// Start time of the final reads, which read every key once more.
+  /// Start time of the final reads. After the load, the harness reads every key once more.
   package var finalNanoseconds: UInt64 = 0
   /// All client operations, sorted by start time.
   package var history: [HistoryOperation]
@@ -26,7 +26,8 @@ package struct RunRecord: Sendable {
   package var nodeStates: [NodeState]
   /// The verdicts, in display order.
   package var verdicts: [Verdict]
-  /// The subset of `verdicts` that cannot be recomputed from the history alone.
+  /// The subset of `verdicts` that required the live cluster, and so cannot be recomputed from the
+  /// history.
   package var liveVerdicts: [Verdict] = []
 
   package init(
@@ -57,7 +58,8 @@ package struct RunRecord: Sendable {
 
 extension Verdict.Status {
   /// Picks the worst status among `verdicts`. From worst to best: violated, invalid, unknown,
-  /// passed. Verdicts on properties that the system does not guarantee are ignored.
+  /// passed. Verdicts on properties that the system does not guarantee are ignored. If no verdict
+  /// remains, the status is `invalid`.
   package init(of verdicts: [Verdict]) {
     let all = verdicts.filter(\.isGuaranteed).map(\.status)
     let worst = [Verdict.Status.violated, .invalid, .unknown].first { all.contains($0) }
@@ -81,8 +83,8 @@ package struct FaultRecord: Hashable, Sendable {
   package var proof: String
   /// Whether `proof` shows that the fault took effect.
   package var tookEffect: Bool
-  /// The fault as a line of a schedule, with its targets named explicitly. Empty if nothing was
-  /// injected.
+  /// The fault in the syntax of a schedule file, with its target nodes named explicitly. Empty if
+  /// nothing was injected.
   package var scheduleLine = ""
   /// Whether the fault is a membership change: a node joined, left or was replaced.
   package var changesMembers = false

@@ -18,7 +18,7 @@ package struct Verdict: Hashable, Sendable {
   package var method: String
   /// The findings in one or more sentences, with numbers.
   package var text: String
-  /// A minimal set of operations that no linearization explains.
+  /// A small set of operations that demonstrates the finding, if the check produced one.
   package var witness: Witness?
   /// False if the system does not guarantee this property. The verdict is then informational.
   package var isGuaranteed = true

@@ -1,7 +1,8 @@
 internal import KVBase
 
 /// Fixed timeouts and polling intervals of the harness. If a request times out, its outcome is
-/// unknown. If a wait times out, the run is invalid, or has a violation if that wait specifies so.
+/// unknown. If a wait for some cluster state times out, the run is invalid. Some waits report a
+/// violation instead.
 enum HarnessLimits {
   /// Time that a process has to exit before it is killed. If the process was expected to exit on
   /// its own, the timeout is reported as a finding.

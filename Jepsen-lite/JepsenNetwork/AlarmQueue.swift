@@ -1,4 +1,5 @@
-/// A time at which one direction of a connection must be serviced again.
+/// A timer entry: the time at which the proxy must try again to forward delayed bytes or a delayed
+/// datagram.
 struct Alarm {
   var time: UInt64
   /// `nil` if the alarm is for a delayed datagram.
@@ -35,13 +36,14 @@ struct AlarmQueue {
       heap.swapAt(at, least)
       at = least
     }
-    // The timer has already fired for this alarm, or is about to fire needlessly, so treat it as
-    // unset.
+    // The poller's timer was set for the removed alarm. Mark it as unset, so that `newFirst()` sets
+    // it for the next alarm.
     armed = .max
     return first
   }
 
-  /// Returns the earliest alarm time if the timer must be reset to it, and otherwise `nil`.
+  /// Returns the time of the earliest alarm, to which the caller must set the poller's timer.
+  /// Returns `nil` if there is no alarm or the timer is already set to that time.
   mutating func newFirst() -> UInt64? {
     guard let first = heap.first, first.time != armed else { return nil }
     armed = first.time

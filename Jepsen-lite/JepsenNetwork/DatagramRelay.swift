@@ -1,10 +1,10 @@
 internal import KVBase
 
-/// Forwards UDP datagrams according to the rules of their links.
+/// Forwards UDP datagrams, applying the fault rule of each link.
 ///
-/// Each port serves one direction, so a reply is sent to the port of the reverse link. Unlike TCP
-/// bytes, a datagram is dropped if the link is cut or its throttle is exhausted, and jitter may
-/// reorder datagrams.
+/// Each proxy port serves one direction, so a node sends its reply to the port of the reverse link.
+/// Unlike TCP bytes, a datagram is dropped if the link is cut or over its bandwidth limit. Jitter
+/// may reorder datagrams.
 struct DatagramRelay {
   private struct Port {
     let descriptor: Int32
@@ -26,14 +26,14 @@ struct DatagramRelay {
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-  /// Takes ownership of a bound socket and returns its slot.
+  /// Takes ownership of a bound UDP socket. Returns its index, for use with `receive(at:now:_:)`.
   mutating func add(_ descriptor: Int32, _ link: Link, target: UInt16) -> Int {
     ports.append(Port(descriptor: descriptor, link: link, target: target))
     return ports.count - 1
   }
 
-  /// Reads the datagrams that have arrived on the socket in `slot`, and sets an alarm for each one
-  /// that is delayed.
+  /// Reads the datagrams that have arrived on the socket with index `slot`, and sets an alarm for
+  /// each one that is delayed.
   mutating func receive(at slot: Int, now: UInt64, _ alarms: inout AlarmQueue) {
     let port = ports[slot]
     for _ in 0..<NetworkLimits.readyPerIteration {

@@ -21,9 +21,9 @@ enum Descriptor {
   }
 
   private static let loopback: UInt32 = 0x7f00_0001
-  /// Source address for upstream connections (127.0.0.2). A separate address keeps them from
-  /// occupying a port that a node listens on, and prevents a self-connect to a port without a
-  /// listener.
+  /// Source address of the proxy's connections to nodes (127.0.0.2). With a separate address, their
+  /// ephemeral ports cannot take a port that a node listens on. It also prevents a TCP self-connect
+  /// when the target port has no listener.
   private static let ownLoopback: UInt32 = 0x7f00_0002
 
   /// `IP_BIND_ADDRESS_NO_PORT`: defers choosing the source port until `connect`.

@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// Duplicates or reorders the frames in one direction of a connection, according to the link's
-/// rule. The first frame is never touched, so that connections can be established. A stream that
-/// does not consist of frames passes unchanged.
+/// Duplicates or reorders the protocol frames in one direction of a connection, according to the
+/// link's fault rule. The first frame is never touched, so that the connection's handshake can
+/// succeed. A stream that does not consist of frames passes unchanged.
 struct FrameShuffler {
   private(set) var tracker = FrameTracker()
   /// The bytes received so far of the frame being buffered.
@@ -87,7 +87,8 @@ struct FrameShuffler {
     isGathering = false
   }
 
-  /// Returns the held-back frame if no later frame arrived before the reorder deadline.
+  /// Releases and returns the frame held back for reordering, if its deadline has passed without a
+  /// later frame to swap with. Otherwise returns no bytes.
   mutating func overdue(now: UInt64) -> [UInt8] {
     guard let end = reorderDeadline, end <= now else { return [] }
     reorderDeadline = nil

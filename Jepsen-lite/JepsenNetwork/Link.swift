@@ -7,7 +7,8 @@ struct LinkName: Hashable, Sendable {
   var reversed: LinkName { LinkName(from: to, to: from) }
 }
 
-/// The rule, counters and throttle of a directed link, shared by all connections that use it.
+/// The state of the traffic from one endpoint to another: the fault rule, the counters and the
+/// bandwidth limiter. All connections between the two endpoints share it.
 final class Link {
   let name: LinkName
   private(set) var rule = LinkRule.open
@@ -74,8 +75,8 @@ struct TokenBucket {
     if rate > 0 { tokens -= Double(count) }
   }
 
-  /// Returns when to retry: the time at which the bucket will allow `count` bytes, one packet or
-  /// its full capacity, whichever is smallest.
+  /// Returns the time at which to retry sending. By then the bucket allows `count` bytes, one
+  /// 1,460-byte packet or its full capacity, whichever is smallest.
   func nextTime(for count: Int) -> UInt64 {
     let worth = min(Double(count), 1460, capacity)
     return filled + UInt64(max(0, worth - tokens) / rate * 1e9) + 1

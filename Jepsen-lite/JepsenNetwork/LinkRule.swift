@@ -3,18 +3,22 @@ package struct LinkRule: Hashable, Sendable {
   /// Blocks all traffic, like a firewall that drops packets. Bytes are held back, and are lost if
   /// the connection ends. New connections get no response.
   package var isCut = false
-  /// If `isCut` is also set, existing connections are reset and new ones are refused instead.
+  /// Changes how `isCut` behaves: existing connections are reset and new ones are refused, rather
+  /// than left hanging. Has no effect without `isCut`.
   package var resets = false
   package var delayNanoseconds: UInt64 = 0
   /// Maximum additional delay, drawn uniformly at random.
   package var jitterNanoseconds: UInt64 = 0
   /// Bandwidth limit; 0 means unlimited.
   package var bytesPerSecond: Int = 0
-  /// Frames sent twice, per 1,000 frames. Applies only to framed links.
+  /// Rate per 1,000 at which frames and datagrams are sent twice. TCP streams are affected only if
+  /// the network was created with `isFramed`.
   package var duplicatePerThousand: Int = 0
-  /// Frames swapped with the next frame, per 1,000 frames. Applies only to framed links.
+  /// Rate per 1,000 at which a frame is swapped with the next one, or a datagram is delayed so that
+  /// later ones overtake it. TCP streams are affected only if the network was created with
+  /// `isFramed`.
   package var reorderPerThousand: Int = 0
-  /// Chunks of the stream in which one bit is flipped, per 1,000 chunks.
+  /// Rate per 1,000 at which a chunk of a TCP stream, or a datagram, gets one bit flipped.
   package var flipPerThousand: Int = 0
 
   /// Whether the rule forwards bytes immediately and unchanged.
@@ -48,7 +52,8 @@ package struct LinkCounters: Hashable, Sendable {
   package var duplicatedFrames: UInt64 = 0
   package var reorderedFrames: UInt64 = 0
   package var flippedBits: UInt64 = 0
-  /// Only the two datagram counters cover UDP. All other counters are for TCP connections.
+  /// UDP traffic is counted only in `forwardedDatagrams` and `droppedDatagrams`. All other counters
+  /// are for TCP.
   package var forwardedDatagrams: UInt64 = 0
   package var droppedDatagrams: UInt64 = 0
 

@@ -30,8 +30,9 @@ package final class Network: Sendable {
 
   deinit { close() }
 
-  /// Opens a proxy through which `from` reaches `to`, which listens on port `target`. Returns the
-  /// proxy's port on 127.0.0.1. The proxy forwards both TCP connections and UDP datagrams.
+  /// Opens a proxy for traffic from the endpoint `from` to the endpoint `to`, which listens on port
+  /// `target`. Returns the proxy's port on 127.0.0.1. The proxy forwards both TCP connections and
+  /// UDP datagrams.
   package func openLink(from: Endpoint, to: Endpoint, target: UInt16) throws -> UInt16 {
     let made = try Descriptor.listenWithDatagrams()
     let listener = Listener(descriptor: made.listener, to: to, target: target, from: from)
@@ -41,9 +42,9 @@ package final class Network: Sendable {
     return made.port
   }
 
-  /// Opens a proxy through which every endpoint reaches `to`, and returns its port on 127.0.0.1.
-  /// The source of each connection is identified by the process that owns the connecting socket:
-  /// `source` maps that process to an endpoint, with `.clients` as the fallback.
+  /// Opens one proxy for TCP connections from any endpoint to the endpoint `to`, and returns its
+  /// port on 127.0.0.1. For each connection, the proxy looks up the process that opened it.
+  /// `source` maps that process to an endpoint; if none is found, the endpoint is `.clients`.
   ///
   /// - Parameters:
   ///   - candidates: The processes to inspect; by default, all visible processes.

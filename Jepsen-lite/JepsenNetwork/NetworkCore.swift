@@ -32,8 +32,8 @@ final class NetworkCore: Sendable {
     }
   }
 
-  /// The loop of the thread that identifies the source of each connection. It is a separate thread
-  /// because it reads kernel tables, which must not delay forwarding.
+  /// The loop of the thread that finds out which process opened each connection. This runs on a
+  /// separate thread because reading `/proc` must not delay forwarding.
   func runFinder() {
     while true {
       finderBell.wait()
@@ -46,10 +46,10 @@ final class NetworkCore: Sendable {
     }
   }
 
-  /// Identifies the source of each connection. A lookup can miss, because the kernel's connection
-  /// table is not read atomically and the list of processes may be out of date. A miss is retried
-  /// before the source is assumed to be a client, since a node's connection would otherwise bypass
-  /// every rule.
+  /// Finds out which endpoint opened each connection. A lookup can miss, because the kernel's
+  /// connection table is not read atomically and the list of processes may be out of date. A miss
+  /// is retried before the opener is assumed to be a client. Otherwise a node's connection could
+  /// bypass the faults on that node's links.
   private func find(_ all: [UnidentifiedConnection]) {
     var left = all
     for turn in 1...NetworkLimits.sourceSearches where !left.isEmpty {

@@ -1,4 +1,4 @@
-/// Resource limits of the proxies. Each comment also states the behavior at the limit.
+/// Resource limits of the proxies.
 package enum NetworkLimits {
   /// Maximum number of concurrent connections. Additional connections are reset and counted as
   /// refused.
@@ -7,10 +7,11 @@ package enum NetworkLimits {
   /// stops reading from the sender. This caps the throughput of a delayed link at 4 MiB per delay
   /// period.
   package static var waitingBytes: Int { 4 << 20 }
-  /// Replaces `waitingBytes` while the link is cut.
+  /// Maximum number of bytes buffered for one direction of a connection while its link is cut.
   package static var heldBytes: Int { 256 << 10 }
-  /// Replaces `waitingBytes` while the link is throttled, so that a slow link does not also build
-  /// up a long queue.
+  /// Maximum number of bytes buffered for one direction of a connection while its link is limited
+  /// to `rate` bytes per second. The buffer is small, so that a slow link does not also build up a
+  /// long queue.
   package static func throttledBytes(rate: Int) -> Int {
     min(waitingBytes, max(16 << 10, rate / 4))
   }
@@ -30,7 +31,8 @@ package enum NetworkLimits {
   /// Number of attempts to find a port that is free for both TCP and UDP. If all fail, the link is
   /// not opened.
   package static var portAttempts: Int { 16 }
-  /// Maximum number of sockets served in one event loop iteration, after which rules may change.
+  /// Maximum number of sockets served in one event loop iteration. Other threads can change a
+  /// link's rule only between iterations.
   package static var readyPerIteration: Int { 64 }
   package static var listenBacklog: Int { 1024 }
   /// Number of attempts to identify the source of a connection. If all fail, the source is assumed

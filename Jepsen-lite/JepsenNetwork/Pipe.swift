@@ -45,7 +45,8 @@ struct Piece {
   var left: Int { bytes.count - sent }
 }
 
-/// One direction of a connection, with the bytes in flight over its link.
+/// One direction of a proxied connection. Reads from the `source` socket, buffers bytes as the
+/// link's fault rule requires, and writes them to the `sink` socket.
 final class Pipe {
   let link: Link
   let source: Socket
@@ -54,11 +55,12 @@ final class Pipe {
   private(set) var waiting = 0
   private var lastRelease: UInt64 = 0
   var shuffler = FrameShuffler()
-  /// Whether the source has reached end of stream.
+  /// Whether the source socket has reached end of stream.
   var hasEnded = false
-  /// Whether the end of stream has been forwarded to the sink.
+  /// Whether the end of stream has been forwarded to the receiving socket.
   var isFinished = false
-  /// The time of the pipe's next alarm.
+  /// The time at which the proxy next tries to forward this pipe's delayed bytes; `UInt64.max` if
+  /// no alarm is set.
   var alarm = UInt64.max
 
   init(link: Link, from source: Socket, to sink: Socket) {
@@ -97,14 +99,15 @@ final class Pipe {
     if pieces[0].left == 0 { _ = pieces.popFirst() }
   }
 
-  /// Counts the first chunk as held up by a delay or a throttle, at most once.
+  /// Adds the first chunk to the link's `delayedBytes` counter, unless it has already been counted.
   func delayFront() {
     guard !pieces[0].isDelayed else { return }
     pieces[0].isDelayed = true
     link.counters.delayedBytes += UInt64(pieces[0].left)
   }
 
-  /// Recomputes the release times and updates the counters after the link's rule has changed.
+  /// Recomputes when each buffered chunk may be forwarded, and updates the counters. Called after
+  /// the link's rule has changed.
   func ruleChanged(_ random: inout SeededRandom) {
     lastRelease = 0
     for at in 0..<pieces.count {

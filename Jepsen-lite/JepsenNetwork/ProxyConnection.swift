@@ -1,9 +1,9 @@
 /// A connection accepted by a proxy, paired with the upstream connection to its target.
 final class ProxyConnection {
   enum Phase {
-    /// The source of the connection is being identified.
+    /// The proxy is finding out which endpoint opened the connection.
     case identifying
-    /// A cut link prevents the proxy from connecting upstream.
+    /// The link is cut, so the proxy has not connected to the target yet.
     case held
     /// The upstream connection is being established.
     case connecting
@@ -16,8 +16,8 @@ final class ProxyConnection {
   let opener: Socket
   /// The upstream socket. It is closed until the proxy starts connecting to the target.
   let upstream: Socket
-  /// The pipes from the opener to the target and back. Both are `nil` until the source is
-  /// identified.
+  /// The two directions of the connection: from the opener to the target, and back. Both are `nil`
+  /// until the proxy knows which endpoint opened the connection.
   var forward: Pipe?
   var backward: Pipe?
 
@@ -38,14 +38,16 @@ final class ProxyConnection {
   }
 }
 
-/// Identifies a connection for the lifetime of the network, by its slot and the slot's generation.
+/// Identifies a connection for the lifetime of the network. `slot` is its index in the connection
+/// table. `use` counts how often that index has been used, so that a stale ID never matches a new
+/// connection.
 struct ConnectionID: Hashable, Sendable {
   enum End: UInt64 {
     case opener = 0
     case upstream = 1
-    /// The slot refers to a listener instead of a connection.
+    /// The epoll token belongs to a listening socket, and `slot` is the listener's index.
     case listener = 2
-    /// The slot refers to a `DatagramRelay` port instead of a connection.
+    /// The epoll token belongs to a UDP socket, and `slot` is its index in the `DatagramRelay`.
     case datagrams = 3
   }
 
@@ -72,7 +74,8 @@ struct Listener {
   var descriptor: Int32
   var to: Endpoint
   var target: UInt16
-  /// The source of all accepted connections; `nil` if the source is identified per connection.
+  /// The endpoint that opens all connections to this listener; `nil` if it is looked up for each
+  /// connection.
   var from: Endpoint?
   var search: SourceSearch?
 }

@@ -56,7 +56,8 @@ struct SourceSearch: Sendable {
     }
   }
 
-  /// Maps the proxy's side of each connection to the inode of the peer's socket.
+  /// Looks up the given proxy-side connections in `/proc/net/tcp` and `tcp6`. Returns, for each one
+  /// found, the inode of the socket at its other end.
   static func socketInodes(facing ours: [Descriptor.Addresses]) -> [Descriptor.Addresses: UInt64] {
     let searched = Set(ours)
     var inodes: [Descriptor.Addresses: UInt64] = [:]

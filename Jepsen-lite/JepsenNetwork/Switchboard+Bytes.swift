@@ -27,7 +27,7 @@ extension Switchboard {
       return drop(connection, resets: true)
     }
     connection.phase = .open
-    // First forward the bytes that arrived while the connection was held.
+    // First forward the bytes that arrived before the upstream connection was established.
     if let pipe = connection.forward { pump(connection, pipe, now: now) }
     if isLive(connection) { updatePolling(connection) }
   }
@@ -60,11 +60,12 @@ extension Switchboard {
   }
 
   private func mustRead(_ connection: ProxyConnection, _ pipe: Pipe) -> Bool {
-    // If the sink is closed, keep reading so that the bytes are discarded.
+    // If the receiving socket is closed, keep reading so that the bytes are discarded.
     !pipe.hasEnded && (pipe.room > 0 || (connection.phase == .open && !pipe.sink.isOpen))
   }
 
-  /// Reads from the pipe's source once, and forwards as much as the rule allows.
+  /// Reads from the pipe's source socket once, and forwards as much as the link's fault rule
+  /// allows.
   private func receive(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     let isDesynchronized = connection.phase == .open && !pipe.sink.isOpen
     let room = isDesynchronized ? scratch.count : min(scratch.count, pipe.room)
@@ -118,7 +119,7 @@ extension Switchboard {
     pump(connection, pipe, now: now)
   }
 
-  /// Sends bytes directly to the sink, and buffers any that the socket does not accept.
+  /// Sends bytes directly to the receiving socket, and buffers any that the socket does not accept.
   private func forward(
     _ connection: ProxyConnection, _ pipe: Pipe, _ bytes: UnsafeRawBufferPointer, now: UInt64
   ) {
@@ -139,8 +140,8 @@ extension Switchboard {
 
   private func ended(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     pipe.hasEnded = true
-    // Drop the connection if the sink is closed, or if it is cut and both sides have ended, because
-    // no receiver is left for the held bytes.
+    // Drop the connection if nothing is left to receive the buffered bytes. That is the case if the
+    // receiving socket is closed, or if the link is cut and both sides have finished sending.
     let opposite = connection.pipe(to: pipe.source)
     if !pipe.sink.isOpen || (connection.isCut && opposite?.hasEnded == true) {
       return drop(connection, resets: false)
@@ -152,7 +153,7 @@ extension Switchboard {
     pump(connection, pipe, now: now)
   }
 
-  /// Forwards buffered bytes, as far as the rule and the sink socket allow.
+  /// Forwards buffered bytes, as far as the link's fault rule and the receiving socket allow.
   func pump(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     guard connection.phase == .open else { return }
     guard pipe.sink.isOpen, pipe.source.isOpen else { return propagateClose(connection, pipe) }
@@ -205,8 +206,9 @@ extension Switchboard {
     return true
   }
 
-  /// Handles a failed send: the sink has closed, gracefully or not. Data that the sink sent earlier
-  /// may still be pending, and is forwarded before the connection is dropped.
+  /// Handles a failed send, which means that the receiver has closed its socket, gracefully or not.
+  /// Data that the receiver sent earlier in the opposite direction is still forwarded before the
+  /// connection is dropped.
   private func handleSendFailure(_ connection: ProxyConnection, _ pipe: Pipe) {
     pipe.discardAll()
     pipe.hasEnded = true
@@ -219,7 +221,8 @@ extension Switchboard {
     }
   }
 
-  /// Queues the frames that the shuffler no longer needs to hold back.
+  /// Queues for sending any frames that were held back for reordering, once their deadline has
+  /// passed or the rule no longer applies.
   private func unshuffle(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
     var out = pipe.shuffler.overdue(now: now)
     if !pipe.link.rule.movesFrames { pipe.shuffler.flush(into: &out) }
@@ -227,8 +230,8 @@ extension Switchboard {
     if let end = pipe.shuffler.reorderDeadline { schedule(connection, pipe, at: end) }
   }
 
-  /// Handles a pipe with one closed socket. If the source is closed, resets the other side as soon
-  /// as the link is not cut.
+  /// Handles a pipe with one closed socket. If the sending socket is closed, resets the connection.
+  /// While the link is cut, the reset is deferred, because it could not cross the link.
   private func propagateClose(_ connection: ProxyConnection, _ pipe: Pipe) {
     if !pipe.source.isOpen, !pipe.link.rule.isCut {
       drop(connection, resets: true)

@@ -60,7 +60,8 @@ extension Switchboard {
     }
   }
 
-  /// Attaches a connection to its two links once its source is known.
+  /// Attaches a connection to the links for its two directions, once the endpoint that opened it is
+  /// known.
   func identified(_ connection: ProxyConnection, from: Endpoint, to: Endpoint, now: UInt64) {
     let there = link(LinkName(from: from, to: to))
     let back = link(LinkName(from: to, to: from))
@@ -82,7 +83,7 @@ extension Switchboard {
     updatePolling(connection)
   }
 
-  /// Applies the current rules of its links to a connection.
+  /// Resets, holds or resumes `connection`, as the current fault rules of its two links require.
   func ruleChanged(_ connection: ProxyConnection, now: UInt64) {
     guard let forward = connection.forward, let backward = connection.backward else { return }
     let resetting = [forward.link, backward.link].filter { $0.rule.resetsNow }
@@ -110,8 +111,9 @@ extension Switchboard {
     }
   }
 
-  /// Handles a socket that failed abruptly. The other side learns of the failure over the same link
-  /// as data, so it is not reset while that link is cut.
+  /// Handles a socket that failed abruptly, by resetting the connection. If the link from that
+  /// socket is cut, the reset is deferred, because it could not cross the link any more than data
+  /// can.
   func handleSocketFailure(_ connection: ProxyConnection, _ end: Socket) {
     close(end, resets: false)
     connection.pipe(from: end)?.discardAll()
@@ -124,7 +126,7 @@ extension Switchboard {
     updatePolling(connection)
   }
 
-  /// Closes both sockets of a connection and frees its slot.
+  /// Closes both sockets of a connection and removes it from the connection table.
   func drop(_ connection: ProxyConnection, resets: Bool) {
     guard connections[connection.id.slot] === connection else { return }
     connection.forward?.discardAll()

@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// Owns all links, listeners and connections. Callers must hold its lock. The proxy thread holds
-/// the lock for one event loop iteration. Other threads take it to change a rule, which then
-/// applies to every byte not yet forwarded.
+/// Owns all links, listeners and connections of the proxies. All access happens under one lock. The
+/// proxy thread holds the lock for one event loop iteration. Other threads take it to change a
+/// link's rule, which then applies to every byte not yet forwarded.
 final class Switchboard {
   let poller: Poller
   let isFramed: Bool
@@ -14,7 +14,7 @@ final class Switchboard {
   var freeSlots: [Int] = []
   var uses: [UInt32] = []
   var openConnections = 0
-  /// Connections whose source still has to be identified.
+  /// Connections for which the proxy still has to find out which endpoint opened them.
   var unidentified: [UnidentifiedConnection] = []
   /// A reserved file descriptor, released when descriptors run out so that a connection can still
   /// be accepted and refused.

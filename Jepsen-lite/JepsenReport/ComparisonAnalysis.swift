@@ -1,16 +1,19 @@
 internal import JepsenHistory
 
-/// Availability and latency of each keyspace in a comparison, broken down by phase and by side of
-/// the failure.
+/// Availability and latency of each keyspace in a comparison. Results are broken down by phase
+/// (before, during or after the faults) and by side (clients of the affected nodes, or of the
+/// others).
 package struct ComparisonAnalysis: Sendable {
-  /// A group of nodes that the failure affected in the same way, together with their local clients.
+  /// One side of a failure, such as one side of a network partition: either the nodes that the
+  /// faults targeted, or the other nodes. Each client belongs to the side of its local node.
   package struct Side: Hashable, Sendable {
     package var nodes: [Int]
     /// The node names, such as `n1, n2`.
     package var name: String { nodes.map { "n\($0)" }.joined(separator: ", ") }
   }
 
-  /// A named set of time intervals, in nanoseconds since the load started.
+  /// A part of the run, such as "before", "during" or "after" the faults. Its intervals are in
+  /// nanoseconds since the load started.
   package struct Phase: Hashable, Sendable {
     package var name: String
     package var intervals: [Range<UInt64>]
@@ -46,10 +49,11 @@ package struct ComparisonAnalysis: Sendable {
 
   package let phases: [Phase]
   package let sides: [Side]
-  /// Indexed by keyspace, phase and side.
+  /// The measurements, indexed by keyspace, then by entry of `phases`, then by entry of `sides`.
   package let cells: [[[Cell]]]
-  /// For each keyspace and side, the nanoseconds from the end of the last fault until throughput
-  /// reached 75 % of its normal level; `nil` if it never did.
+  /// The recovery times in nanoseconds, indexed by keyspace and then by entry of `sides`. Recovery
+  /// lasts from the end of the last fault until throughput reaches 75 % of its normal level. `nil`
+  /// if no recovery was observed.
   package let recoveries: [[UInt64?]]
 
   package init(_ record: ComparisonRecord) {
@@ -96,8 +100,8 @@ package struct ComparisonAnalysis: Sendable {
     ]
   }
 
-  /// Splits the nodes into the untouched ones and the targets of faults. Returns a single side if
-  /// either group is empty.
+  /// Splits the nodes into two groups: those that no fault targeted, and the targets. Returns a
+  /// single group of all nodes if either would be empty.
   private static func sides(_ run: RunRecord) -> [Side] {
     let all = Array(1...max(1, run.nodes))
     let hit = Set(run.faults.flatMap(\.nodes)).intersection(all)
@@ -105,13 +109,13 @@ package struct ComparisonAnalysis: Sendable {
     return [Side(nodes: all.filter { !hit.contains($0) }), Side(nodes: hit.sorted())]
   }
 
-  /// Index of the phase during which faults were active.
+  /// Index in `phases` of the phase during which faults were active. 0 if the run had no faults.
   package var during: Int { phases.count == 3 ? 1 : 0 }
 
-  // MARK: Cells
+  // MARK: Measurements per phase and side
 
-  /// Grace period in nanoseconds: an operation in flight when a failure ends still counts as
-  /// completed during the failure if it took no longer than this.
+  /// Grace period in nanoseconds. An operation that starts during a failure and completes after it
+  /// counts as served during the failure only if it took no longer than this.
   private static let longWait: UInt64 = 100_000_000
 
   private struct Second: Hashable {

@@ -84,8 +84,8 @@ struct ComparisonPage {
   }
 }
 
-/// Draws one chart per keyspace, showing completed operations over time on each side of the
-/// failure.
+/// Draws one chart per keyspace, showing completed operations over time. Clients of the affected
+/// nodes and clients of the other nodes get separate rows.
 struct ComparisonCharts {
   private static let lane = 46.0
   private static let gap = 8.0
@@ -94,10 +94,12 @@ struct ComparisonCharts {
   private let analysis: ComparisonAnalysis
   private let axis: TimeAxis
   private let slot: UInt64
-  /// The vertical scale, shared by all charts so that bar heights are comparable.
+  /// The operation count of a full-height bar. All charts share it, so that bar heights are
+  /// comparable.
   private var maximumCount = 1
 
-  /// Indexed by keyspace, side and time slot.
+  /// Operation counts, indexed by keyspace, then by entry of `analysis.sides`, then by time
+  /// interval.
   private var counts: [[[(answered: Int, others: Int)]]] = []
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
@@ -121,7 +123,7 @@ struct ComparisonCharts {
           own[side][at].others += 1
         }
       }
-      // Ignore the last time slot, because it is only partial.
+      // Ignore the last time interval, because the load ended partway through it.
       for side in own {
         maximumCount = max(maximumCount, side.dropLast().map { $0.answered + $0.others }.max() ?? 1)
       }

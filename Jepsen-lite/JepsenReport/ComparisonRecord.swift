@@ -10,13 +10,14 @@ package struct ComparedKeyspace: Sendable {
   /// The client operations issued during the load.
   package var history: [HistoryOperation]
   package var verdicts: [Verdict]
-  /// Counts of the additions to the sets that all clients share.
+  /// How many additions to the shared test sets were acknowledged, and which of them were lost. All
+  /// clients add to the same sets.
   package var additions: Guarantees.AdditionCounts
   /// Staleness of the reads of the shared sets.
   package var staleness: Guarantees.Staleness
-  /// `probeRecords` is the number of probe records written during the faults.
-  /// `convergenceNanoseconds` is the time from the end of the last fault until every node had all
-  /// of them, or `nil` if the wait timed out.
+  /// Convergence is measured with marker records written during the faults; `probeRecords` is their
+  /// number. `convergenceNanoseconds` is the time from the end of the last fault until every node
+  /// had all of them, or `nil` if the wait timed out.
   package var probeRecords: Int
   package var convergenceNanoseconds: UInt64?
 

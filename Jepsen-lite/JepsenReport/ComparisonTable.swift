@@ -3,7 +3,8 @@ internal import JepsenHistory
 /// The measurements of a comparison, with one row per metric and one column per keyspace.
 struct ComparisonTable {
   struct Line {
-    /// Heading of the group of rows that this row starts; `nil` continues the previous group.
+    /// A heading to print above this row, which starts a new group of rows. If `nil`, the row
+    /// belongs to the previous group.
     var group: String?
     var name: String
     var cells: [String]

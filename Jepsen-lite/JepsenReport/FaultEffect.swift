@@ -2,19 +2,20 @@ internal import JepsenHistory
 
 /// The impact of one fault on clients.
 package struct FaultEffect: Hashable, Sendable {
-  /// Fraction of the operations started during the fault that completed.
+  /// Among the operations that started during the fault, the fraction that completed; `nil` if none
+  /// started.
   package var availability: Double?
-  /// The longest interval without a completed operation that overlaps the fault.
+  /// The longest period in which no operation completed. Only periods that overlap the fault count.
   package var longestGapNanoseconds: UInt64
   /// Time from the end of the fault until throughput returned to 75 % of its normal level; `nil` if
-  /// it never did.
+  /// no recovery was observed.
   package var recoveryNanoseconds: UInt64?
 }
 
-/// Counts completed operations over time, in slots of 100 ms.
+/// Counts completed operations over time, in intervals of 100 ms.
 struct ThroughputTimeline {
   private static let width: UInt64 = 100_000_000
-  /// Number of consecutive slots over which throughput is measured.
+  /// Number of consecutive 100 ms intervals over which throughput is averaged to detect recovery.
   private static let window = 3
 
   private var answered: [Int]
@@ -75,7 +76,8 @@ struct ThroughputTimeline {
     return nil
   }
 
-  /// Returns the normal throughput: the median count of the slots that no fault overlaps.
+  /// Returns the normal throughput: the median number of completed operations per 100 ms interval,
+  /// ignoring intervals that overlap a fault.
   private func usualPerSlot(without faults: [FaultRecord]) -> Double {
     var calm: [Int] = []
     for slot in answered.indices.dropLast() {

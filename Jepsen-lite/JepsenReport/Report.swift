@@ -14,7 +14,7 @@ package enum Report {
   /// Returns JUnit XML with one test case per verdict.
   package static func junit(_ run: RunRecord) -> String { MachineReport.junit(run) }
 
-  /// Returns a comparison as an HTML page. The next two functions return it as text and as JSON.
+  /// Returns a comparison as a self-contained HTML page.
   package static func html(_ comparison: ComparisonRecord) -> String {
     ComparisonPage(comparison).html
   }

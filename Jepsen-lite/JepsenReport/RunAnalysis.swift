@@ -29,7 +29,7 @@ package struct RunAnalysis: Sendable {
   package init(_ run: RunRecord) {
     let inLoad = run.history.filter { $0.startNanoseconds <= run.loadEndNanoseconds }
     let end = max(run.loadEndNanoseconds, run.faults.map(\.endNanoseconds).max() ?? 0, 1)
-    // Choose a round slot width that gives at most about 300 slots.
+    // Divide the run into at most about 300 intervals of a round length.
     var width: UInt64 = 100_000_000
     while end / width > 300 { width *= width.isMultiple(of: 5) && width / 100_000_000 == 2 ? 5 : 2 }
     slotNanoseconds = width

@@ -16,7 +16,8 @@
 #define FAULT_CONTROL_MAGIC 0x4b56464c54435452ull
 #define FAULT_CONTROL_VERSION 3
 
-/// Size of the control file in bytes. The words come first, then the path patterns.
+/// Size of the control file in bytes. The file holds the 64-bit settings and counters, followed by
+/// the path patterns.
 #define FAULT_CONTROL_SIZE 8192
 #define FAULT_PATTERNS_OFFSET 4096
 /// Size of one path pattern in bytes, including the terminating NUL.
@@ -36,11 +37,13 @@ enum fault_pattern {
 enum fault_word {
   FAULT_MAGIC,
   FAULT_VERSION,
-  /// PID of the process that loaded the library and owns the journal, or 0 if none has.
+  /// PID of the process that loaded the fault library and owns the undo journal, or 0 if no process
+  /// has loaded it.
   FAULT_OWNER,
   /// Number of processes that have loaded the library since the control file was created.
   FAULT_LOADS,
-  /// Capacity of each half of the journal, in bytes.
+  /// Capacity in bytes of each of the undo journal's two halves. Compaction copies the live records
+  /// from one half to the other.
   FAULT_JOURNAL_LIMIT,
 
   // Disk settings.
@@ -48,13 +51,15 @@ enum fault_word {
   FAULT_SYNC_FAILURES,
   /// If nonzero, syncs report success without syncing.
   FAULT_SYNC_LIES,
-  /// 0: unlimited space. 1: only file growth consumes FAULT_SPACE_LEFT. 2: every written byte does.
+  /// Full-disk simulation. 0: off. 1: only writes that grow a file consume FAULT_SPACE_LEFT. 2:
+  /// every written byte consumes it.
   FAULT_SPACE_MODE,
   FAULT_SPACE_LEFT,
   FAULT_WRITE_DELAY_NS,
   FAULT_SYNC_DELAY_NS,
   FAULT_DELAY_JITTER_NS,
-  /// Syncs and writes, respectively, block until the real CLOCK_MONOTONIC reaches this time.
+  /// Ends of the sync stall and of the write stall. Syncs or writes block until the real
+  /// CLOCK_MONOTONIC reaches the corresponding time.
   FAULT_SYNC_STALL_UNTIL,
   FAULT_WRITE_STALL_UNTIL,
   /// Number of reads per million that return data with one flipped bit.
@@ -69,11 +74,12 @@ enum fault_word {
   FAULT_CLOCK_ACTIVE,
   /// Offset added to CLOCK_REALTIME.
   FAULT_WALL_OFFSET_NS,
-  /// Additional offset applied to CLOCK_REALTIME during every second strobe period.
+  /// Additional offset applied to CLOCK_REALTIME in alternate periods, so that the clock jumps back
+  /// and forth.
   FAULT_STROBE_OFFSET_NS,
   FAULT_STROBE_PERIOD_NS,
-  /// The monotonic clocks return: real + shift + (real CLOCK_MONOTONIC - anchor) x rate /
-  /// 1,000,000.
+  /// Drift of the monotonic clocks, which return:
+  /// real + shift + (real CLOCK_MONOTONIC - anchor) x rate / 1,000,000.
   FAULT_RATE_ANCHOR_NS,
   FAULT_RATE_SHIFT_NS,
   FAULT_RATE_PPM,
@@ -101,7 +107,8 @@ enum fault_word {
   FAULT_MONOTONIC_READS,
   /// Number of clock reads that returned something other than the real time.
   FAULT_CLOCK_READS_CHANGED,
-  /// The last altered reading of each clock: the value returned and the real time at that moment.
+  /// The last skewed reading of each clock: the value returned to the program (SHOWN) and the real
+  /// time at that moment (REAL).
   FAULT_LAST_WALL_SHOWN,
   FAULT_LAST_WALL_REAL,
   FAULT_LAST_MONOTONIC_SHOWN,
@@ -109,12 +116,13 @@ enum fault_word {
   FAULT_LAST_BOOT_SHOWN,
   FAULT_LAST_BOOT_REAL,
   FAULT_WAITS_CHANGED,
-  // Changes that the journal could not track. If any is nonzero, a simulated power loss is inexact.
+  // Counters of file changes that the undo journal could not track. If any counter is nonzero, a
+  // simulated power loss is inexact.
   FAULT_JOURNAL_OVERFLOWS,
   FAULT_SHARED_MAPPINGS,
   FAULT_UNTRACKED_WRITES,
   FAULT_UNTRACKED_NAMES,
-  /// Bytes used in the active half of the journal, and the number of journal compactions.
+  /// Bytes of the undo journal that are in use, and the number of times it has been compacted.
   FAULT_JOURNAL_BYTES,
   FAULT_COMPACTIONS,
   FAULT_WATCHED_CALLS,
@@ -122,14 +130,15 @@ enum fault_word {
 };
 
 #define FAULT_JOURNAL_MAGIC 0x4b56464c544a524eull
-/// Size of the journal file's header in bytes. The two halves follow the header.
+/// Size of the undo journal's header in bytes. The header is followed by two equal record areas
+/// (halves), of which one is active at a time.
 #define FAULT_JOURNAL_HEADER 4096
 
 enum fault_journal_word {
   FAULT_JOURNAL_MAGIC_WORD,
   FAULT_JOURNAL_VERSION,
   FAULT_JOURNAL_CAPACITY,
-  /// Which half holds the records: 0 or 1.
+  /// Which of the journal's two record areas (halves) is in use: 0 or 1.
   FAULT_JOURNAL_ACTIVE,
   FAULT_JOURNAL_TAIL_0,
   FAULT_JOURNAL_TAIL_1,
@@ -157,7 +166,8 @@ enum fault_record_state {
   FAULT_RECORD_PENDING = 1,
   /// The sync that covered this change failed, so the change never becomes durable.
   FAULT_RECORD_FAILED,
-  /// Synced, but still needed because an older change to the same file is not durable.
+  /// Synced, but the record is kept because an older change to the same file is not durable. A
+  /// rollback undoes both changes and then reapplies this one.
   FAULT_RECORD_DURABLE,
   /// The change is durable or never happened, so there is nothing to undo.
   FAULT_RECORD_DEAD

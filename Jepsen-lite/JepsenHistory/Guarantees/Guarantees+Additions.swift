@@ -39,7 +39,8 @@ extension Guarantees {
     let canFall = key.additions.contains { (history[$0].value?.integer ?? 0) < 0 }
     for own in byProcess(key.operations) {
       var added: [Int] = []
-      // Check each read by counting matches, so that the cost is linear in the size of the read.
+      // Index the process's own elements, so that a read can be checked by counting how many of
+      // them it contains. The cost is then linear in the size of the read.
       var positions: [HistoryValue: Int] = [:]
       var sum: Int64 = 0
       for source in own where history[source].outcome == .ok {

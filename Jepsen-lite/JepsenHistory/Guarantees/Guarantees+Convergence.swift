@@ -51,18 +51,20 @@ extension Guarantees {
   }
 }
 
-/// The minimum number of definite outcomes that a history needs for its checks to be meaningful.
+/// Thresholds that a history must meet for its checks to be meaningful. An outcome is "definite" if
+/// it is anything but unknown.
 package struct OutcomeMinimums: Sendable {
   /// Minimum fraction of operations with a definite outcome, overall and for each kind of
   /// operation.
   package var definiteShare = 0.5
   package var definiteSharePerKind = 0.1
-  /// Minimum number of operations that succeeded or whose compare failed, overall and for each
-  /// kind.
+  /// Minimum number of completed operations, overall and for each kind. An operation is completed
+  /// if it succeeded or is a cas whose comparison failed.
   package var answered = 1
   package var answeredPerKind = 1
-  /// Minimum number of successful operations of each kind. The requirement is capped at one per
-  /// `triesPerOK` attempts, but is never below the fraction `okSharePerKind` of all attempts.
+  /// Each kind of operation needs `okPerKind` successes. If there were few attempts, one success
+  /// per `triesPerOK` attempts is enough. In either case, at least the fraction `okSharePerKind` of
+  /// the attempts must succeed.
   package var okPerKind = 0
   package var triesPerOK = 20
   package var okSharePerKind = 0.0

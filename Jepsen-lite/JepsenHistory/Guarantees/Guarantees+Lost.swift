@@ -2,8 +2,9 @@
 extension Guarantees {
   package struct LostWrite: Hashable, Sendable {
     package var write: HistoryOperation
-    /// Another write to the same key that survived. For a set, this is the surviving add closest in
-    /// time, whose client had not seen the lost element.
+    /// Another write to the same key that was not lost, if there is one. For a set, this is the
+    /// surviving add closest in time. Its client presumably had not seen the lost element and
+    /// overwrote it.
     package var survivor: HistoryOperation?
 
     package init(write: HistoryOperation, survivor: HistoryOperation?) {
@@ -11,7 +12,7 @@ extension Guarantees {
       self.survivor = survivor
     }
 
-    /// The lost write and its survivor as one line of JSON.
+    /// The lost write and the surviving write as one line of JSON.
     package var jsonLine: String {
       "{\"lost\":\(write.jsonLine),\"kept\":\(survivor?.jsonLine ?? "null")}"
     }
@@ -21,8 +22,8 @@ extension Guarantees {
   package struct AdditionCounts: Hashable, Sendable {
     package var acknowledged = 0
     package var lost: [LostWrite] = []
-    /// Number of sets that are empty despite acknowledged additions. A race with another addition
-    /// cannot explain that.
+    /// Number of sets whose final read is empty despite acknowledged additions. A race between
+    /// additions cannot explain that, because the winning addition would remain.
     package var emptied = 0
     /// Number of sets that have acknowledged additions but no final read.
     package var unread = 0
@@ -30,8 +31,8 @@ extension Guarantees {
     package init() {}
   }
 
-  /// Looks up every acknowledged element in the last read of its set that started at or after
-  /// `finalFrom`.
+  /// Finds lost set additions by looking up every acknowledged element in the final read of its
+  /// set. The final read is the last read that started at or after `finalFrom`.
   package func additions(finalFrom: UInt64) -> AdditionCounts {
     var counts = AdditionCounts()
     for key in keys where key.isSet(history) {
@@ -53,8 +54,8 @@ extension Guarantees {
     return counts
   }
 
-  /// Returns the acknowledged register writes that were lost: the final read returned an earlier
-  /// write. That earlier write is the survivor.
+  /// Returns the acknowledged register writes that were lost, meaning that the key's final read
+  /// returned the value of an earlier write. That earlier write becomes the `survivor`.
   package func lostWrites(finalFrom: UInt64) -> [LostWrite] {
     var lost: [LostWrite] = []
     for key in keys where key.isRegister {
@@ -88,8 +89,8 @@ extension Guarantees {
     return began > ended ? began - ended : 0
   }
 
-  /// Measures the staleness of set reads. A read is stale by each element that it lacks, if the
-  /// element was acknowledged before the read started and is in the final set.
+  /// Measures how stale each read of a set was, by counting the elements that the read missed. An
+  /// element counts if it was acknowledged before the read started and is in the final set.
   package func setStaleness(finalFrom: UInt64) -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isSet(history) {

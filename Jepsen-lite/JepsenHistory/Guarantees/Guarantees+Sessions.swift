@@ -1,9 +1,9 @@
 /// Per-process session guarantees (Terry et al., "Session guarantees for weakly consistent
 /// replicated data", 1994).
 extension Guarantees {
-  /// Checks that a process's reads of a key never go back in time. A read must not return a lower
-  /// index than an earlier read, or a value whose write ended before the write of a previously read
-  /// value started.
+  /// Checks that a process's reads of a key never go back in time. A read goes back if it reports a
+  /// lower version (`index`) than an earlier read. It also goes back if its value is older than one
+  /// read earlier, meaning that its write ended before the other value's write started.
   package func monotonicReads() -> Verdict {
     var findings = Findings()
     for key in keys where key.isAddOnly { examineGrowth(key, &findings) }
@@ -55,8 +55,9 @@ extension Guarantees {
       fault: "missed that write")
   }
 
-  /// Checks monotonic writes and writes-follow-reads, using only indexes: a write's index must not
-  /// be lower than any index that its process read or wrote earlier.
+  /// Checks the monotonic-writes and writes-follow-reads guarantees, using only the versions
+  /// (`index`) in the responses. A write's version must not be lower than any version of that key
+  /// that the same process read or wrote earlier.
   package func writesInOrder() -> Verdict {
     var findings = Findings()
     for key in keys where key.isRegister {
@@ -81,7 +82,7 @@ extension Guarantees {
       fault: "were ordered before an earlier read or write by the same process")
   }
 
-  /// The highest index and the newest write that a session has seen for one key.
+  /// The highest version (`index`) and the newest write that one process has seen for one key.
   private struct Seen {
     private(set) var index: (highest: UInt64, source: Int)?
     private(set) var write: (start: UInt64, source: Int)?
@@ -111,7 +112,8 @@ extension Guarantees {
     return nil
   }
 
-  /// Groups `sources` by process. Each group keeps the input order, which is by start time.
+  /// Groups the history indexes in `sources` by process. Each group keeps the input order, which is
+  /// by start time.
   func byProcess(_ sources: [Int]) -> [[Int]] {
     var own: [Int: [Int]] = [:]
     for source in sources { own[history[source].process, default: []].append(source) }
@@ -121,7 +123,8 @@ extension Guarantees {
   private func sessionWitness(
     _ key: KeyHistory, _ source: Int, after earlier: Int, _ why: String
   ) -> Witness {
-    // Include the writes of both values, because they show which value is newer.
+    // Add the write of the older value and the write of the newer value to the witness, because
+    // their times show which value is newer.
     let operation = history[source]
     let end = operation.endNanoseconds ?? UInt64.max
     let shown = key.lastWrite(of: operation.value, by: end)

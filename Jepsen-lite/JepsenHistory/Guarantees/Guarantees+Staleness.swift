@@ -4,8 +4,8 @@ extension Guarantees {
     /// For each read, the number of newer writes that were acknowledged before the read started.
     /// Sorted in ascending order.
     package var versions: [Int]
-    /// For each read, the nanoseconds between the replacement of its value and its start. Sorted in
-    /// ascending order.
+    /// For each read, how long its value had already been overwritten when the read started, in
+    /// nanoseconds; 0 if the read was not stale. Sorted in ascending order.
     package var times: [UInt64]
     /// Number of reads that returned a value before any write of that value had started.
     package var unwritten: Int
@@ -28,7 +28,8 @@ extension Guarantees {
     var read: Int
     var old: KeyHistory.Write
     var versions = 0
-    /// The first newer write to be acknowledged, if that happened before the read started.
+    /// The first acknowledged write that overwrote `old`; `nil` if none was acknowledged before the
+    /// read started.
     var replacedBy: KeyHistory.Write?
   }
 
@@ -48,8 +49,8 @@ extension Guarantees {
     return result
   }
 
-  /// Checks that no read is more than `bound` acknowledged versions behind. A bound of 0 forbids
-  /// any read that is stale in real time.
+  /// Checks that no read is more than `bound` acknowledged writes behind. With a bound of 0, every
+  /// read must reflect all writes acknowledged before it started.
   package func versionStaleness(bound: Int) -> Verdict {
     stalenessVerdict("k-staleness") { age in
       age.versions > bound
@@ -137,8 +138,8 @@ extension Guarantees {
     let byEnd = byStart.indices.sorted { byStart[$0].end < byStart[$1].end }
     var ended = FenwickTree(byStart.count)
     var next = 0
-    // Reads are sorted by start. Before each read, add the writes that ended before it started to
-    // the tree.
+    // Visit the reads by start time. The Fenwick tree `ended` tracks which writes had ended before
+    // the current read started.
     for position in ages.indices {
       let start = history[ages[position].read].startNanoseconds
       while next < byEnd.count, byStart[byEnd[next]].end < start {
@@ -154,8 +155,8 @@ extension Guarantees {
   }
 }
 
-/// A Fenwick tree (Fenwick, 1994): marks positions and counts the marks before a given position,
-/// both in logarithmic time.
+/// A Fenwick tree (Fenwick, 1994) of counts. Incrementing one count and summing all counts before
+/// an index both take logarithmic time.
 struct FenwickTree {
   private var sums: [Int]
   private(set) var total = 0

@@ -1,10 +1,10 @@
 extension Guarantees {
-  /// Checks that no acknowledged write is lost. Every read that starts at or after `finalFrom` must
-  /// reflect each acknowledged write, or a write that may have followed it.
+  /// Checks that no acknowledged write is lost. Every final read (one that starts at or after
+  /// `finalFrom`) must reflect each acknowledged write, or a write that may have followed it.
   ///
   /// A register must not return a value that a later acknowledged write replaced. A set or a list
-  /// must contain every acknowledged element. A counter must lie between the sum of the definite
-  /// adds and the sum of the possible adds.
+  /// must contain every acknowledged element. A counter must equal the sum of the acknowledged
+  /// adds, give or take the adds that may have taken effect.
   package func noLostWrites(finalFrom: UInt64) -> Verdict {
     var findings = Findings()
     var unread = 0
@@ -104,7 +104,8 @@ extension Guarantees {
 }
 
 extension Guarantees.Findings {
-  /// Records a violation if `read` returned a value that a write in `before` had already replaced.
+  /// Records a violation if `read` returned a value that had not been written, or that one of the
+  /// acknowledged writes in `before` had already replaced.
   mutating func examineFresh(
     _ read: Int, _ key: KeyHistory, _ before: AcknowledgedBefore, _ guarantees: Guarantees
   ) {

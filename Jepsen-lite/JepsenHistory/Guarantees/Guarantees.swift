@@ -42,8 +42,9 @@ package struct Guarantees: Sendable {
     }
   }
 
-  /// Builds a witness from history indexes, in which -1 denotes the initial value. `explain`
-  /// receives a display name for each index, which includes the operation's number in the witness.
+  /// Builds a witness from the history indexes in `sources`; -1 denotes the initial value.
+  /// `explain` writes the explanation. It receives a display name for each index, such as
+  /// `operation 2 (write 5)`.
   func witness(
     _ key: String, _ sources: [Int], explain: ([Int: String]) -> [String]
   ) -> Witness {

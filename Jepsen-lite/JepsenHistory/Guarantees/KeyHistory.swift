@@ -12,8 +12,8 @@ struct KeyHistory {
     var source: Int
   }
 
-  /// The writes of one value, sorted by start. `last[i]` is the write that ends last among the
-  /// first i + 1.
+  /// The writes of one value, sorted by start time. `last[i]` is the write with the latest end
+  /// among writes 0 through i.
   private struct Candidates {
     var starts: [UInt64] = []
     var last: [Write] = []
@@ -24,7 +24,6 @@ struct KeyHistory {
   let operations: [Int]
   /// Acknowledged writes, deletes and compare-and-sets, sorted by start.
   private(set) var acknowledged: [Write] = []
-  /// Acknowledged deletes.
   private(set) var deletes: [Write] = []
   /// History indexes of the successful reads, sorted by start.
   private(set) var reads: [Int] = []
@@ -71,8 +70,8 @@ struct KeyHistory {
     if additions.isEmpty { isAddOnly = false }
   }
 
-  /// Whether the key's value is read and written as a whole. False for a set, even if nothing was
-  /// added to it.
+  /// Whether the key's value is read and written as a whole. False for a set, even for one to which
+  /// nothing was added.
   var isRegister: Bool { additions.isEmpty && !(isCollection && candidates.count == 1) }
   /// Whether any read returned a list of elements.
   private var isCollection = false
@@ -120,7 +119,8 @@ struct KeyHistory {
 /// Indexes writes by end time, to look up the writes acknowledged before a given instant.
 struct AcknowledgedBefore {
   private let ends: [UInt64]
-  /// `newest[i]` is the last write to start among those that ended by `ends[i]`.
+  /// `newest[i]` is the write with the latest start among the writes that ended at or before
+  /// `ends[i]`.
   private var newest: [KeyHistory.Write] = []
 
   init(_ writes: [KeyHistory.Write]) {

@@ -1,7 +1,7 @@
 extension LinearizabilityChecker {
-  /// Checks all keys of a register or counter history. Each key first gets a small budget of steps.
-  /// Undecided keys then take turns with growing budgets, until a limit is reached or a key is
-  /// found not to be linearizable.
+  /// Checks all keys of a register or counter history. Each key first gets a small budget of search
+  /// steps. Undecided keys then take turns with growing budgets, until a limit is reached or a key
+  /// is found not to be linearizable.
   func checkKeys(_ history: [HistoryOperation], _ model: Model) -> Verdict {
     let name = "linearizability of \(model.rawValue)s"
     let groups = KeyGroups(history)

@@ -1,11 +1,13 @@
 /// Checks recorded histories against a model.
 ///
 /// Register and counter histories are split by key, and each key is checked separately. This is
-/// sufficient because linearizability is a local property (Herlihy and Wing, 1990). A register
-/// whose values are unique is decided by the zone algorithm (`RegisterZones`). Otherwise
-/// just-in-time linearization races a depth-first search. The keys are searched round-robin in
-/// slices of steps, so that a hard key does not starve the others. The other models have their own
-/// algorithms, in the `Models` directory.
+/// sufficient because linearizability is a local property (Herlihy and Wing, 1990).
+///
+/// If a register's written values are unique, Gibbons and Korach's zone algorithm decides it
+/// without a search (`RegisterZones`). Otherwise two searches race: just-in-time linearization and
+/// a depth-first search. The keys take turns, each for a limited number of search steps, so that a
+/// hard key does not starve the others. The other models have their own algorithms, in the `Models`
+/// directory.
 package struct LinearizabilityChecker: Sendable {
   package enum Model: String, Sendable, CaseIterable {
     /// Operations: read, write, cas, delete. The register starts as `initial`, absent by default.
@@ -36,18 +38,20 @@ package struct LinearizabilityChecker: Sendable {
   /// The result for one key.
   package enum KeyVerdict: Hashable, Sendable {
     case linearizable
-    /// Describes the smallest set of non-linearizable operations that the search could identify.
+    /// The key is not linearizable. The string describes the offending operations, as narrowly as
+    /// the check could identify them.
     case violated(String)
     /// The searches stopped without a decision after `steps` steps.
     case unknown(steps: Int)
   }
 
   package struct Bounds: Hashable, Sendable {
-    /// Maximum number of steps per key, summed over both searches.
+    /// Maximum number of search steps per key, summed over the breadth-first and the depth-first
+    /// search.
     package var maximumSteps: Int
     /// Time limit. If `nil`, no clock is read and the result is deterministic.
     package var seconds: Double?
-    /// Memory limit for all keys together. A search that exceeds it is abandoned.
+    /// Memory limit in bytes, for all keys together. A search that exceeds the limit is abandoned.
     package var bytes: Int
 
     package init(
@@ -65,8 +69,8 @@ package struct LinearizabilityChecker: Sendable {
   package var failedCas: FailedCas
   /// Whether a bank balance may be negative.
   package var allowsNegativeBalances = true
-  /// Time after the start of an acquire at which the lock may pass to another process. If `nil`,
-  /// only a release frees the lock.
+  /// Lease duration of a lock, measured from the start of the acquire. Once the lease expires,
+  /// another process may take the lock. If `nil`, only a release frees the lock.
   package var lockLeaseNanoseconds: UInt64?
 
   /// Creates a checker with a step limit and no time limit.

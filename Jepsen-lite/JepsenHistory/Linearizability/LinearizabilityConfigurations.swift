@@ -1,23 +1,29 @@
-/// The set of visited search configurations, stored in one flat array.
+/// The set of visited search configurations, stored in one flat array. A configuration is one state
+/// of the search; `SearchExpansion` describes its contents.
 ///
-/// Only configurations that no other dominates are kept. Take configurations A and B with the same
-/// state, position and linearized updates. A dominates B if A has used no more operations of any
-/// class than B, and every operation that is free in B is also free in A (see `SearchExpansion`).
-/// Any linearization that continues from B then also continues from A.
+/// A configuration is discarded if another one dominates it, that is, can be extended in every way
+/// that it can. A dominates B if all of the following hold:
+///
+/// - Both have the same model state, the same position in the history and the same linearized
+///   updates.
+/// - For every action, A has used no more operations with unknown outcomes than B.
+/// - Every operation that is "free" in B (needs no further linearizing) is also free in A.
 struct ConfigurationStore {
   private static let dead = UInt64.max
 
   let stride: Int
-  /// Number of leading words that form the hash key: state, position and linearized updates.
+  /// Number of leading words of a configuration that form its hash key. They hold the model state,
+  /// the position in the history and the bitmap of linearized updates.
   private let keyWords: Int
-  /// Word offset at which the free bits end and the per-class counts start.
+  /// Offset of the words of a configuration that count the used unknown-outcome operations. The
+  /// bitmap of operations that need no further linearizing ends here.
   private let freeEnd: Int
   private(set) var words: [UInt64] = []
   private(set) var count = 0
   private var next: [Int32] = []
   private var heads: [Int32]
-  /// Generation in which each bucket of `heads` was written. A bucket from before the last reset
-  /// counts as empty.
+  /// For each hash bucket, the value of `generation` when the bucket was last written. `reset()`
+  /// increments `generation`, which empties all buckets without touching them.
   private var stamps: [UInt32]
   private var generation: UInt32 = 1
 
@@ -42,8 +48,8 @@ struct ConfigurationStore {
     generation += 1
   }
 
-  /// Copies configuration `index` into `target`. Returns false if a dominating configuration has
-  /// replaced it.
+  /// Copies configuration `index` into `target`. Returns false if that configuration has been
+  /// discarded in favor of one that dominates it.
   func load(_ index: Int, into target: inout [UInt64]) -> Bool {
     let from = index * stride
     if words[from + 1] == Self.dead { return false }

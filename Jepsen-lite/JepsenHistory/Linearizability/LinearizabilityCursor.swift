@@ -1,19 +1,22 @@
-/// Tracks the open operations and live classes at one position of a `SearchSpace`. Moves forward or
-/// backward one position at a time.
+/// Tracks which operations the search may linearize at its current position in the history. A
+/// position is the moment just before one operation returns. The cursor moves forward or backward
+/// one return at a time.
 struct SearchCursor {
   private(set) var position = 0
-  /// For each slot, the open operation (with a known outcome) that occupies it, or -1.
+  /// The operations in progress at the current position, excluding those with unknown outcomes.
+  /// Each occupies one reusable array index, its "slot". An unused slot holds -1.
   private(set) var open: [Int32]
-  /// Slot bitmaps of the open operations: `observations` never change the state, and `updates` are
-  /// all the others.
+  /// Two bitmaps over the indexes of `open`. `observations` marks the operations that never change
+  /// the state, such as reads. `updates` marks all other operations in progress.
   private(set) var observations: [UInt64]
   private(set) var updates: [UInt64]
-  /// Slot bitmap of the open blind writes: updates that are legal in every state and always produce
-  /// the same state.
+  /// A bitmap over the indexes of `open` that marks the blind writes. A blind write is legal in
+  /// every state and always produces the same state.
   private(set) var blind: [UInt64]
-  /// For each class slot, the live class that occupies it, or -1.
+  /// The groups of identical unknown-outcome operations that can affect the search at the current
+  /// position. Each entry is an index into `SearchSpace.classes`, or -1 if unused.
   private(set) var classes: [Int32]
-  /// The occupied class slots, so that the search can skip the empty ones.
+  /// The indexes of the used entries of `classes`, so that the search can skip the unused ones.
   private(set) var liveClassSlots: [Int32] = []
   private var births = 0
   private var deaths = 0

@@ -1,29 +1,36 @@
-/// Generates the successors of a configuration. Both searches use it.
+/// Generates the successors of a search configuration, for both the breadth-first and the
+/// depth-first search.
 ///
-/// A configuration at position r has linearized every operation that returned before r, some of the
-/// operations open at r, and a number of operations from each class of unknown outcomes. Operations
-/// are linearized just in time (Lowe, "Testing for linearizability", 2017): only while the
-/// operation that returns at r has not been linearized. No linearization is missed, because any
-/// other operation that an order places early can be deferred until after the preceding return.
+/// Position r is the moment just before the r-th return in the history. A configuration at position
+/// r has linearized every operation that returned earlier. It also records which of the operations
+/// in progress are linearized, and how many unknown-outcome operations of each action.
 ///
-/// The search does not branch on blind writes that no operation observes. When a blind write is
-/// linearized, every other open blind write could be placed just before it and be overwritten
-/// immediately. Such a write becomes "hidden": later, it may either count as done or still be
-/// linearized. A blind write therefore needs to be linearized before the returning operation only
-/// if some operation observes it. Otherwise it can be deferred until after that return, or hidden.
+/// Operations are linearized just in time (Lowe, "Testing for linearizability", 2017). The
+/// "returning operation" is the one that returns at r. Once it is linearized, the search moves on
+/// to the next position. This misses no linearization, because any other operation can be deferred
+/// until after that return.
+///
+/// A blind write is legal in every state and always produces the same state. The search does not
+/// branch on blind writes that no operation observes. When a blind write is linearized, every other
+/// blind write in progress could be placed just before it and be overwritten immediately. Such a
+/// write becomes "hidden": later, it may either count as done or still be linearized. A blind write
+/// therefore needs to be linearized before the returning operation only if some operation observes
+/// it. Otherwise it can be deferred until after that return, or hidden.
 ///
 /// Two consequences are easy to miss. First, a blind write of the current state is not a no-op,
 /// because it hides other writes: a delete of an absent key hides a write in flight. Second, a
 /// write that is hidden when it returns may still be needed to overwrite a state. That applies to
 /// the current state and to any state that would remain if the write were skipped.
 ///
-/// Each slot therefore has two bits. One marks an update as linearized. The other marks an
-/// operation as "free", meaning a linearized observation or a hidden blind write. Having more free
-/// operations never makes a configuration worse.
+/// A configuration therefore has two bits for each operation in progress. One marks an update as
+/// linearized. The other marks an operation as "free": a read or other observation that is
+/// linearized, or a blind write that is hidden. Having more free operations never makes a
+/// configuration worse.
 struct SearchExpansion<Model: SearchModel> {
   struct Candidate {
     var action: Int
-    /// The slot of an operation or, if `isOfClass` is set, of a class.
+    /// Identifies the candidate: an index into `SearchCursor.open`. If `isOfClass` is set, the
+    /// candidate has an unknown outcome and this is an index into `SearchCursor.classes`.
     var slot: Int
     var isOfClass: Bool
     var state: Int64
@@ -35,8 +42,8 @@ struct SearchExpansion<Model: SearchModel> {
   private(set) var candidates: [Candidate] = []
   private let firstFreeWord: Int
   private let firstClassWord: Int
-  /// Replaces any state that no remaining operation refers to, since all such states are
-  /// equivalent.
+  /// A placeholder for any state that no remaining operation refers to. Such states are equivalent,
+  /// so mapping them to one value lets the search merge configurations.
   private let unreferencedState = UInt64(bitPattern: -1)
 
   init(_ space: SearchSpace, _ model: Model) {
@@ -61,8 +68,8 @@ struct SearchExpansion<Model: SearchModel> {
       & bit != 0
   }
 
-  /// Returns whether the returning operation can be skipped, because it is optional or because
-  /// another write may have overwritten it immediately.
+  /// Returns whether the search may skip the next operation to return. It may if the operation is
+  /// optional, or is a write that a concurrent write may have overwritten immediately.
   func mayHideReturning(_ words: [UInt64]) -> Bool {
     let returning = Int(space.returns[cursor.position])
     if !space.optional.isEmpty && space.optional[returning] { return true }
@@ -71,13 +78,13 @@ struct SearchExpansion<Model: SearchModel> {
       != 0
   }
 
-  /// Returns whether any remaining operation depends on the effect of the returning operation. It
-  /// does if it needs the resulting state, or must not observe the state that would remain
-  /// otherwise.
+  /// Returns whether linearizing the next operation to return, instead of skipping it, could help a
+  /// remaining operation. There are two cases: a remaining operation needs the resulting state, or
+  /// a remaining failed cas needs some other state overwritten.
   ///
-  /// If the returning operation is skipped, the state until the next update is one of: the current
-  /// state, the result of another open operation, or the result of a blind write that the returning
-  /// operation would have hidden.
+  /// The second case considers every state that could remain if the operation were skipped. These
+  /// are the current state and the result of any other update in progress, including the blind
+  /// writes that the skipped operation would have overwritten.
   func isReturningUseful(_ words: [UInt64]) -> Bool {
     let returning = Int(space.returns[cursor.position])
     if Int(space.usefulUntil[Int(space.actions[returning])]) >= cursor.position { return true }
@@ -103,15 +110,16 @@ struct SearchExpansion<Model: SearchModel> {
     model.produced(by: action).map { isExcluded($0) } ?? false
   }
 
-  /// Returns whether an operation that has not returned yet must not observe `state`.
+  /// Returns whether `state` would contradict an operation that has not returned yet. For a
+  /// register, that is a failed cas that expected `state`.
   private func isExcluded(_ state: Int64) -> Bool {
     state >= 0 && state < Int64(space.excludedUntil.count)
       && Int(space.excludedUntil[Int(state)]) >= cursor.position
   }
 
-  /// Linearizes every open observation that is consistent with the current state, and returns
-  /// whether there was any. This is safe because an open observation does not affect other
-  /// operations, so an order that places it later can also place it now.
+  /// Linearizes every read or other observation in progress that is consistent with the current
+  /// state. Returns true if at least one was linearized. Doing this eagerly is safe, because an
+  /// observation does not affect other operations.
   @discardableResult
   mutating func observe(_ words: inout [UInt64]) -> Bool {
     let state = Int64(bitPattern: words[0])
@@ -131,8 +139,8 @@ struct SearchExpansion<Model: SearchModel> {
     return found
   }
 
-  /// Advances a configuration to the next position. The returning operation must already be
-  /// accounted for.
+  /// Advances the configuration `words` past the next return in the history. The returning
+  /// operation must already be linearized, or be one that may be skipped.
   func advance(_ words: inout [UInt64]) {
     let slot = Int(space.slots[Int(space.returns[cursor.position])])
     words[2 + slot >> 6] &= ~(1 << UInt64(slot & 63))
@@ -153,8 +161,8 @@ struct SearchExpansion<Model: SearchModel> {
     }
   }
 
-  /// Fills `candidates` with the operations that may be linearized next, the returning operation
-  /// first.
+  /// Fills `candidates` with the operations that may be linearized next. If the next operation to
+  /// return is among them, it comes first.
   mutating func collect(_ words: [UInt64]) {
     candidates.removeAll(keepingCapacity: true)
     let returning = Int(space.returns[cursor.position])
@@ -182,22 +190,26 @@ struct SearchExpansion<Model: SearchModel> {
         let after = model.next(kind.action, after: state),
         after != state || model.isBlind(kind.action) && canHideMore(words)
       else { continue }
-      // Prefer an open operation with the same action, because that operation has to complete.
+      // If an operation with a known outcome has the same action, use that one instead, because it
+      // has to be linearized anyway.
       if candidates[..<open].contains(where: { $0.action == kind.action }) { continue }
       candidates.append(
         Candidate(action: kind.action, slot: Int(slot), isOfClass: true, state: after))
     }
   }
 
-  /// Returns whether any open blind write is neither linearized nor hidden yet.
+  /// Returns whether linearizing a blind write would have a use even if it leaves the state
+  /// unchanged. It does if it can overwrite ("hide") a concurrent blind write that is not yet
+  /// linearized or hidden.
   private func canHideMore(_ words: [UInt64]) -> Bool {
     for word in cursor.blind.indices
     where cursor.blind[word] & ~(words[2 + word] | words[firstFreeWord + word]) != 0 { return true }
     return false
   }
 
-  /// Adds the open updates to `candidates`. Among updates with the same action, only the first to
-  /// return is added, because it can swap places with any equivalent update that precedes it.
+  /// Adds the updates in progress to `candidates`. If several have the same action, only the one
+  /// that returns first is added. This loses no linearization, because such updates are
+  /// interchangeable.
   private mutating func collectOpen(_ words: [UInt64], _ state: Int64) {
     for word in cursor.updates.indices {
       var pending = cursor.updates[word] & ~words[2 + word]
@@ -226,9 +238,9 @@ struct SearchExpansion<Model: SearchModel> {
     return false
   }
 
-  /// Writes the configuration that results from linearizing `candidate` to `target`. Returns false
-  /// if the step is useless: its effect is not required now, and no open operation can observe the
-  /// effect before it is overwritten.
+  /// Linearizes `candidate` in the configuration `words` and stores the result in `target`. Returns
+  /// false if this branch can be pruned: the candidate need not be linearized yet, and no operation
+  /// in progress can observe its effect before it is overwritten.
   mutating func apply(
     _ candidate: Candidate, to words: [UInt64], into target: inout [UInt64]
   ) -> Bool {
@@ -247,8 +259,8 @@ struct SearchExpansion<Model: SearchModel> {
     let returning = Int(space.slots[Int(space.returns[cursor.position])])
     let isReturning = !candidate.isOfClass && candidate.slot == returning
     if !isReturning {
-      // If the returning operation is to be hidden, the candidate can be deferred until after the
-      // return. This branch therefore clears the returning operation's free bit.
+      // On this branch, the next operation to return may not count as overwritten, so clear its
+      // bit. Another branch covers that case, by deferring the candidate until after the return.
       target[firstFreeWord + returning >> 6] &= ~(1 << UInt64(returning & 63))
     }
     let wasSeen = observe(&target)

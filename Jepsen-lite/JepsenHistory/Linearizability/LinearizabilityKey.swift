@@ -1,5 +1,6 @@
-/// The linearizability check of one key. It tries the zone algorithm first, then runs the two
-/// searches in resumable slices.
+/// The linearizability check of one key. The initializer tries a fast check: `RegisterZones` for a
+/// register, `CounterBounds` for a counter. If the key is still undecided, each call to `run`
+/// continues the search for a given number of steps.
 struct KeyDecision {
   enum State: Hashable { case open, linearizable, violated, abandoned }
 
@@ -13,9 +14,11 @@ struct KeyDecision {
   /// Set if one of the key's operations could not be interpreted.
   private(set) var problem: PreparedKey.Problem?
   private(set) var prepared: PreparedKey?
-  /// Indexes into `prepared.steps` that prove a violation found without searching.
+  /// The operations that prove a violation found without a search, as indexes into
+  /// `prepared.steps`.
   private(set) var proof: [Int]?
-  /// The step whose return the search could not get past.
+  /// The operation that could not be linearized by the time it returned, as an index into
+  /// `prepared.steps`.
   private(set) var stuckAt: Int?
   private(set) var work = 0
   private var search: RacedSearch<StepModel>?

@@ -1,5 +1,6 @@
-/// The sequential specification of an object, as the searches need it. Actions and states are
-/// represented as integers.
+/// The sequential specification of an object, for the linearizability searches. States and actions
+/// are represented as integers. An action is an operation with its arguments and result, such as
+/// "read 5".
 protocol SearchModel {
   /// Returns the state after `action`, or `nil` if the action is illegal in `state`.
   mutating func next(_ action: Int, after state: Int64) -> Int64?
@@ -9,16 +10,18 @@ protocol SearchModel {
   func produced(by action: Int) -> Int64?
   /// Returns the only state in which `action` is legal, or `nil` if there is no single such state.
   func needed(by action: Int) -> Int64?
-  /// Returns whether `action` depends on the state in a way that `needed(by:)` does not express.
+  /// Returns whether `action` depends on the current state without requiring one particular state.
+  /// An example is a failed cas, which accepts every state but one.
   func observesAny(_ action: Int) -> Bool
-  /// Returns the only state in which `action` is illegal, or `nil` if there is no single such
-  /// state.
+  /// Returns the forbidden state if `action` is legal in all states but one, as a failed cas is.
+  /// Otherwise returns `nil`.
   func excluded(by action: Int) -> Int64?
-  /// True if states are small non-negative integers, and actions only ever compare the state with
-  /// their `needed` or `excluded` state.
+  /// True if states are only IDs of values, as in a register, rather than quantities. States must
+  /// then be small non-negative integers. An action may only test whether the state equals its
+  /// `needed(by:)` or `excluded(by:)` state.
   var hasSymbolicStates: Bool { get }
-  /// Returns true if `action` commutes with every other update: when both are legal their order
-  /// does not matter, and when `action` is legal now, applying it first blocks no other update.
+  /// Returns true if `action` commutes with every other update. If both are legal, their order must
+  /// not matter. Also, applying `action` first must never make the other update illegal.
   func commutes(_ action: Int) -> Bool
 }
 

@@ -1,5 +1,5 @@
-/// The operations on one register or counter key, converted to the input of the searches and the
-/// zone algorithm.
+/// The operations on one register or counter key, converted to the compact form that the checking
+/// algorithms use.
 struct PreparedKey {
   var steps: [LinearizabilityStep] = []
   /// The initial state.
@@ -10,8 +10,8 @@ struct PreparedKey {
   struct Problem: Error {
     var text: String
     var operation: Int
-    /// True if the model does not support this kind of operation. The history then proves nothing
-    /// about the model.
+    /// True if the model does not support this kind of operation. The verdict is then `invalid`
+    /// rather than `violated`.
     var isForeign = false
   }
 
@@ -92,7 +92,8 @@ struct PreparedKey {
   }
 
   /// Removes writes with an unknown outcome whose value was never observed, since they cannot
-  /// explain any result. Removes nothing if the key has a failed cas, which may need such a write.
+  /// explain any result. Removes nothing if the key has a failed cas, because an unobserved write
+  /// may be the reason that the cas failed.
   private mutating func dropUnobserved(valueCount: Int) {
     var observed = [Bool](repeating: false, count: valueCount + 1)
     observed[0] = true

@@ -1,15 +1,17 @@
 /// The result of a finished search.
 enum SearchEnd: Hashable, Sendable {
   case linearizable
-  /// The operations that started before the return of operation `stuckAt` cannot be linearized.
+  /// The history is not linearizable. The search failed at the return of operation `stuckAt`, so
+  /// operations that started later play no part in the violation.
   case violated(stuckAt: Int)
   /// The search reached its memory limit.
   case outOfMemory
 }
 
-/// Just-in-time linearization: expands all configurations at one position before moving to the
-/// next. It keeps only two positions in memory, and identifies the first return that cannot be
-/// explained.
+/// Just-in-time linearization as a breadth-first search. It walks through the returns of the
+/// history in time order, and computes all possible configurations at one return before moving to
+/// the next. It keeps the configurations of only two returns in memory, and identifies the first
+/// return that cannot be explained.
 struct BreadthFirstSearch<Model: SearchModel> {
   private var expansion: SearchExpansion<Model>
   private var frontier: ConfigurationStore
@@ -38,8 +40,8 @@ struct BreadthFirstSearch<Model: SearchModel> {
       while at < frontier.count {
         if work >= limit { return nil }
         if frontier.load(at, into: &base) { expand() }
-        // Check the limit after every expansion, because a single position can have enough
-        // configurations to exceed it.
+        // Check the memory limit after every expansion, because the configurations at a single
+        // return can exceed it.
         if frontier.bytes + next.bytes > maximumBytes { return .outOfMemory }
         at += 1
       }
@@ -142,7 +144,7 @@ struct DepthFirstSearch<Model: SearchModel> {
       if !expansion.isReturningUseful(base) { return }
     }
     expansion.collect(base)
-    // Push the returning operation last, so that it is tried first.
+    // Push the candidates in reverse, so that the next operation to return is tried first.
     for index in expansion.candidates.indices.reversed() {
       work += 1
       guard expansion.apply(expansion.candidates[index], to: base, into: &made),
@@ -153,7 +155,8 @@ struct DepthFirstSearch<Model: SearchModel> {
   }
 }
 
-/// Alternates between the two searches on one key. The first to finish decides the result.
+/// Alternates between the breadth-first and the depth-first search on one key. The first to finish
+/// decides the result.
 struct RacedSearch<Model: SearchModel> {
   private var breadth: BreadthFirstSearch<Model>?
   private var depth: DepthFirstSearch<Model>?

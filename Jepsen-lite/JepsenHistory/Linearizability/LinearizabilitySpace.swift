@@ -1,11 +1,11 @@
-/// The operations of one key, indexed for the searches. Immutable once built.
+/// The operations of one key, indexed for the linearizability searches. Immutable once built.
 ///
-/// Time is measured in returns: position r is the moment just before the r-th return. An operation
-/// with a known outcome is open from the first position after its call until its own return, and
-/// occupies a slot during that time. Slots are reused, so their number equals the maximum number of
-/// concurrently open operations.
+/// Time is measured in returns: "position" r is the moment just before the r-th return. An
+/// operation with a known outcome is "open" from the first position after its call until its own
+/// return. While open, it occupies a "slot", which is its bit index in a search configuration.
+/// Slots are reused, so their number equals the maximum number of concurrently open operations.
 ///
-/// Operations with unknown outcomes never return. They are grouped into classes by action, and a
+/// Operations with unknown outcomes never return. They are grouped by action into "classes", and a
 /// configuration only counts how many operations of each class have taken effect. The members of a
 /// class are interchangeable, and the earliest is used first because it is the least constrained.
 struct SearchSpace: Sendable {
@@ -18,12 +18,14 @@ struct SearchSpace: Sendable {
     var isOptional = false
   }
 
+  /// A group of operations that have an unknown outcome and the same action.
   struct Class: Sendable {
     var action: Int
-    /// For each member, the first position at which it may take effect, in ascending order.
+    /// For each operation in the group, the index of the first return that it may precede. Sorted
+    /// in ascending order.
     var born: [Int32]
-    /// `first...last` is the range of positions at which another operation can depend on this
-    /// class.
+    /// The operations in this group can affect other operations only from return number `first`
+    /// through return number `last`.
     var first: Int
     var last: Int
     var slot = 0
@@ -36,29 +38,32 @@ struct SearchSpace: Sendable {
   let returnPosition: [Int32]
   let slots: [Int32]
   let slotCount: Int
-  /// Operations with known outcomes, sorted by call time. `openedFrom[r]` is the index in `opened`
-  /// of the first operation that opens at position r.
+  /// `opened` lists the operations with known outcomes, sorted by call time. The operations called
+  /// between returns r - 1 and r start at index `openedFrom[r]`.
   let opened: [Int32]
   let openedFrom: [Int32]
   /// For each operation, whether it may be skipped. Empty if no operation is optional.
   let optional: [Bool]
   let classes: [Class]
   let classSlotCount: Int
-  /// For each action, the last position at which an operation may need the state that the action
-  /// produces.
+  /// For each action, the index of the last return at which the action's resulting state may still
+  /// be needed by another operation.
   let usefulUntil: [Int32]
-  /// For each state, the last position at which an operation refers to it. Empty unless the model's
-  /// `hasSymbolicStates` is true.
+  /// For each state, the index of the last return at which an operation still refers to that state.
+  /// Empty unless the model's `hasSymbolicStates` is true.
   let mentionedUntil: [Int32]
-  /// For each state, the last position at which some operation must not observe that state.
+  /// For each state, the index of the last return of a failed cas that expected that state, or -1.
+  /// Until that return, overwriting the state may be useful.
   let excludedUntil: [Int32]
-  /// Class numbers, sorted by first position (`births`) and by last position (`deaths`).
+  /// The indexes of `classes`, sorted by the return at which each class starts to matter (`births`)
+  /// and stops mattering (`deaths`).
   let births: [(position: Int, number: Int)]
   let deaths: [(position: Int, number: Int)]
 
   var slotWords: Int { (slotCount + 63) / 64 }
-  /// Words per configuration: the state, the position, two bits per slot, and one count per class
-  /// slot.
+  /// Size of a search configuration in 64-bit words. It holds the model state, the position in the
+  /// history, two bitmaps of the operations in progress, and one counter for each group of
+  /// identical unknown-outcome operations.
   var stride: Int { 2 + slotWords * 2 + classSlotCount }
 
   init<Model: SearchModel>(_ input: [Input], model: Model) {
@@ -78,7 +83,8 @@ struct SearchSpace: Sendable {
     let positions = timeline.returns.count
     births = classes.indices.map { (classes[$0].first, $0) }.sorted { $0 < $1 }
     deaths = classes.indices.map { (classes[$0].last, $0) }.sorted { $0 < $1 }
-    // Assign reusable slots to the classes, in the same way as to operations.
+    // Assign each class a counter in the search configuration. A counter is reused once its class
+    // can no longer affect the search.
     var free: [Int] = []
     var count = 0
     var born = 0
@@ -107,7 +113,7 @@ struct SearchSpace: Sendable {
 struct Timeline {
   var returns: [Int32] = []
   var returnPosition: [Int32]
-  /// For each operation, the first position after its call.
+  /// For each operation, the index in `returns` of the first return at or after its call.
   var born: [Int32]
   var opened: [Int32] = []
   var openedFrom: [Int32]

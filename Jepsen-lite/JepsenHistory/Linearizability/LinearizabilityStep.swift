@@ -1,5 +1,5 @@
-/// An operation in the form that the search uses. Values are mapped to small integers; 0 means
-/// absent.
+/// An operation in the compact form that the checking algorithms use. Register values are mapped to
+/// small integers; 0 means absent.
 struct LinearizabilityStep: Sendable {
   enum Action: Hashable, Sendable {
     case read(Int64)
@@ -18,7 +18,7 @@ struct LinearizabilityStep: Sendable {
   /// Index of the operation in the history.
   var source: Int
 
-  /// Returns the state after this step, or `nil` if the step is illegal in `state`.
+  /// Returns the state after this operation, or `nil` if the operation is illegal in `state`.
   func next(after state: Int64) -> Int64? { action.next(after: state) }
 }
 

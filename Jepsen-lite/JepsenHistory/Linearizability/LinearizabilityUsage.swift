@@ -1,17 +1,17 @@
-/// Computes the range of positions in which each state, and each operation with an unknown outcome,
-/// can affect the search.
+/// Computes during which part of the history each state, and each operation with an unknown
+/// outcome, can affect the search.
 ///
-/// An operation that always produces state v matters only while another operation is open that
-/// needs v or that depends on the state in some other way. Outside that range, its class needs no
-/// slot in a configuration.
+/// Suppose an unknown-outcome operation always produces state v. It matters only while another
+/// operation is in progress that needs v, or that depends on the state in some other way. At other
+/// times the search need not track it, which keeps configurations small.
 struct StateUsage {
   private(set) var classes: [SearchSpace.Class] = []
   private(set) var usefulUntil: [Int32]
   private(set) var mentionedUntil: [Int32] = []
   private(set) var excludedUntil: [Int32] = []
 
-  /// For each state, the first and last position at which an operation that needs the state is
-  /// open.
+  /// For each state, the span of the history in which operations that need that state are in
+  /// progress. `first` and `last` are indexes into the time-ordered returns.
   private var uses: [Int64: (first: Int, last: Int)] = [:]
   private var anyUse = (first: Int.max, last: -1)
 
@@ -70,8 +70,8 @@ struct StateUsage {
     for (number, state) in needed.enumerated() {
       if let state { uses[state] = Self.widen(uses[state], classes[number].first, -1) }
     }
-    // A cas with an unknown outcome keeps its expected state useful for as long as its new state is
-    // useful. Iterate to a fixed point.
+    // A cas with an unknown outcome may turn state `from` into state `to`. So `from` stays useful
+    // for as long as `to` does. Repeat until nothing changes.
     var changed = true
     while changed {
       changed = false

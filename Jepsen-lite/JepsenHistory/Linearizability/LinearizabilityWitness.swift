@@ -1,5 +1,6 @@
 extension KeyDecision {
-  /// Returns a small set of the key's operations that is not linearizable on its own.
+  /// Returns a witness for the violation: a small set of the key's operations that is not
+  /// linearizable on its own.
   func witness(
     _ key: String, _ history: [HistoryOperation], _ bounds: LinearizabilityChecker.Bounds
   ) -> Witness? {

@@ -1,13 +1,15 @@
 /// Checks transfers between accounts that are stored in one record.
 ///
 /// A `transfer` has `from`, `to` and `amount` in `value`. A `read` has all balances in `value` as a
-/// `.map`, and a `write` of a `.map` sets all balances. Each key is a separate bank. The bank
-/// starts with `initial` if that is given. Otherwise the possible initial balances are derived from
-/// the first read to complete, by reversing subsets of the transfers that had started by then.
+/// `.map`, and a `write` of a `.map` sets all balances. Each key is a separate bank.
 ///
-/// The check first compares the totals of all reads. It then runs the searches, treating the bank
-/// as a register whose state each transfer transforms. If negative balances are forbidden, a
-/// transfer that would produce one is illegal.
+/// The bank starts with `initial` if that is given. Otherwise, if the history has writes, all
+/// balances start at 0. If it has none, the possible initial balances are derived from the first
+/// read to complete, by undoing subsets of the transfers that had started by then.
+///
+/// The check first compares the totals of all reads. It then searches for a linearization, treating
+/// all balances together as one state. If negative balances are forbidden, a transfer that would
+/// produce one is illegal.
 final class BankModel: SearchModel {
   static let name = "linearizability of banks"
   /// Maximum number of candidate initial states when the initial balances are unknown.
@@ -88,8 +90,8 @@ final class BankModel: SearchModel {
     _ history: [HistoryOperation], _ positions: [Int], _ input: [SearchSpace.Input],
     _ starts: [Int64], stuckAt: Int, _ bounds: LinearizabilityChecker.Bounds
   ) -> ModelFinding {
-    // Give each update a second action number, used when the witness reducer drops the update and
-    // it becomes optional.
+    // Give each update a second action number. The witness reducer uses it for an update that it
+    // has dropped from the witness, which may or may not have taken effect.
     var dropped: [Int32?] = []
     for action in actions.indices {
       if case .read = actions[action] {
@@ -187,7 +189,7 @@ final class BankModel: SearchModel {
   // MARK: Totals
 
   /// Checks that money is conserved: if the history has no writes, every read must see the same
-  /// total.
+  /// total. Also checks for negative balances if those are forbidden.
   private func totals(
     _ history: [HistoryOperation], _ positions: [Int], _ initial: HistoryValue?
   ) throws -> ModelOutcome? {
@@ -215,11 +217,12 @@ final class BankModel: SearchModel {
     return nil
   }
 
-  /// Derives the possible initial states from the first read to complete. Transfers that ended
-  /// before that read started are always reversed. Other transfers that started before the read
-  /// ended may or may not be reversed. Returns `nil` if there are too many candidates.
+  /// Derives the possible initial balances from the first read to complete, by undoing transfers. A
+  /// transfer that ended before that read started is always undone. Any other transfer that started
+  /// before the read ended is tried both ways. Returns `nil` if there are too many candidates.
   ///
-  /// - Parameter isFree: True if `input` is a subhistory and the operations before it are unknown.
+  /// - Parameter isFree: True if `input` is only part of a history, and the earlier operations are
+  ///   unknown.
   private func starts(_ input: [SearchSpace.Input], isFree: Bool = false) throws -> [Int64]? {
     var first: SearchSpace.Input?
     for operation in input {
@@ -280,15 +283,15 @@ final class BankModel: SearchModel {
     if case .read(let state) = actions[action] { state } else { nil }
   }
 
-  /// True for transfers, because a transfer depends on any state that a write with an unknown
-  /// outcome may have produced.
+  /// True for transfers. A transfer can act on any balances, so the result of every write with an
+  /// unknown outcome may matter to it.
   func observesAny(_ action: Int) -> Bool {
     if case .transfer = actions[action] { true } else { false }
   }
 
-  /// Transfers commute because balances are sums. This also holds if negative balances are
-  /// forbidden: a transfer that is legal now yields the same balances before or after another
-  /// transfer.
+  /// Transfers commute in a history without writes, because balances are sums. This also holds if
+  /// negative balances are forbidden: a transfer that is legal now yields the same balances before
+  /// or after another transfer.
   func commutes(_ action: Int) -> Bool {
     guard !hasWrites, case .transfer(_, _, let amount) = actions[action] else { return false }
     return allowsNegative || amount >= 0

@@ -5,8 +5,8 @@
 /// ones and the upper bound the positive ones. The same bounds apply to the sum that an add
 /// returns, which includes that add itself.
 enum CounterBounds {
-  /// Returns the first step whose result is out of bounds, and the steps that determine the
-  /// violated bound.
+  /// Finds the first operation that observed a sum outside its bounds. Returns its index in
+  /// `steps`, and in `cause` also the indexes of the adds that determine the violated bound.
   static func violation(
     _ steps: [LinearizabilityStep], initial: Int64
   ) -> (step: Int, cause: [Int])? {
@@ -42,10 +42,11 @@ enum CounterBounds {
       var low = Int128(initial) + endedUp[must] + begunDown[may]
       var high = Int128(initial) + endedDown[must] + begunUp[may]
       if case .addReturning(let delta, _) = step.action {
-        // The add itself was counted as possibly applied, but its own result certainly includes it.
+        // The bounds above count this add as only possibly applied, but the sum that it returned
+        // certainly includes it.
         if delta > 0 { low += Int128(delta) } else { high += Int128(delta) }
       }
-      // A counter that overflows 64 bits may wrap around, so leave this step to the search.
+      // A counter that overflows 64 bits may wrap around, so leave this operation to the search.
       guard low >= Int128(Int64.min), high <= Int128(Int64.max) else { continue }
       if Int128(seen) < low || Int128(seen) > high {
         let cause =
@@ -80,8 +81,9 @@ enum CounterBounds {
     return low
   }
 
-  /// Returns whether any observed sum is impossible, given the initial value or an earlier observed
-  /// sum. `initial` is `nil` if the initial value is unknown.
+  /// Returns true if a sum observed in `part` cannot be reached from the initial value or from an
+  /// earlier observed sum. `initial` is `nil` if the initial value is unknown. Returns false
+  /// without checking if `part` has more than `maximumSums` observed sums.
   static func isBroken(
     in part: [SearchSpace.Input], _ model: StepModel, initial: Int64?
   ) -> Bool {
@@ -106,8 +108,8 @@ enum CounterBounds {
 
   private static let maximumSums = 6
 
-  /// Returns bounds on the amount added between `early` and `late`. If `early` is `nil`, counts
-  /// from the start of the history.
+  /// Returns the least and the greatest amount that can have been added between the operations
+  /// `early` and `late`. If `early` is `nil`, counts from the start of the history.
   private static func added(
     in part: [SearchSpace.Input], _ model: StepModel, after early: SearchSpace.Input?,
     _ late: SearchSpace.Input, _ end: UInt64

@@ -33,7 +33,7 @@ package enum HistoryBench {
     var written: UInt64 = 0
     /// For each client, the start time of its next operation.
     var nextStart: [UInt64] = (0..<load.clients).map { _ in random.below(1_000) }
-    /// Operations that have started but not yet taken effect, sorted by effect time, latest first.
+    /// Operations that have started but not yet taken effect. The next one to take effect is last.
     var waiting: [Pending] = []
     /// For each client, the last value it saw. Its next cas expects this value.
     var lastSeen: [HistoryValue?] = Array(repeating: nil, count: load.clients)

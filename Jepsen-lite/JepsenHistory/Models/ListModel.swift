@@ -4,15 +4,19 @@
 /// absent key is an empty list. Each key is a separate list.
 ///
 /// If no element is appended twice, no search is needed. The list only grows, so every list read
-/// must be a prefix of the longest one. That fixes the order: the append of the i-th element of the
-/// longest list has rank 2i, a read of i elements has rank 2i + 1, and an acknowledged append that
-/// no read saw ranks after all of them. Operations of equal rank are reads of the same list, or
-/// appends after the last read, and may occur in any order. `RankedOrder` then checks the ranks
-/// against real time.
+/// must be a prefix of the longest one. That fixes the order of the operations, which is expressed
+/// as ranks:
 ///
-/// An append with an unknown outcome whose element was read took effect, but has no end time. If
-/// its element was never read, it may never have taken effect. Apart from sorting, the cost is
-/// linear in the total size of the reads. If elements repeat, `ListSearch` decides instead.
+/// - The append of the i-th element of the longest list has rank 2i.
+/// - A read of i elements has rank 2i + 1.
+/// - An acknowledged append that no read saw ranks after all of those.
+///
+/// Operations of equal rank may occur in any order. They are reads of the same list, or appends
+/// after the last read. `RankedOrder` then checks the ranks against real time.
+///
+/// An append with an unknown outcome has no end time. It took effect if its element was read, and
+/// otherwise may never have. Apart from sorting, the cost is linear in the total size of the reads.
+/// If elements repeat, `ListSearch` decides instead.
 enum ListModel {
   static let name = "linearizability of lists"
 

@@ -5,15 +5,16 @@
 /// complete, any append is legal.
 struct ListSearch: SearchModel {
   private enum Action {
-    /// Appends the element with this number, as used in `longest`. -1 is any element that `longest`
-    /// does not contain.
+    /// Appends an element, identified by a number. Only the elements of the longest list read are
+    /// numbered; -1 stands for any other element.
     case append(Int)
     case read(Int64)
   }
 
   private var actions: [Action] = []
   private var longest: [Int] = []
-  /// Length of the prefix of `longest` that is known.
+  /// Number of leading elements of `longest` whose order the model enforces. Beyond that length,
+  /// any append is legal.
   private var limit = Int.max
 
   func next(_ action: Int, after state: Int64) -> Int64? {
@@ -88,8 +89,8 @@ struct ListSearch: SearchModel {
     _ bounds: LinearizabilityChecker.Bounds
   ) -> ModelFinding {
     var model = self
-    // Give each append a second action number, used when the witness reducer drops the append and
-    // it becomes optional.
+    // Give each append a second action number. The witness reducer uses it for an append that it
+    // has dropped from the witness, which may or may not have taken effect.
     var dropped: [Int32?] = []
     for action in actions {
       if case .append = action {
@@ -121,8 +122,8 @@ struct ListSearch: SearchModel {
     needed(by: Int(input.action)).map { Int($0) }
   }
 
-  /// Among the reads that returned a longer list than any operation in `started`, returns the
-  /// shortest and the longest.
+  /// Finds the reads that returned a longer list than every read in `started`, and so reveal more
+  /// of the element order. Returns the indexes of the shortest and the longest such read.
   private func longerReads(_ input: [SearchSpace.Input], _ started: [Int]) -> [Int] {
     let most = started.reduce(0) { max($0, count(input[$1]) ?? 0) }
     let more = input.indices.filter { count(input[$0]) ?? 0 > most }
@@ -131,8 +132,8 @@ struct ListSearch: SearchModel {
     return first == last ? [first] : [first, last]
   }
 
-  /// Returns candidate witnesses: increasingly large sets of the most recently started operations,
-  /// each combined with a read from `later` that reveals the element order.
+  /// Returns candidate witnesses: the last 8, 16, 32, … operations of `started`, by start time.
+  /// Each candidate also includes one read from `later`, which reveals the element order.
   private func seeds(
     _ input: [SearchSpace.Input], _ started: [Int], _ later: [Int]
   ) -> [[Int]] {
@@ -148,7 +149,8 @@ struct ListSearch: SearchModel {
     return seeds
   }
 
-  /// Returns the initial states from which the first read to complete in `part` is reachable.
+  /// Returns the possible initial list lengths for the subhistory `part`. They are derived from its
+  /// first read to complete, by undoing any number of the appends that may precede that read.
   private func starts(_ part: [SearchSpace.Input]) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where count(input) != nil {
@@ -161,8 +163,8 @@ struct ListSearch: SearchModel {
     return (max(0, found - appends)...found).map { Int64($0) }
   }
 
-  /// Returns a copy of the model that knows the element order only as far as the reads in `part`
-  /// reveal it.
+  /// Returns a copy of the model for checking the subhistory `part`. The copy enforces the element
+  /// order only up to the length of the longest read in `part`.
   private func restricted(_ part: [SearchSpace.Input]) -> ListSearch {
     var model = self
     model.limit = part.reduce(0) { max($0, count($1) ?? 0) }

@@ -6,13 +6,15 @@
 ///
 /// - No token is issued twice, and an acquire that starts after another has ended gets a higher
 ///   token. This rule is skipped for locks without tokens.
-/// - No other process acquires the lock between the end of an acquire and the start of the holder's
-///   release. An acquire that starts and ends in that interval is a violation, unless the lease had
-///   expired by its end. The lease counts from the start of the holder's acquire. A release with an
-///   unknown outcome may take effect at any later time. If it has no token, it may end any later
-///   hold by the same process, so those holds are not checked.
+/// - A process holds the lock from the end of its acquire to the start of its release. An acquire
+///   by another process that starts and ends in that interval is a violation, unless the holder's
+///   lease had expired by then. The lease counts from the start of the holder's acquire.
 /// - A guarded write must be refused if its token is lower than a token used before the write
 ///   started.
+///
+/// A release with an unknown outcome may take effect at any later time. If it has no token, it may
+/// free a lock that the same process acquires later. Mutual exclusion is therefore not checked for
+/// those later acquires.
 enum LockModel {
   static let name = "locks with fencing"
   private static let method = "order of the tokens"
@@ -142,9 +144,9 @@ enum LockModel {
     }
   }
 
-  /// Checks mutual exclusion by comparing each interval in which the lock is held with the acquires
-  /// that started in it. Only the interval that ends last needs to be examined: an acquire by
-  /// another process that lies entirely within it is a violation.
+  /// Checks mutual exclusion: no acquire may lie entirely within an interval in which another
+  /// process holds the lock. Acquires are visited by start time. Among the other processes' earlier
+  /// intervals, only the one that ends last needs to be compared.
   private static func exclusion(
     _ acquires: [Use], _ releases: [Int: Releases], _ lease: UInt64?
   ) -> ModelOutcome? {
@@ -155,9 +157,9 @@ enum LockModel {
     }
     let spans = acquires.map { acquire in
       let own = releases[acquire.process] ?? Releases()
-      // A release that started before this acquire ended may belong to an earlier hold. One that
-      // started during the acquire can only be delayed, and conservatively counts as the end of
-      // this hold.
+      // Find the release that ends this hold of the lock. A release that overlaps the acquire may
+      // belong to an earlier hold, but could take effect late. To be safe, it counts as ending this
+      // hold.
       let first = own.starts.countSorted { $0 < acquire.start }
       let isDoubtful = own.firstUnknown < acquire.start
       let release = isDoubtful ? 0 : first < own.starts.count ? own.starts[first] : UInt64.max
@@ -167,7 +169,8 @@ enum LockModel {
     }.sorted { ($0.from, $0.holder.source) < ($1.from, $1.holder.source) }
     let started = acquires.sorted { ($0.start, $0.source) < ($1.start, $1.source) }
     var next = 0
-    /// The two intervals that end last, from different processes.
+    /// The two lock-holding intervals that end last, from different processes. At least one of the
+    /// two belongs to a process other than the acquiring one.
     var furthest: [Span] = []
     for acquire in started {
       while next < spans.count && spans[next].from < acquire.start {

@@ -12,7 +12,8 @@ struct ModelFinding {
   var text: String
   var operations: [Int]
   var explanation: [String] = []
-  /// True if no further operations need to be, or can be, removed from the witness.
+  /// True if `operations` is already as small as it needs to be or can be made, so that
+  /// `AnyTimeWitness` does not try to shrink it.
   var isReduced = false
 }
 
@@ -100,10 +101,12 @@ extension HistoryOperation {
 
 /// Checks whether a required order of operations is consistent with real time.
 ///
-/// Each operation has a rank. Ranks never decrease in a valid linearization, and operations of
-/// equal rank may occur in any order. The rank of an operation that is not `isFixed` may be raised.
-/// An order that respects real time exists if and only if no operation ended before an operation of
-/// lower rank started. Sorting by rank, and by start time within a rank, yields that order.
+/// The required order is given as a rank for each operation. Ranks never decrease in a valid
+/// linearization, and operations of equal rank may occur in any order. If an operation is not
+/// `isFixed`, its rank is only a lower bound.
+///
+/// A valid order exists if and only if no operation ended before an operation of lower rank
+/// started. Sorting by rank, and by start time within a rank, yields that order.
 struct RankedOrder {
   struct Operation {
     var source: Int
@@ -114,8 +117,8 @@ struct RankedOrder {
     var isFixed = true
   }
 
-  /// Finds the first operation that started after an operation of higher rank had ended. Returns
-  /// the history indexes of both.
+  /// Finds the first pair of operations whose real-time order contradicts their ranks: `ended` has
+  /// the higher rank, but ended before `began` started. Both are history indexes.
   static func inversion(_ operations: [Operation]) -> (ended: Int, began: Int)? {
     var operations = operations
     operations.sort { ($0.start, $0.source) < ($1.start, $1.source) }

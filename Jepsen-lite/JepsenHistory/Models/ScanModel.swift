@@ -3,23 +3,26 @@
 /// A `scan` has the prefix in `key`. Its `value` is a sorted `.list` of the keys found; absent
 /// means no keys. `write`, `delete` and `cas` act on single keys.
 ///
-/// A scan must return keys in order, without duplicates, and only under its prefix. A key is
-/// definitely present during a scan if a write of it ended before the scan started, and every
-/// delete that started before the scan ended had ended before that write started. A key is
-/// definitely absent if no write of it started before the scan ended, or if the previous condition
-/// holds with writes and deletes swapped. Any other key may or may not be returned: a scan is not
-/// required to be an atomic snapshot.
+/// A scan must return keys in order, without duplicates, and only under its prefix. In addition:
+///
+/// - It must return a key if a write of that key ended before the scan started, and no delete can
+///   lie between the two. That is, every delete ended before the write started, or started after
+///   the scan ended.
+/// - It must omit a key if the same holds with writes and deletes swapped, or if no write of the
+///   key started before the scan ended.
+///
+/// Any other key may or may not be returned: a scan is not required to be an atomic snapshot.
 enum ScanModel {
   static let name = "scans"
   private static let method = "definitely present or absent keys"
 
   /// The writes or the deletes of one key, indexed for queries by time.
   private struct Times {
-    /// Sorted by start. After `sort()`, `end` is the latest end among the entries up to this one.
-    /// An operation with an unknown outcome never ends.
+    /// All operations, sorted by start time. `sort()` turns `end` into a running maximum over the
+    /// entries so far. An unknown outcome has the end time `UInt64.max`.
     var starts: [(start: UInt64, end: UInt64, source: Int)] = []
-    /// Operations with known outcomes, sorted by end. After `sort()`, `start` is the latest start
-    /// among the entries up to this one.
+    /// Operations with known outcomes, sorted by end time. `sort()` turns `start` into a running
+    /// maximum over the entries so far.
     var ends: [(end: UInt64, start: UInt64, source: Int)] = []
 
     mutating func sort() {

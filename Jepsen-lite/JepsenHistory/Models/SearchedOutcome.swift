@@ -1,7 +1,9 @@
-/// Runs the two searches to completion on one key. Used by models whose histories have few keys.
+/// Runs the linearizability search on one key until it finishes, without taking turns with other
+/// keys. Used by models whose histories have few keys.
 enum SearchedOutcome {
-  /// Searches until there is a decision or a limit is reached. On a violation, calls `finding` with
-  /// the index in `input` at which the search got stuck, to describe the violation.
+  /// Searches until there is a decision or a limit is reached. On a violation, calls `finding` to
+  /// describe it. The argument is the index in `input` of the operation that could not be
+  /// linearized.
   static func decide<Model: SearchModel>(
     _ input: [SearchSpace.Input], _ model: Model, initial: [Int64],
     _ bounds: LinearizabilityChecker.Bounds, _ deadline: Deadline,
@@ -28,8 +30,8 @@ enum SearchedOutcome {
     }
   }
 
-  /// Describes a violation, whether or not its witness could be reduced. `positions` maps indexes
-  /// of the search input to indexes in the history.
+  /// Builds the description of a violation from its witness `found`. `positions` maps the witness's
+  /// indexes, which refer to the search input, to indexes in `history`.
   static func finding<Model: SearchModel>(
     _ found: OwnTimeWitness<Model>.Reduced, of positions: [Int], in history: [HistoryOperation],
     stuckAt: Int, because conclusion: String, isReduced: Bool = false

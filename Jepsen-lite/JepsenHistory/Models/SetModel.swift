@@ -3,18 +3,22 @@
 /// An `add` has the element in `value`. A `read` has all elements in `value` as a `.list`, in any
 /// order; an absent key is an empty set. Each key is a separate set.
 ///
-/// The set only grows, so the sets read must form a chain S1 ⊂ S2 ⊂ … when sorted by size. An
-/// element that first appears in Sk was added after all reads of the smaller sets and before the
-/// reads of Sk. Its add gets rank 2k, and a read of Sk gets rank 2k + 1. If the element was added
-/// several times, none of its adds ranks lower than 2k, and one has exactly that rank. The add that
-/// started first can be chosen for this, because later starts constrain the others more. The other
-/// adds may take effect at any later time. So may an acknowledged add that no read saw, which ranks
-/// after the last read.
+/// The set only grows, so the sets read must form a chain S1 ⊂ S2 ⊂ … when sorted by size. That
+/// fixes the order of the operations, which is expressed as ranks:
 ///
-/// Every rank is therefore either fixed or a lower bound. `RankedOrder` gives each operation of the
-/// second kind the lowest rank that the operations before it in real time allow. An add with an
-/// unknown outcome has no end time, and may never have taken effect if no read requires it. Apart
-/// from sorting, the cost is linear in the total size of the reads.
+/// - A read of Sk has rank 2k + 1.
+/// - An element that first appears in Sk was added just before the reads of Sk, so its add has rank
+///   2k.
+/// - If that element was added several times, the add that started first has rank 2k. Choosing it
+///   is safe, because a later start would only constrain the other operations more. The other adds
+///   have rank 2k or higher.
+/// - An acknowledged add that no read saw ranks anywhere after the last read.
+///
+/// Every rank is therefore either fixed or a lower bound. `RankedOrder` raises each lower bound as
+/// far as real time requires, and checks the fixed ranks against real time.
+///
+/// An add with an unknown outcome has no end time, and may never have taken effect if no read
+/// requires it. Apart from sorting, the cost is linear in the total size of the reads.
 enum SetModel {
   static let name = "linearizability of sets"
   private static let method = "order by inclusion"
@@ -32,7 +36,7 @@ enum SetModel {
 
   private struct Read {
     var source: Int
-    /// Element numbers in ascending order.
+    /// The elements read, each mapped to an integer ID, in ascending order.
     var elements: [Int32]
   }
 
@@ -82,7 +86,8 @@ enum SetModel {
     _ adds: [(source: Int, element: Int32)], _ refused: [Int32: Int], _ reads: [Read]
   ) -> ModelOutcome {
     let reads = reads.sorted { ($0.elements.count, $0.source) < ($1.elements.count, $1.source) }
-    /// For each element, the number of the first set in the chain that contains it, or -1.
+    /// The distinct sets read are numbered by size, from 1. For each element, this holds the number
+    /// of the smallest set that contains the element, or -1.
     var firstSet = [Int](repeating: -1, count: values.count)
     var ranked: [RankedOrder.Operation] = []
     var sets = 0
@@ -135,8 +140,9 @@ enum SetModel {
       [ended, began] + proof(history, reads, firstSet, adds, [ended, began]), method: method)
   }
 
-  /// If both operations in `pair` are adds, returns the read that proves their order: the first
-  /// read that contains the later add's element, and so lacks the earlier add's.
+  /// If both operations in `pair` are adds, returns a read that shows them taking effect in the
+  /// wrong order. That is the smallest read that contains the element of the second add; it lacks
+  /// the element of the first.
   private static func proof(
     _ history: [HistoryOperation], _ reads: [Read], _ firstSet: [Int],
     _ adds: [(source: Int, element: Int32)], _ pair: [Int]

@@ -66,7 +66,8 @@ extension HistoryOperation {
 
 /// Formats durations for display.
 package enum TimeText {
-  /// Formats `nanoseconds` in a unit that suits `scale`, the longest duration displayed with it.
+  /// Formats `nanoseconds` in s, ms, us or ns. If `scale` is given, it determines the unit. Pass
+  /// the longest duration of a table as `scale` to give all entries the same unit.
   package static func text(_ nanoseconds: UInt64, scale: UInt64? = nil) -> String {
     let units: [(least: UInt64, name: String)] = [
       (10_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us"),

@@ -117,7 +117,8 @@ package enum WitnessPicture {
     return line.isEmpty ? lines : lines + [indent + line]
   }
 
-  /// Maps event times to columns by rank, spread evenly over the available width.
+  /// Maps event times to columns. The distinct times are sorted and spaced evenly over the
+  /// available width.
   private struct Positions {
     private let times: [UInt64]
     private let width: Int

@@ -37,8 +37,8 @@ struct EDNCursor {
         let start = at
         while at < bytes.count, bytes[at] != UInt8(ascii: "\n") { at += 1 }
         if at == bytes.count && !isLast {
-          // The comment continues in the next chunk. Rewind so that it is parsed as a comment
-          // again.
+          // The comment continues in the next chunk of input. Rewind to its `;`, so that the rest
+          // is not mistaken for data.
           at = start
           return nil
         }
@@ -95,8 +95,8 @@ struct EDNCursor {
     }
   }
 
-  /// Like `peek()`, but also skips discarded forms. This is needed because a discarded form may be
-  /// the last one before a closing bracket, and `form` would then fail.
+  /// Like `peek()`, but also skips forms discarded with `#_`. `form` cannot do this before a
+  /// closing bracket, because it requires another form to follow the discarded one.
   mutating func peekPastDiscarded(_ depth: Int = 0) throws(ByteProblem) -> UInt8? {
     while let byte = peek() {
       guard byte == UInt8(ascii: "#") else { return byte }
@@ -119,7 +119,7 @@ struct EDNCursor {
     }
   }
 
-  /// Parses a form that starts with `#`. Returns `nil` for a discarded form.
+  /// Parses a form that starts with `#`. Returns `nil` for a form discarded with `#_`.
   private mutating func dispatch(_ depth: Int) throws(ByteProblem) -> EDNForm? {
     guard at + 1 < bytes.count else { throw unexpectedEnd("a tag") }
     switch bytes[at + 1] {

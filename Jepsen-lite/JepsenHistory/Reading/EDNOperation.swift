@@ -2,7 +2,7 @@
 struct EDNOperation {
   typealias Problem = EDNPairing.Problem
 
-  /// The key used for histories of a single object.
+  /// The key given to all operations if the history has no keys, because it tests a single object.
   static let onlyKey = "x"
 
   var kind: HistoryOperation.Kind

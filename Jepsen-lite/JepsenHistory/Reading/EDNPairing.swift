@@ -132,9 +132,9 @@ struct EDNEvent {
   var time: Int64?
   var error: EDNForm?
 
-  /// Returns whether the event looks like a read from `jepsen.independent`, although that option is
-  /// off. A read invocation has no value, so an untagged `[k nil]` must be a key-value tuple, which
-  /// `jepsen.independent` prints as a plain vector.
+  /// Returns whether the event is a read of the form `[k nil]` although `options.isIndependent` is
+  /// off. An ordinary read invocation has no value. So `[k nil]` must be a key-value pair from
+  /// `jepsen.independent`, which prints such pairs as plain vectors.
   func readsTuple(_ options: ReadingOptions) -> Bool {
     guard !options.isIndependent, function == "read", case .sequence(let parts) = value else {
       return false

@@ -59,8 +59,8 @@ struct JSONOperation {
     }
   }
 
-  /// Parses the value of the field with the packed name `name`. Skips unknown fields, including
-  /// those whose name packs to 0.
+  /// Parses the value of one field. `name` is the field name packed into an integer by
+  /// `packedName()`. Unknown fields are skipped.
   private mutating func readField(
     _ name: UInt64, at nameAt: Int, _ cursor: inout JSONCursor
   ) throws(JSONError) {
@@ -130,7 +130,8 @@ struct JSONOperation {
   }
 
   private static func node(_ cursor: inout JSONCursor) throws(JSONError) -> UInt32? {
-    // The node does not affect the verdict, so a non-numeric node name is accepted and discarded.
+    // The linearizability checks ignore the node, so a non-numeric node name is accepted and
+    // discarded.
     guard cursor.isAtNumber() else {
       try cursor.skipValue()
       return nil
@@ -200,9 +201,9 @@ struct JSONOperation {
     return operation
   }
 
-  /// Throws if a required `value` or `expected` field is missing. A missing field is not treated as
-  /// `null`, because the file may use another name for it, and a history in which every value is
-  /// absent would always pass.
+  /// Throws if a required `value` or `expected` field is missing. Treating a missing field as
+  /// `null` would be dangerous. If a file used another name for the field, every value would be
+  /// absent, and the history would always pass.
   private func requireValues(of kind: HistoryOperation.Kind, _ ok: Ok) throws(Missing) {
     let needsValue: Bool =
       switch kind {

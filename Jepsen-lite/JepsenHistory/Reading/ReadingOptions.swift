@@ -18,8 +18,9 @@ package enum FailedCas: String, Sendable, CaseIterable {
 package struct ReadingOptions: Sendable {
   /// If `nil`, the format is detected from the first bytes.
   package var format: HistoryFormat?
-  /// If `nil`, JSON uses `observed`, because an operation that was refused has an `error` field.
-  /// EDN then uses `ignored`, as Jepsen's own checkers do.
+  /// If `nil`, the default depends on the format. JSON defaults to `observed`, because there a cas
+  /// that did not run is marked by an `error` field. EDN defaults to `ignored`, like Jepsen's own
+  /// checkers.
   package var failedCas: FailedCas?
   /// EDN only: whether every value is a `[key value]` vector.
   package var isIndependent = false

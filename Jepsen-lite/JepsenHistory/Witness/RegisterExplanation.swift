@@ -119,7 +119,8 @@ struct RegisterExplanation {
     return result
   }
 
-  /// Describes the compare-and-sets that link the `named` operations into chains.
+  /// Returns a sentence for each cas in `sources` that did not fail and is not in `named`. These
+  /// operations show how the values in the explanation follow from one another.
   private func links(_ sources: [Int], but named: [Int]) -> [String] {
     sources.filter { $0 >= 0 && operations[$0].kind == .cas && !named.contains($0) }
       .filter { operations[$0].outcome != .mismatch }

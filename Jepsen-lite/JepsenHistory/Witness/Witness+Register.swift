@@ -1,5 +1,5 @@
 extension Witness {
-  /// Returns a minimal set of a register's operations that demonstrates a violation, with an
+  /// Returns a small set of a register's operations that demonstrates a violation, with an
   /// explanation.
   ///
   /// `steps` is the key's whole history, which is known not to be linearizable. `suspects` are the
@@ -17,14 +17,15 @@ extension Witness {
       explanation: words.explain(kept, found.dropped, isIrreducible: found.isIrreducible))
   }
 
-  /// The indexes of the steps that form a witness.
+  /// A witness after shrinking. `positions` holds the indexes of its operations in the key's
+  /// history.
   struct Reduced: Sendable {
     var positions: [Int] = []
     var dropped = WitnessRegister.DroppedWrites.anyTime
     var isIrreducible = false
 
-    /// A witness with more operations than this is too long to read, so the reducer tries further
-    /// candidates.
+    /// A witness with more operations than this is too long to read, so the initializer keeps
+    /// looking for a smaller one.
     private static let readableSize = 20
     private static let nearby = 256
 
@@ -52,8 +53,8 @@ extension Witness {
       if positions.isEmpty && !isFound { return nil }
     }
 
-    /// Reduces `candidates` and keeps the result if it is smaller than the current witness. Returns
-    /// whether a violation was found.
+    /// Shrinks the operations in `candidates` to a witness, and keeps it if it is the smallest so
+    /// far. Returns whether `candidates` contained a violation.
     private mutating func improve(
       _ candidates: [Int], whole: Bool, _ way: WitnessRegister.DroppedWrites,
       _ register: WitnessRegister
@@ -71,8 +72,8 @@ extension Witness {
       return true
     }
 
-    /// Returns all step indexes: the suspects first, then the others by their distance in time from
-    /// the suspects.
+    /// Returns all indexes of `steps`: the suspects first, then the other operations by their
+    /// distance in time from the suspects.
     private static func byNearness(_ steps: [LinearizabilityStep], _ suspects: [Int]) -> [Int] {
       let points = suspects.prefix(16).map { steps[$0] }
       let isSuspect = Set(suspects)

@@ -1,13 +1,14 @@
 extension LinearizabilityChecker.Bounds {
-  /// Tighter limits for each of the many checks that reducing a witness requires.
+  /// Tighter limits for checking one subhistory, because shrinking a witness requires many such
+  /// checks.
   var forSubhistory: Self { Self(maximumSteps: 200_000, seconds: nil, bytes: min(bytes, 64 << 20)) }
 }
 
-/// Reduces the witness of a list or set violation.
+/// Shrinks the witness of a list or set violation by dropping operations from it.
 ///
 /// Dropping a read only removes information. A dropped append or add, even a refused one, is
-/// treated as an operation that may have taken effect once, at any time. Dropped updates matter
-/// only if a kept read contains their element.
+/// treated as an operation that may have taken effect once, at any time. It matters only if a read
+/// that remains in the witness contains its element.
 struct AnyTimeWitness {
   private let history: [HistoryOperation]
   private let positions: [Int]
@@ -24,7 +25,8 @@ struct AnyTimeWitness {
     self.bounds = bounds
   }
 
-  /// Returns `outcome`, with its witness reduced if it is a violation.
+  /// If `outcome` is a violation, returns it with a smaller witness where possible. Any other
+  /// outcome is returned unchanged.
   func reduce(
     _ outcome: ModelOutcome, decide: ([HistoryOperation]) -> ModelOutcome
   ) -> ModelOutcome {
@@ -56,8 +58,9 @@ struct AnyTimeWitness {
     return .violated(finding, method: method)
   }
 
-  /// Returns whether one operation is consistent on its own. A single list read is, as long as each
-  /// of its elements was appended often enough, because the appends may occur in any order.
+  /// Returns whether the operation at `position` is consistent when all others are dropped. Dropped
+  /// appends may occur in any order. A read is therefore consistent as long as each of its elements
+  /// was appended often enough.
   private func isExplainedAlone(_ position: Int, _ updates: [HistoryValue: [Int]]) -> Bool {
     guard history[position].kind == .read else { return true }
     var counts: [HistoryValue: Int] = [:]
@@ -77,7 +80,7 @@ struct AnyTimeWitness {
   }
 
   private func part(_ kept: [Int], _ updates: [HistoryValue: [Int]]) -> [HistoryOperation] {
-    /// For each element, the highest number of times that it occurs in one kept read.
+    /// For each element, the highest number of times that it occurs in any one read of the witness.
     var read: [HistoryValue: Int] = [:]
     var order: [HistoryValue] = []
     for position in kept where history[position].kind == .read {

@@ -1,13 +1,14 @@
-/// Reduces the witness of a violation that the searches found, for any model.
+/// Shrinks the witness of a violation that a search found, for any model, by dropping operations
+/// from the history.
 ///
-/// A kept operation retains all its information. Dropping an observation only removes information.
-/// A dropped update may have taken effect within its own interval, or not at all, and its result is
-/// ignored. A linearization of the whole history therefore yields one of any subhistory, and
-/// likewise of any smaller subhistory.
+/// A kept operation retains all its information. Dropping a read or other observation only removes
+/// information. A dropped update may have taken effect between its start and its end, or not at
+/// all, and its result is ignored. Dropping therefore never makes a linearizable history
+/// non-linearizable, so a violation in a subhistory is also one in the whole history.
 ///
-/// In "from any state" mode, operations that ended before the first kept operation started are
-/// ignored, and may have left the object in any state. The corresponding suffix of a linearization
-/// of the whole history linearizes such a subhistory too.
+/// With `isFromAnyState`, the operations that ended before the first kept operation started are
+/// ignored too, and may have left the object in any state. This is also sound: a suffix of a
+/// linearization of the whole history linearizes such a subhistory.
 struct OwnTimeWitness<Model: SearchModel> {
   struct Bounds {
     var stepsPerCheck = 100_000
@@ -15,8 +16,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     var deadline = Deadline(nil)
     var bytes = 64 << 20
 
-    /// Limits the reduction to 3 seconds if `bounds` has a time limit. The step limit always
-    /// applies.
+    /// Derives the limits for shrinking a witness. The time limit is 3 seconds if `bounds` has a
+    /// time limit, and none otherwise. The step limit always applies.
     init(_ bounds: LinearizabilityChecker.Bounds) {
       bytes = min(bytes, bounds.bytes)
       if bounds.seconds != nil { deadline = Deadline(3) }
@@ -33,30 +34,32 @@ struct OwnTimeWitness<Model: SearchModel> {
   var input: [SearchSpace.Input]
   let model: Model
   let initial: [Int64]
-  /// For each action, the action that replaces it when the update is dropped; `nil` for an
-  /// observation.
+  /// For each action, the weaker action that replaces it when the operation is dropped from the
+  /// witness. `nil` for reads and other observations, which are simply removed.
   let dropped: [Int32?]
-  /// Returns a superset of the initial states from which a subhistory could be linearized, or `nil`
-  /// if there are too many.
+  /// Returns the possible initial states of a subhistory if the earlier operations are unknown, or
+  /// `nil` if there are too many. The result may include impossible states, but must not omit a
+  /// possible one.
   let freeStarts: ([SearchSpace.Input]) -> [Int64]?
   let bounds: Bounds
-  /// Returns candidate witnesses to try first, in "from any state" mode, given the operation at
-  /// which the search got stuck.
+  /// Returns candidate witnesses to try first, given the operation that the search could not
+  /// linearize. The candidates are checked without assuming an initial state.
   var seeds: (_ stuckAt: Int) -> [[Int]] = { _ in [] }
   /// A shortcut that can prove a violation in a subhistory without a search.
   var isSurelyViolated: (_ part: [SearchSpace.Input], _ isFromAnyState: Bool) -> Bool = {
     _, _ in false
   }
-  /// Returns the model restricted to the information in a subhistory.
+  /// Returns the model for checking a subhistory. That model must not use knowledge from operations
+  /// outside the subhistory.
   var modelOf: (_ part: [SearchSpace.Input]) -> Model
 
   private func end(_ position: Int) -> UInt64 { input[position].end ?? .max }
 
-  /// Searches for a witness, starting near the return at which the search got stuck and then
-  /// including more and more earlier operations.
+  /// Searches for a small witness. Starts with the operations near `stuckAt`, which the search
+  /// could not linearize, and then includes more and more earlier operations.
   ///
-  /// An update that depends on the state and had not returned by then is treated as having an
-  /// unknown outcome.
+  /// Some updates require a particular state, such as a cas. If such an update is still in progress
+  /// when `stuckAt` returns, it is treated as having an unknown outcome.
   func reduce(stuckAt: Int) -> Reduced? {
     let horizon = end(stuckAt)
     var open = self
@@ -74,8 +77,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     let started = input.indices.filter { input[$0].start <= horizon }.sorted {
       input[$0].start != input[$1].start ? input[$0].start < input[$1].start : $0 < $1
     }
-    // Operations that return after `horizon` need no explanation, and later operations that might
-    // explain them are not included.
+    // Do not keep operations that return after `horizon`, the time of the violation. Their results
+    // need no explanation, and may depend on later operations that are not included.
     let returned = started.filter { input[$0].end.map { $0 <= horizon } ?? true }
     var work = 0
     if isSurelyViolated(part([stuckAt], started, isFromAnyState: false), false) {
@@ -120,8 +123,9 @@ struct OwnTimeWitness<Model: SearchModel> {
     return started.filter { end($0) >= from }
   }
 
-  /// Drops as many operations from `kept` as possible. Observations are dropped first, while all
-  /// updates are still kept, because dropped updates become optional and make the search expensive.
+  /// Drops as many operations from `kept` as possible while preserving the violation. Reads and
+  /// other observations are dropped first. Updates come last, because each dropped update may or
+  /// may not have taken effect, which makes the search expensive.
   private func shrink(
     _ kept: [Int], _ window: [Int], isFromAnyState: Bool, _ work: inout Int
   ) -> Reduced {
@@ -138,8 +142,8 @@ struct OwnTimeWitness<Model: SearchModel> {
     return Reduced(positions: kept.sorted(), isIrreducible: isSure, isFromAnyState: isFromAnyState)
   }
 
-  /// Returns the subhistory of `window` in which the operations in `kept` are kept and all others
-  /// are dropped.
+  /// Builds a subhistory from the operations in `window`. The operations in `kept` are unchanged.
+  /// Other updates become optional if they could matter, and all remaining operations are removed.
   func part(_ kept: [Int], _ window: [Int], isFromAnyState: Bool) -> [SearchSpace.Input] {
     let isKept = Set(kept)
     var horizon: UInt64 = 0

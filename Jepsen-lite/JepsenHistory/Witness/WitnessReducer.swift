@@ -1,19 +1,19 @@
-/// Reduces a set of operations that contains a violation to a small set from which no operation can
-/// be dropped.
+/// Shrinks a set of operations that contains a violation, until no single operation can be dropped
+/// or a limit is reached.
 ///
-/// The caller's `isViolated` test defines the meaning of dropping. It must report whether the
-/// remaining operations are a violation on their own, given that the dropped ones are unknown.
+/// The caller supplies the test `isViolated`. It must report whether the remaining operations are a
+/// violation on their own, assuming that nothing is known about the dropped ones.
 struct WitnessReducer {
   struct Reduction: Sendable {
     /// The kept operations, in ascending order of index.
     var positions: [Int]
-    /// True if dropping any single operation was verified to remove the violation. False if a limit
-    /// was reached or a test was inconclusive.
+    /// True if the witness is known to be minimal: dropping any single operation removes the
+    /// violation. False if a limit was reached or a test was inconclusive.
     var isIrreducible: Bool
     var checks: Int
   }
 
-  /// Maximum number of operations examined, summed over all tests.
+  /// Limit on the total number of operations passed to `isViolated`, summed over all calls.
   var maximumWork = 20_000_000
   var maximumChecks = 20_000
 
@@ -43,10 +43,10 @@ struct WitnessReducer {
     }
   }
 
-  /// Removes as many of `units` as possible from `kept` while preserving the violation. Tries all
-  /// units at once, then each half recursively. A unit that cannot be dropped is never retried,
-  /// because later subsets contain even less information. Returns false if a test was inconclusive
-  /// or a limit was reached.
+  /// Removes from `kept` as many of the operations in `units` as possible while preserving the
+  /// violation. Tries them all at once, then each half recursively. An operation found to be needed
+  /// is never retried, because it is still needed after others are removed. Returns false if a test
+  /// was inconclusive or a limit was reached.
   mutating func drop(
     _ units: ArraySlice<Int>, from kept: inout [Int], isKnownNeeded: Bool = false,
     isViolated: ([Int]) -> Bool?
@@ -67,7 +67,8 @@ struct WitnessReducer {
     let middle = units.startIndex + units.count / 2
     let before = kept.count
     let isSure = drop(units[middle...], from: &kept, isViolated: isViolated)
-    // If the whole second half was dropped, at least one unit of the first half must be needed.
+    // Dropping both halves together has already failed. So if the whole second half was dropped, at
+    // least one operation of the first half is needed.
     let isGone = isSure && before - kept.count == units.endIndex - middle
     return drop(
       units[..<middle], from: &kept, isKnownNeeded: isGone && isSure, isViolated: isViolated)

@@ -1,12 +1,13 @@
-/// Builds subhistories of one register such that a violation in a subhistory is also a violation in
-/// the whole history.
+/// Builds subhistories of one register by dropping operations, for shrinking a witness. A violation
+/// in such a subhistory is also a violation in the whole history.
 ///
-/// Dropping an observation only removes information. A dropped write may still have taken effect
-/// once, so it remains as an optional write. With `.anyTime` it may take effect at any time. With
-/// `.ownTime` it may do so only within its real interval, and before its value was first observed.
-/// A dropped cas is weakened to such a write. Only the dropped writes that could matter are
-/// included: writes of values that the subhistory refers to, plus one other write for each failed
-/// cas.
+/// Dropping a read or a failed cas only removes information. A dropped write may still have taken
+/// effect once, so it remains as an optional write. With `.anyTime` it may take effect at any time.
+/// With `.ownTime` it may do so only between its start and its end, and before its value was first
+/// observed. A dropped cas is weakened to such a write.
+///
+/// Only the dropped writes that could matter are included. These are the writes of values that the
+/// subhistory refers to, plus one other write for each failed cas.
 struct WitnessRegister {
   enum DroppedWrites: Sendable { case anyTime, ownTime }
 
@@ -15,9 +16,9 @@ struct WitnessRegister {
   /// The writes and compare-and-sets, sorted by new value and then by index.
   private let writers: [(value: Int64, position: Int)]
   private let unusedValue: Int64
-  /// For each entry of `writers`, the time by which its value had been observed, so that the write
-  /// must have taken effect. `UInt64.max` if the value was never observed or has another possible
-  /// source.
+  /// For each entry of `writers`, the time at which its value was first observed. The write must
+  /// have taken effect by then. `UInt64.max` if the value was never observed or has another
+  /// possible source.
   private var foundBy: [UInt64] = []
 
   init(_ steps: [LinearizabilityStep], initial: Int64) {
@@ -103,7 +104,8 @@ struct WitnessRegister {
     }
   }
 
-  /// Returns the indexes in `writers` of the dropped writes whose values the subhistory refers to.
+  /// Finds the dropped writes whose values the kept operations read or expected. Returns their
+  /// indexes in `writers`.
   private func mentionedWriters(_ part: Part, _ kept: [Int]) -> [Int] {
     let isKept = Set(kept)
     var indices: [Int] = []
@@ -121,8 +123,8 @@ struct WitnessRegister {
     return indices.sorted()
   }
 
-  /// Returns the kept steps in their original order, followed by dropped writes that may take
-  /// effect at any time.
+  /// Builds a subhistory from the operations in `kept`, in their original order. The relevant
+  /// dropped writes follow, as writes that may take effect at any time or never.
   func part(keeping kept: [Int]) -> [LinearizabilityStep] {
     let part = Part(steps, kept)
     var result = kept.map { steps[$0] }
@@ -136,8 +138,8 @@ struct WitnessRegister {
     return result
   }
 
-  /// Returns whether the kept steps are a violation on their own, or `nil` if that could not be
-  /// decided.
+  /// Returns whether the operations in `kept` are a violation on their own, or `nil` if that could
+  /// not be decided.
   func isViolated(keeping kept: [Int], _ dropped: DroppedWrites) -> Bool? {
     switch dropped {
     case .anyTime:
@@ -180,9 +182,9 @@ struct WitnessRegister {
     return WitnessSearch.Item(step: step, end: step.end, isOptional: true)
   }
 
-  /// Returns the unused writes with the widest intervals relative to `items`. A write whose
-  /// interval lies within another's is represented by that other write. Each is returned `copies`
-  /// times, once for every failed cas.
+  /// Selects dropped writes that could explain why a cas in `items` failed. Only a write's timing
+  /// matters, so a write is omitted if another one can take effect at all the same points among
+  /// `items`. Each selected write is returned `copies` times, once for every failed cas.
   private func widest(
     _ items: [WitnessSearch.Item], but isUsed: Set<Int>, copies: Int
   ) -> [WitnessSearch.Item] {
@@ -197,8 +199,9 @@ struct WitnessRegister {
       }
       return low
     }
-    // Group the writes by the number of items that ended before the write started. In each group,
-    // keep the write whose end follows the most item starts.
+    // Group the writes by how many of `items` ended before the write started. In each group, keep
+    // the write that can take effect latest. Its `reach` is the number of `items` that started by
+    // the time the write ended.
     var best: [(reach: Int, index: Int)?] = Array(repeating: nil, count: ends.count + 1)
     for (index, writer) in writers.enumerated() where !isUsed.contains(writer.position) {
       let after = countBelow(steps[writer.position].start, ends)

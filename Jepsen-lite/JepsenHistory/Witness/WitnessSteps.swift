@@ -1,4 +1,5 @@
-/// Reduces and explains a violation that a search found in the history of one register or counter.
+/// Builds and explains a small witness for a violation that a search found in one register or
+/// counter.
 struct StepWitnessBuilder {
   let witness: OwnTimeWitness<StepModel>
   private let steps: [LinearizabilityStep]
@@ -18,8 +19,8 @@ struct StepWitnessBuilder {
       }
       return SearchSpace.Input(action: action, start: step.start, end: step.end)
     }
-    // Give each dropped update its own action number, because an optional operation is not
-    // interchangeable with a required one.
+    // Give each update a second action number, used when it is dropped from the witness. A dropped
+    // update is optional, so the search must not treat it as interchangeable with a required one.
     var dropped: [Int32?] = []
     for action in actions {
       let weaker: LinearizabilityStep.Action
@@ -49,9 +50,9 @@ struct StepWitnessBuilder {
       modelOf: { _ in model })
   }
 
-  /// Returns candidate witnesses for a counter. Each consists of the operation at which the search
-  /// got stuck, an earlier operation that observed a sum, and the adds that definitely lie between
-  /// the two.
+  /// Returns candidate witnesses for a counter. Each consists of the operation `stuckAt` that could
+  /// not be linearized, an earlier operation that observed a sum, and the adds that definitely lie
+  /// between the two.
   private static func seeds(
     _ input: [SearchSpace.Input], _ model: StepModel, stuckAt: Int
   ) -> [[Int]] {
@@ -69,7 +70,8 @@ struct StepWitnessBuilder {
     }
   }
 
-  /// Returns every value that the subhistory refers to, plus one value that represents all others.
+  /// Returns the possible initial register values for the subhistory `part`: every value that it
+  /// reads or expects, plus one value that represents all others.
   private static func states(of part: [SearchSpace.Input], _ model: StepModel) -> [Int64] {
     var known: Set<Int64> = []
     for input in part {
@@ -81,8 +83,9 @@ struct StepWitnessBuilder {
     return known.sorted() + [Int64.max]
   }
 
-  /// Returns the possible initial sums of a subhistory: the first observed sum to complete, minus
-  /// any subset of the adds that may precede it.
+  /// Returns the possible initial counter values for the subhistory `part`, or `nil` if there are
+  /// too many. Takes the earliest observed sum and subtracts every subset of the adds that may
+  /// precede it.
   private static func sums(before part: [SearchSpace.Input], _ model: StepModel) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where !input.isOptional && model.needed(by: Int(input.action)) != nil {
@@ -100,7 +103,8 @@ struct StepWitnessBuilder {
     return sums.sorted()
   }
 
-  /// Returns the fallback witness, for use when the reduction finds nothing within its limits.
+  /// Returns the fallback witness, for use when shrinking fails within its limits. It consists of
+  /// `proof` if given, and otherwise of all operations that started by `horizon`.
   func unreduced(_ proof: [Int]?, horizon: UInt64) -> OwnTimeWitness<StepModel>.Reduced {
     .init(
       positions: proof ?? steps.indices.filter { steps[$0].start <= horizon }, isIrreducible: false,
@@ -121,8 +125,9 @@ struct StepWitnessBuilder {
     return ["No order of these operations that respects real time explains their results."]
   }
 
-  /// Explains a counter violation with one read, or two consecutive reads, by giving the range of
-  /// amounts that could have been added before the read or between the reads.
+  /// Explains a counter violation by stating the range of amounts that could have been added.
+  /// Applies if the witness has one read (adds before it) or two non-overlapping reads (adds
+  /// between them). Otherwise returns `nil`.
   private func counterExplanation(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
     guard !witness.model.hasSymbolicStates else { return nil }
     let reads = found.positions.filter {

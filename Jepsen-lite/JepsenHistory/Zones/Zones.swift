@@ -9,9 +9,11 @@
 enum RegisterZones {
   enum Decision: Hashable, Sendable {
     case linearizable
-    /// Indexes of the input steps that contradict each other.
+    /// The history is not linearizable. `steps` holds the indexes of the operations that contradict
+    /// each other.
     case violated(steps: [Int])
-    /// The zone algorithm cannot decide, so the caller must run a search.
+    /// This algorithm cannot decide the history, so the caller must run a search. The string gives
+    /// the reason.
     case notApplicable(String)
   }
 

@@ -1,21 +1,29 @@
-/// Computes the zone of each block (see `ZoneChains`) and finds blocks that contradict each other.
+/// Computes the time span of each block, and finds blocks that contradict each other. A block is a
+/// write, the chain of successful compare-and-sets that starts from its value, and the reads of
+/// those values.
 ///
-/// If an operation of block A ended before an operation of block B started, `firstEnd(A) <
-/// lastStart(B)`, then all of A precedes all of B in every linearization. Two blocks that must each
-/// precede the other are a contradiction. Without such a pair, a valid order exists (see
-/// docs/testing/checkers.md). A block's zone is the interval between its first end and its last
-/// start. The zone is "forward" if the first end is earlier, and "backward" otherwise.
+/// The operations of a block are contiguous in every linearization. So if any operation of block A
+/// ended before any operation of block B started, all of A precedes all of B. Two blocks that must
+/// each precede the other are a contradiction. Without such a pair, a valid order exists (see
+/// docs/testing/checkers.md).
+///
+/// A block's "zone" is the interval between the earliest end and the latest start of its
+/// operations. The zone is "forward" if the earliest end comes first, and "backward" if all the
+/// operations overlap in time.
 struct ZoneBlocks {
-  /// For each block, the earliest end and the latest start of its operations.
+  /// For each block (a write and its chain of compare-and-sets, with their reads), the earliest end
+  /// time and the latest start time of its operations.
   var firstEnd: [UInt64] = []
   var lastStart: [UInt64] = []
-  /// For each block, the start time of its first write.
+  /// For each block (a write and its chain of compare-and-sets), the start time of that write. 0
+  /// for the block of the initial value.
   private(set) var firstWriteStart: [UInt64] = []
-  /// For each value, by rank: the earliest end among the operations from the value's write to the
-  /// end of its block.
+  /// For each value, a time by which it had certainly been written: the earliest end among its
+  /// write and all later operations in its cas chain. Indexed by `ZoneChains.rank`.
   private(set) var earliestEndFrom: [UInt64] = []
-  /// For each value, by rank: the latest start among the operations from the start of its block
-  /// through the cas that replaces the value.
+  /// For each value, a time until which it had certainly not been replaced. This is the latest
+  /// start among the operations in its cas chain, up to and including the cas that replaces the
+  /// value. Indexed by `ZoneChains.rank`.
   private(set) var latestStartUpTo: [UInt64] = []
 
   var count: Int { firstEnd.count }
@@ -75,12 +83,13 @@ struct ZoneBlocks {
 
   func isForward(_ block: Int) -> Bool { firstEnd[block] < lastStart[block] }
 
-  /// Returns the blocks with forward zones, sorted by the start of the zone.
+  /// Returns the blocks (cas chains) in which one operation ended before another started, sorted by
+  /// their earliest end. Gibbons and Korach call the time span of such a block a "forward zone".
   func forward() -> [Int32] {
     ZoneSort.sorted((0..<Int32(count)).filter { isForward(Int($0)) }) { firstEnd[Int($0)] }
   }
 
-  /// Returns two blocks that must each precede the other, if there are any.
+  /// Returns two blocks (cas chains) that must each precede the other, if there are any.
   func contradiction(forward: [Int32]) -> (Int, Int)? {
     var previous: Int32?
     for block in forward {
@@ -89,8 +98,9 @@ struct ZoneBlocks {
       }
       previous = block
     }
-    // The forward zones are now known to be disjoint. A backward zone can therefore lie only inside
-    // the last forward zone that starts before it.
+    // The loop above showed that the time spans of the `forward` blocks are disjoint. Any other
+    // block contradicts one of them only by lying inside its span. It is therefore enough to
+    // compare with the last span that starts earlier.
     let backward = ZoneSort.sorted((0..<Int32(count)).filter { !isForward(Int($0)) }) {
       lastStart[Int($0)]
     }
@@ -106,8 +116,9 @@ struct ZoneBlocks {
     return nil
   }
 
-  /// Returns a block other than `own` whose forward zone would contradict a zone with the given
-  /// first end and last start.
+  /// Tests a proposed time span for the block (cas chain) `own`: earliest end `first` and latest
+  /// start `last`. Returns a block in `forward` that would then have to both precede and follow
+  /// `own`, or `nil` if there is none.
   func forwardAround(
     firstEnd first: UInt64, lastStart last: UInt64, forward: [Int32], but own: Int
   ) -> Int? {

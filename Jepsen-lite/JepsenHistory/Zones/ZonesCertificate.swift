@@ -1,14 +1,16 @@
-/// A concrete linearization of the operations, built from an order of the blocks.
+/// A concrete linearization of a register's operations, built from the order of cas chains that
+/// `ZoneSchedule` chose.
 struct ZoneCertificate {
-  /// History indexes in linearization order.
+  /// The operation indexes in linearization order.
   private(set) var order: [Int32] = []
 
   private let history: ZoneHistory
-  /// For each index in `order`, the latest start up to that index and the earliest end from that
-  /// index on.
+  /// `latestStart[i]` is the latest start time in `order[...i]`. `earliestEnd[i]` is the earliest
+  /// end time in `order[i...]`.
   private var latestStart: [UInt64] = []
   private var earliestEnd: [UInt64] = []
-  /// The register's value before each index in `order`, followed by its final value.
+  /// `value[i]` is the register's value just before operation `order[i]`. The last entry is the
+  /// final value.
   private var value: [Int32] = []
   /// For each value, the index in `order` of the operation that replaced it.
   private var replacedAt: [Int32] = []
@@ -79,9 +81,10 @@ struct ZoneCertificate {
     }
   }
 
-  /// Inserts the failed compare-and-sets in order of start time. Each goes into the earliest gap
-  /// that respects real time and at which the register does not hold the expected value. This
-  /// greedy choice leaves the most room for the later ones.
+  /// Inserts the failed compare-and-sets into `order`, in order of start time. Each goes to the
+  /// earliest point that respects real time and at which the register does not hold the expected
+  /// value. This greedy choice leaves the most room for the later ones. Returns false if one cannot
+  /// be inserted.
   private mutating func placeMismatches(_ byStart: [Int32]) -> Bool {
     let mismatches = byStart.filter { history.operations[Int($0)].kind == .mismatch }
     let byEnd = ZoneSort.sorted((0..<Int32(mismatches.count)).map { $0 }) {
@@ -89,8 +92,9 @@ struct ZoneCertificate {
     }
     var gaps = [Int32](repeating: 0, count: mismatches.count)
     var ended = 0
-    // Lower bounds on the gap: `floor` from the failed compare-and-sets that have already ended,
-    // `low` from the other operations that have.
+    // Two lower bounds on the insertion index, because a failed cas must follow everything that
+    // ended before it started. `floor` accounts for the other failed compare-and-sets, and `low`
+    // for the operations already in `order`.
     var floor = 0
     var low = 0
     for (index, position) in mismatches.enumerated() {
@@ -132,9 +136,10 @@ struct ZoneCertificate {
     order = merged
   }
 
-  /// Verifies a linearization: every operation with a known outcome appears exactly once, the order
-  /// respects real time, and replaying it on a register reproduces every result. Uses the original
-  /// steps, so that a bug in building the order cannot cause a false pass.
+  /// Verifies a linearization. Every operation with a known outcome must appear exactly once, the
+  /// order must respect real time, and replaying it on a register must reproduce every result.
+  /// Works on the original operations, so that a bug in building the order cannot cause a false
+  /// pass.
   static func explains(
     _ steps: [LinearizabilityStep], order: [Int32], initial: Int64
   ) -> Bool {

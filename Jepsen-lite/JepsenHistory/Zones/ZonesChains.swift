@@ -1,25 +1,28 @@
 /// Determines which writes took effect, and links values into chains by successful
 /// compare-and-sets.
 ///
-/// The operations of a value are its write, followed by its reads. A "block" is a chain of values
-/// in which each value after the first was written by a cas on its predecessor. In every
-/// linearization, the operations of a block are contiguous, apart from failed compare-and-sets, and
-/// its values appear in chain order. A value's "rank" (`rank` in local variables) is its index
-/// when all blocks are concatenated.
+/// A chain starts with a written value or the initial value. Each further value was written by a
+/// cas on its predecessor. A "block" consists of all operations of one chain: for each value, the
+/// write or cas, followed by the reads. In every linearization, the operations of a block are
+/// contiguous and in chain order. Only failed compare-and-sets can come between them.
+///
+/// A value's "rank" is its index when all chains are concatenated.
 struct ZoneChains {
   static let none: Int32 = -1
   static let initial: Int32 = -2
 
-  /// For each value, the operation that wrote it.
+  /// For each value, the index of the write or cas that wrote it. `initial` for the initial value,
+  /// and `none` if the value was never written.
   private(set) var installer: [Int32]
-  /// For each value, the successful cas that replaced it.
+  /// For each value, the index of the successful cas that replaced it, or `none`.
   private(set) var successor: [Int32]
   /// For each value, its index in `valuesByRank`, or `none` if the register never held it.
   private(set) var rank: [Int32]
-  /// The values of all blocks, block by block and in chain order.
+  /// All values that the register held, grouped into cas chains. Within a chain, each value
+  /// replaced the one before it.
   private(set) var valuesByRank: [Int32] = []
   private(set) var firstRank: [Int32] = []
-  /// For each rank, the block that contains the value.
+  /// For each entry of `valuesByRank`, the number of the cas chain (block) that contains it.
   private(set) var blockOfRank: [Int32] = []
 
   var blockCount: Int { firstRank.count - 1 }
@@ -137,8 +140,9 @@ struct ZoneChains {
     }
   }
 
-  /// Throws a violation for compare-and-sets that belong to no block. Such operations form a cycle
-  /// in which each requires another to come first.
+  /// Throws a violation if a successful cas belongs to no chain that starts with a write or the
+  /// initial value. Such compare-and-sets form a cycle, in which each expects the value written by
+  /// another.
   private func rejectCycle(_ history: ZoneHistory, _ isObserved: [Bool]) throws(ZoneEnd) {
     for position in history.operations.indices {
       let operation = history.operations[position]

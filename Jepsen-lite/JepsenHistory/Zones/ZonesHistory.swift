@@ -1,4 +1,4 @@
-/// One key's operations as input for the zone algorithm. Values are numbered from 0. Times are
+/// One key's operations as input for `RegisterZones`. Values are numbered from 0. Times are
 /// incremented by one, which reserves 0 for "before all operations".
 struct ZoneHistory {
   enum Kind: UInt8 { case read, write, cas, mismatch, nothing }
@@ -71,14 +71,14 @@ struct ZoneHistory {
   }
 }
 
-/// Thrown to end the zone algorithm early.
+/// Thrown to end `RegisterZones` early, on a violation or on a history that it cannot decide.
 enum ZoneEnd: Error {
   case violated(ZoneContradiction)
   case notApplicable(String)
 }
 
-/// A condition that every linearization must satisfy but none can. All numbers are indexes of the
-/// input steps.
+/// The reason why a register history is not linearizable. All numbers are indexes of operations in
+/// the input.
 struct ZoneContradiction {
   enum Kind {
     /// A read or a cas observed a value that was never written.
@@ -87,17 +87,20 @@ struct ZoneContradiction {
     case replacedTwice(Int, Int)
     /// A cycle of compare-and-sets, each of which expects the value written by the previous one.
     case cycle([Int])
-    /// `late` ended before `early` started, although `late` must come second: its value is later in
-    /// the chain, or it read the value that `early` writes.
+    /// `late` must be linearized after `early`, but ended before `early` started. Either `late`
+    /// read the value that `early` writes, or its value comes later in the same cas chain.
     case order(early: Int, late: Int)
-    /// Each of two blocks has an operation that ended before an operation of the other started.
-    /// `ended` is `nil` for the initial value, which precedes all operations.
+    /// Two blocks (cas chains) must each precede the other. `ended` ended before `beforeStartOf`
+    /// started, and `and` ended before `beforeStartOfOwn` started. The first and the last belong to
+    /// one block, the middle two to the other. `ended` is `nil` for the initial value, which
+    /// precedes all operations.
     case blocks(ended: Int?, beforeStartOf: Int, and: Int, beforeStartOfOwn: Int)
-    /// A cas failed although the register held its expected value: it ran after the operation
-    /// `after` and before the operation `before`. `after` is `nil` if the expected value is the
-    /// initial value.
+    /// A cas failed although the register held its expected value throughout. The operation `after`
+    /// shows that the value had been written, and `before` that it had not been replaced yet.
+    /// `after` is `nil` if the expected value is the initial value.
     case mismatch(Int, after: Int?, before: Int)
-    /// A failed cas for which the other blocks leave no valid place in the order.
+    /// A failed cas can be linearized neither before its expected value was written nor after that
+    /// value was replaced, because either choice contradicts operations on other values.
     case squeezed(Int)
     /// A cas failed after its expected value was written, but no write could have replaced that
     /// value in time.
@@ -108,8 +111,8 @@ struct ZoneContradiction {
   var positions: [Int]
 }
 
-/// Maps values to dense numbers from 0. Subtracts the minimum if the values span a small range, and
-/// otherwise uses each value's sorted rank.
+/// Maps values to dense numbers from 0. If the values span a small range, subtracts the minimum.
+/// Otherwise uses each value's index in sorted order.
 private struct ZoneNumbers {
   private var lowest: Int64 = 0
   private var ranks: [Int64] = []

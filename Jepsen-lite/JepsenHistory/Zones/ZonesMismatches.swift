@@ -1,9 +1,11 @@
-/// The constraints that failed compare-and-sets ("mismatches") place on the order of the blocks.
+/// The constraints that failed compare-and-sets ("mismatches") place on the order of the blocks. A
+/// block is a write and its chain of successful compare-and-sets, with their reads.
 ///
-/// A mismatch that expected `e` must be linearized before the write of `e`, or after the operation
-/// that replaced `e`. The block of `e` alone often determines which, and the mismatch then adds no
-/// constraint. The exception is a mismatch after the last value of a block: another block must then
-/// start before the mismatch ends.
+/// A mismatch that expected `e` must be linearized before `e` is written, or after `e` is replaced.
+/// The times of the operations in the block of `e` often determine which, and the mismatch then
+/// adds no constraint. The exception is a mismatch that must follow the last value of a block. Only
+/// another block's write can replace that value, so such a write must start before the mismatch
+/// ends.
 struct ZoneMismatches {
   private struct Open {
     var position: Int32
@@ -11,10 +13,11 @@ struct ZoneMismatches {
     var isLast: Bool
   }
 
-  /// For each block, the deadline by which a following block must start: the earliest end among the
-  /// failed compare-and-sets that need the block's last value replaced.
+  /// For each block (cas chain), the time by which a write that overwrites its last value must
+  /// start. This is the earliest end of a failed cas that needs that value overwritten.
+  /// `ZoneHistory.never` if there is no such cas.
   private(set) var mustBeFollowedBy: [UInt64]
-  /// For each block, the failed cas that determines its `mustBeFollowedBy` deadline.
+  /// For each block (cas chain), the failed cas that sets its `mustBeFollowedBy` deadline, or -1.
   private(set) var waitingMismatch: [Int32]
   private(set) var areAnyWaiting = false
   private var open: [Open] = []
@@ -51,11 +54,14 @@ struct ZoneMismatches {
     waitingMismatch[block] = position
   }
 
-  /// Decides, for each mismatch that its own block leaves open, whether it goes before or after its
-  /// expected value. Placing it before raises the block's last start to the mismatch's start.
-  /// Placing it after lowers the block's first end to the mismatch's end. If the forward zones
-  /// allow only one side, that side is forced. If they allow neither, the history is not
-  /// linearizable, and the mismatch and the conflicting blocks are returned.
+  /// Decides, for each failed cas that is still undecided, whether to linearize it before its
+  /// expected value is written or after that value is replaced.
+  ///
+  /// Either choice changes the time span of the block (cas chain) that contains the value. "Before"
+  /// raises the block's `lastStart` to the start of the cas. "After" lowers the block's `firstEnd`
+  /// to the end of the cas. If one choice contradicts another block, the other choice is forced. If
+  /// both do, the history is not linearizable, and the cas and the two conflicting blocks are
+  /// returned.
   mutating func choose(
     _ history: ZoneHistory, _ blocks: inout ZoneBlocks, forward: [Int32], prefersAfter: Bool
   ) -> (position: Int, around: [Int])? {
@@ -100,7 +106,8 @@ struct ZoneMismatches {
         let goesBefore: Bool
         switch (blocksBefore, blocksAfter) {
         case (let one?, let other?):
-          // A conflict proves a violation only if every placement so far was forced.
+          // Both choices conflict. That proves a violation only if every earlier choice was forced
+          // rather than guessed.
           if isForced { return (Int(item.position), [one, other]) }
           continue
         case (nil, _?): goesBefore = true

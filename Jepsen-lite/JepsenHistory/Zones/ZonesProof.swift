@@ -1,4 +1,4 @@
-/// Selects the operations that demonstrate a contradiction found by the zone algorithm.
+/// Selects the operations that demonstrate a contradiction found by `RegisterZones`.
 struct ZoneProof {
   private let history: ZoneHistory
   private let chains: ZoneChains
@@ -53,15 +53,16 @@ struct ZoneProof {
   /// Pseudo-index for the write of the initial value, which precedes all operations.
   private static let beginning = -1
 
-  /// Returns the operation's sort key within its block: twice the rank of its value, plus one for a
-  /// read.
+  /// Returns a sort key that puts the operations of a cas chain in linearization order. The key is
+  /// twice the value's index in `valuesByRank`, plus one for a read, so that reads follow the write
+  /// of their value.
   private func rank(_ position: Int) -> Int {
     if position == Self.beginning { return 0 }
     let operation = history.operations[position]
     return 2 * Int(chains.rank[Int(operation.value)]) + (operation.kind == .read ? 1 : 0)
   }
 
-  /// Returns the operations of a block in linearization order.
+  /// Returns the operations of a block (one cas chain, with its reads) in linearization order.
   private func members(of block: Int) -> [Int] {
     let positions = history.operations.indices.filter {
       let operation = history.operations[$0]
@@ -85,8 +86,8 @@ struct ZoneProof {
     Self.withObservers(positions.filter { $0 != Self.beginning }, history)
   }
 
-  /// Returns the compare-and-sets that link the values with ranks `one` and `other`, given in
-  /// either order.
+  /// Returns the compare-and-sets that lead from one value to another in the same chain. `one` and
+  /// `other` are indexes into `valuesByRank`, in either order.
   private func links(_ one: Int, _ other: Int) -> [Int] {
     (min(one, other)..<max(one, other)).map {
       Int(chains.installer[Int(chains.valuesByRank[$0 + 1])])
@@ -98,8 +99,9 @@ struct ZoneProof {
     [one, other] + links(rank(one) / 2, rank(other) / 2)
   }
 
-  /// Finds two operations of a block whose real-time order contradicts their order in the block.
-  /// Picks the pair that is closest in the block, as far as a bounded scan can determine.
+  /// Finds two operations of a block (one cas chain) whose real-time order contradicts the order of
+  /// the chain. Prefers the pair that is closest together in the chain, within a limit on the work
+  /// done.
   func order(in block: Int) -> ZoneContradiction {
     let members = members(of: block)
     var leastEnd = members.map { end($0) }
@@ -122,16 +124,17 @@ struct ZoneProof {
       if isBetter ?? true { best = (early, late) }
       if budget <= 0 { break }
     }
-    // The caller has established that such a pair exists, so the scan finds one before its budget
-    // runs out.
+    // The fallback is never used. The caller has established that such a pair exists, and the
+    // budget stops the scan only after a pair is found.
     let (early, late) = best ?? (members[members.count - 1], members[0])
     return ZoneContradiction(
       kind: .order(early: early, late: late), positions: finished(tied(early, late)))
   }
 
-  /// Selects the operations that show that each of two blocks must precede the other.
+  /// Selects the operations that show that each of two blocks (cas chains) must precede the other.
   func contradiction(_ one: Int, _ other: Int) -> ZoneContradiction {
-    // Put the lower-numbered block first, because only block 0 contains the initial value.
+    // Put the lower-numbered block first, because only the first block of the result may refer to
+    // the initial value, which is in block 0.
     let first = members(of: min(one, other))
     let second = members(of: max(one, other))
     var mine = (first[0], first[0])
@@ -140,8 +143,8 @@ struct ZoneProof {
       if end(position) < end(theirs.0) { theirs.0 = position }
       if start(position) > start(theirs.1) { theirs.1 = position }
     }
-    // Alternate between the blocks, each time choosing a closer pair of operations in one block
-    // given the pair in the other.
+    // Shrink the proof. Each round fixes the two operations from one block, and looks in the other
+    // block for two that are closer together in their cas chain.
     for _ in 0..<3 {
       mine = nearest(first, endedBefore: start(theirs.1), startedAfter: end(theirs.0)) ?? mine
       theirs = nearest(second, endedBefore: start(mine.1), startedAfter: end(mine.0)) ?? theirs
@@ -153,8 +156,8 @@ struct ZoneProof {
       positions: finished(tied(mine.0, mine.1) + tied(theirs.0, theirs.1)))
   }
 
-  /// Returns an operation of `members` that ended before `endedBefore` and one that started after
-  /// `startedAfter`, with as few values between them as possible.
+  /// Returns two operations of `members`: one that ended before `endedBefore`, and one that started
+  /// after `startedAfter`. Picks the pair with the fewest compare-and-sets between them.
   private func nearest(
     _ members: [Int], endedBefore: UInt64, startedAfter: UInt64
   ) -> (Int, Int)? {
@@ -192,8 +195,8 @@ struct ZoneProof {
       positions: finished(positions))
   }
 
-  /// Explains a failed cas that can go neither before nor after its own block, because of the
-  /// blocks in `others`.
+  /// Explains a failed cas that fits neither before its expected value was written nor after that
+  /// value was replaced. `others` are the blocks (cas chains) that rule out those two choices.
   func squeezed(_ position: Int, between others: [Int]) -> ZoneContradiction {
     let valueRank = Int(chains.rank[Int(history.operations[position].value)])
     let own = Int(chains.blockOfRank[valueRank])
@@ -211,10 +214,11 @@ struct ZoneProof {
     return ZoneContradiction(kind: .squeezed(position), positions: finished(positions))
   }
 
-  /// Explains a failed cas that follows the last value of its block, when no write can have
-  /// replaced that value in time. Returns `nil` if some write may have. The proof depends on all
-  /// other writes together, so the result names only the failed cas and the operation that shows
-  /// that the value had been written.
+  /// Explains a cas that failed after its expected value was written, although nothing can have
+  /// overwritten that value in time. Returns `nil` if some operation may have overwritten it.
+  ///
+  /// The proof depends on all other writes together. The result therefore names only the failed cas
+  /// and an operation that shows that the value had been written.
   func unfollowed(_ position: Int, _ blocks: ZoneBlocks) -> ZoneContradiction? {
     let mismatch = history.operations[position]
     let valueRank = Int(chains.rank[Int(mismatch.value)])

@@ -1,24 +1,32 @@
-/// Orders the blocks consistently with real time. A block "waits" if a failed cas needs its last
-/// value replaced; the order must put another block after it before that cas ends.
+/// Orders the blocks consistently with real time. A block is a write and its chain of successful
+/// compare-and-sets, with their reads.
 ///
-/// Blocks are ordered by the end of their zones, which is always valid if no two blocks contradict
-/// each other. This places each block as late as possible, so that many candidates remain when a
-/// waiting block needs an immediate follower.
+/// A block "waits" if a failed cas needs its last value overwritten. The next block in the order,
+/// its "follower", must then start before that cas ends.
+///
+/// By default, blocks are sorted by the later of their `firstEnd` and `lastStart`. That order is
+/// always valid if no two blocks contradict each other. It places each block as late as possible,
+/// so that many candidates remain when a waiting block needs a follower.
 struct ZoneSchedule {
-  /// Strategy for choosing which waiting blocks to move ahead of the next block that does not wait.
-  /// No strategy always succeeds, so the caller tries each in turn.
+  /// A heuristic for blocks (cas chains) that "wait" to be overwritten, because a failed cas needs
+  /// their last value gone. Such a block can be moved ahead of a block that does not wait, which
+  /// then overwrites it. The cases differ in which blocks are moved. None always succeeds, so the
+  /// caller tries each in turn.
   enum Early: CaseIterable {
-    /// Move the waiting blocks that are due before the next block that does not wait.
+    /// Move only the blocks that wait to be overwritten and come directly next in the default
+    /// order.
     case dueNext
-    /// Move every waiting block that real time allows.
+    /// Move every nearby block that waits to be overwritten, if real time allows.
     case all
     case none
   }
 
-  /// The order. Each entry is a block number, or the bitwise complement of an operation index. Such
-  /// an operation is an unobserved write or cas with an unknown outcome that a failed cas needs.
+  /// The resulting order. A non-negative entry is the number of a block (cas chain). A negative
+  /// entry is the bitwise complement of an operation index. That operation is an unobserved write
+  /// or cas with an unknown outcome, inserted to explain a failed cas.
   private(set) var order: [Int32] = []
-  /// The first waiting block for which no follower could be found in time.
+  /// The first block (cas chain) whose last value could not be overwritten in time to explain a
+  /// failed cas.
   private(set) var stuckBlock: Int?
 
   private let early: Early
@@ -29,8 +37,9 @@ struct ZoneSchedule {
   private var isDone: [Bool] = []
   private var nextByFirstEnd = 0
 
-  /// Maximum number of blocks examined when looking for an immediate follower. Only blocks in
-  /// progress at that time qualify, so there are rarely more candidates than clients.
+  /// Maximum number of blocks (cas chains) to examine when looking for one that can overwrite the
+  /// current value immediately. Only blocks in progress at that time qualify, so there are rarely
+  /// more candidates than clients.
   private static let maximumLookahead = 256
 
   init(
@@ -78,7 +87,8 @@ struct ZoneSchedule {
   private mutating func run(_ spares: ZoneSpares) {
     var spares = spares
     var next = 0
-    // The block placed last, and the time by which its follower must start.
+    // The block placed last, and the time by which the next write must start in order to explain a
+    // failed cas.
     var last = -1
     var deadline = ZoneHistory.never
     while true {
@@ -122,8 +132,9 @@ struct ZoneSchedule {
     }
   }
 
-  /// Returns a waiting block to place now, so that the block at `due` becomes its follower. Unless
-  /// the strategy is `.all`, considers only blocks that precede the next block that does not wait.
+  /// Returns a block (cas chain) that must be overwritten soon to explain a failed cas. The caller
+  /// places it now, so that the block at `byZoneEnd[due]` overwrites it. Unless the strategy is
+  /// `.all`, the scan stops at the first block that has no such requirement.
   private mutating func waitingAfter(_ due: Int, releasedBy deadline: UInt64) -> Int? {
     guard early != .none else { return nil }
     var position = due + 1
@@ -144,8 +155,10 @@ struct ZoneSchedule {
     return nil
   }
 
-  /// Moves an already placed block to the end of the order, as the follower of `last`, and returns
-  /// it. The moved block must either not wait, or be able to wait for the next block.
+  /// Moves an already placed block (cas chain) to the end of the order, so that it overwrites the
+  /// block `last` by `deadline`. Returns the moved block, or `nil` if none qualifies. If the moved
+  /// block must itself be overwritten by some time, that time must not be before `next`, the start
+  /// of the next write.
   private mutating func moveBack(
     after last: Int, by deadline: UInt64, before next: UInt64
   ) -> Int? {
@@ -169,7 +182,8 @@ struct ZoneSchedule {
     return nil
   }
 
-  /// Returns an unplaced block that real time allows next and that starts by `deadline`.
+  /// Returns a block (cas chain) that is not placed yet, may come next in real time, and whose
+  /// first write starts by `deadline`.
   private mutating func findFollower(after due: Int, releasedBy deadline: UInt64) -> Int? {
     let least = leastFirstEnd
     var position = due + 1
@@ -186,14 +200,16 @@ struct ZoneSchedule {
   }
 }
 
-/// The writes and compare-and-sets with unknown outcomes whose values were never observed. They may
-/// have taken effect, and are used only if a failed cas has no other explanation.
+/// The "spare" operations: writes and compare-and-sets with unknown outcomes whose values were
+/// never observed. They may have taken effect, and are used only if a failed cas has no other
+/// explanation.
 struct ZoneSpares {
 
   private let history: ZoneHistory
   private var writes: [Int32] = []
   private var nextWrite = 0
-  /// For each block, the earliest spare cas that expects the block's last value.
+  /// For each block (cas chain), an unobserved cas with an unknown outcome that could have replaced
+  /// the block's last value, or -1. If there are several, this is the one that started first.
   private var own: [Int32] = []
 
   init(_ history: ZoneHistory, _ chains: ZoneChains, takesMissed: Bool) {
@@ -222,9 +238,9 @@ struct ZoneSpares {
     writes = ZoneSort.sorted(found) { history.operations[Int($0)].start }
   }
 
-  /// Returns a spare operation that can follow `block`: a cas on its last value if `isOwn` is set,
-  /// otherwise a write. The spare must start by `deadline` and by `least`, the earliest end among
-  /// the operations ordered after it.
+  /// Returns an unobserved operation that can overwrite the last value of `block`: a cas if `isOwn`
+  /// is set, otherwise a write. The operation must start by `deadline`. It must also start by
+  /// `least`, the earliest end among the operations that will follow it.
   mutating func next(
     after block: Int, startedBy deadline: UInt64, least: UInt64, isOwn: Bool
   ) -> Int32? {

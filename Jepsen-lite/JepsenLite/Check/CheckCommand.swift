@@ -33,7 +33,8 @@ package enum CheckCommand {
         SimulationCommand.printError(
           "wrote the witness to \(file); jepsen-lite check can read this file")
       } catch {
-        // Failing to write the witness does not change the exit code, which reports the verdict.
+        // The exit code reports the verdict, so a failure to write the witness file does not change
+        // it.
         SimulationCommand.printError("jepsen-lite check: \(error.text)")
       }
     }

@@ -2,7 +2,8 @@ internal import JepsenHistory
 
 /// Computes the verdict of `jepsen-lite check` for a parsed history.
 enum CheckDecision {
-  /// A history with a smaller fraction of definite outcomes is invalid, even if its check passes.
+  /// Minimum fraction of operations that must have a known outcome. Below it, the verdict is
+  /// `invalid` unless a violation was found.
   static let definiteShare = 0.1
 
   static func decide(

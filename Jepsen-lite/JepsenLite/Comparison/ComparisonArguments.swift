@@ -18,7 +18,7 @@ struct ComparisonArguments {
   /// Length of the fault-free periods before the first fault and after the last one.
   static let faultFreeSeconds = 10
 
-  /// The load on each keyspace, expressed as the arguments of a single run.
+  /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.
   var load = RunArguments()
   var partition: [[Int]]?
   /// The nemeses given with `--nemesis`.
@@ -104,8 +104,8 @@ struct ComparisonArguments {
 
   private static let maximumNodes = 7
 
-  /// Converts the nemeses to a fixed schedule that depends only on the seed and never waits for the
-  /// cluster. Every keyspace, and any repetition of the comparison, then sees the same faults.
+  /// Converts the nemeses to a fixed fault schedule. The schedule depends only on the seed and
+  /// never waits for the cluster, so every keyspace and every repetition sees the same faults.
   private mutating func useNemeses() throws(RunArguments.Problem) {
     requestedNemeses = load.nemeses
     load.nemeses = [NemesisCatalog.schedule]
@@ -195,13 +195,14 @@ struct ComparisonArguments {
     return words.joined(separator: " ")
   }
 
-  /// Describes one keyspace's part of the comparison as a run, so that it can be checked like one.
+  /// Returns the `jepsen-lite run` arguments that describe one keyspace's load and faults, so that
+  /// the keyspace's history can be checked like that of an ordinary run.
   func asRun(_ keyspace: KVKeyspace) -> RunArguments {
     var run = load
     run.mode = keyspace.level == nil ? .cp : .ap
     run.level = keyspace.level ?? .quorum
     run.keepsSiblings = keyspace.keepsSiblings
-    // The keyspace's directory contains a schedule of the faults that were injected.
+    // The injected faults are stored as a schedule file in the keyspace's output directory.
     run.schedule = load.faults.isEmpty ? nil : StoredRun.schedule
     return run
   }

@@ -95,7 +95,8 @@ struct ComparisonPlan {
       throw ClusterFailure("can't create directory \(run.out)")
     }
     let clients = try (0..<run.clients).map { number in
-      // Place the clients at the nodes round-robin, starting with n1.
+      // Assign the clients to nodes round-robin, starting with n1. During a network partition, a
+      // client is on its node's side.
       try system.connect(
         client: number, to: keyspace, beside: ComparisonRecord.localNode(of: number, run.nodes),
         cluster.layout)

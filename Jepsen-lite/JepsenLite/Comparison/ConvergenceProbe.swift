@@ -7,17 +7,18 @@ internal import KVClient
 /// During the fault, a client at each node repeatedly writes marker records, each under a new key.
 /// Afterward the probe polls each node individually until it has all acknowledged markers.
 struct ConvergenceProbe {
-  /// Interval between two marker writes by the same client.
+  /// Interval between two writes of marker records by the same client.
   private static let interval: Duration = .milliseconds(100)
   private static let poll: Duration = .milliseconds(20)
-  /// Timeout of a marker write. It is short because a client that is cut off may get no response.
+  /// Timeout for writing a marker record. It is short because a client that is cut off by a network
+  /// partition may get no response.
   private static let timeout: Duration = .milliseconds(500)
   private static let batchSize = 1000
 
   struct Result: Sendable {
     var records: Int
-    /// Time to converge. `nil` if no markers were written or some were still missing at the
-    /// deadline.
+    /// Time from the end of the last fault until every node had all marker records. `nil` if no
+    /// markers were written or some were still missing at the deadline.
     var nanoseconds: UInt64?
   }
 
@@ -25,7 +26,7 @@ struct ConvergenceProbe {
   let layout: Layout
   let keyspace: KVKeyspace
 
-  /// The keys of the acknowledged markers, with their acknowledgement times.
+  /// The keys of the marker records whose writes were acknowledged, with the acknowledgement times.
   final class Markers: Sendable {
     private let all = Locked([(key: String, time: UInt64)]())
 
@@ -39,7 +40,7 @@ struct ConvergenceProbe {
     }
   }
 
-  /// Writes markers from a client at every node until the task is cancelled.
+  /// Writes marker records, with one client per node, until the task is cancelled.
   func write(_ marks: Markers, _ clock: RunClock) async {
     await withTaskGroup(of: Void.self) { group in
       for place in 1...layout.nodes {
@@ -63,8 +64,8 @@ struct ConvergenceProbe {
     await client.close()
   }
 
-  /// Polls every node for `keys` until `limit` after `start`, the time at which the last fault
-  /// ended.
+  /// Polls each node until it has all `keys`, and returns the time to converge. `start` is the time
+  /// at which the last fault ended. Gives up `limit` after `start`.
   func awaitAll(
     _ keys: [String], since start: UInt64, within limit: Duration, _ clock: RunClock
   ) async -> Result {

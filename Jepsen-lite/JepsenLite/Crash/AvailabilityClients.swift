@@ -104,8 +104,9 @@ final class AvailabilityClients {
 }
 
 extension CrashReport {
-  /// - Parameter servesNew: Whether new clients must be served too, in addition to the connected
-  ///   one.
+  /// Adds one phase's latencies to the report, and records a violation if clients were not served.
+  ///
+  /// - Parameter servesNew: If true, new clients must be served as well as the connected client.
   mutating func add(
     _ lap: AvailabilityClients.Results, _ phase: String, servesNew: Bool, fewest: Int = 10
   ) {

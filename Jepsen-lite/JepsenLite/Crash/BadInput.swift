@@ -28,7 +28,7 @@ enum BadInput {
     try service.start()
     try await Task.sleep(for: .milliseconds(300))
 
-    // Run each test on its own thread, because raw sockets block.
+    // Run each attack on its own thread, because raw sockets block.
     let port = cluster.port(of: victim)
     let seed = arguments.seed
     async let halfOpen = onThread { HalfOpen.measure(port: port) }
@@ -175,7 +175,7 @@ struct HalfOpen: Sendable {
   private(set) var closedAfter: [UInt64] = []
   private(set) var stillOpen = 0
 
-  /// Blocks for about 10 s.
+  /// Opens both kinds of connection and waits for the node to close them. Blocks for about 10 s.
   static func measure(port: UInt16) -> HalfOpen {
     var result = HalfOpen()
     let hello = BadBytes.hello()

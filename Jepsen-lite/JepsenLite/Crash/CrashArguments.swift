@@ -35,7 +35,8 @@ package struct CrashArguments: Sendable {
   package var logKeep: String?
   package var reads = "read-index"
   package var isJSON = false
-  /// Planted fault for `kill-all`: rolls every node's data directory back by one round.
+  /// Planted fault for `kill-all`: after each kill, every node's data directory is rolled back to
+  /// its state at the previous kill.
   package var plantsRollback = false
 
   package static let usage = """

@@ -103,8 +103,8 @@ final class CrashCluster {
     }
   }
 
-  /// Planted fault: restores every data directory to its state at the previous call. All nodes must
-  /// be stopped.
+  /// Planted fault: replaces every data directory with the copy made by the previous call, and
+  /// keeps a copy for the next call. All nodes must be stopped.
   func rollBackDataDirectories() async throws {
     for node in Self.nodes {
       let (now, before) = (dataDirectory(of: node), dataDirectory(of: node) + ".before")
@@ -178,8 +178,8 @@ final class CrashCluster {
     }
   }
 
-  /// Waits until `nodes` accept connections and then creates a client. An existing client may have
-  /// seen refused connections and would back off before contacting the nodes.
+  /// Waits until `nodes` accept connections and then creates a client. A new client is needed
+  /// because an existing one may still be backing off after refused connections.
   private func newClient(
     whenServing nodes: [UInt32], until deadline: ContinuousClock.Instant
   ) async throws -> Client {
@@ -206,9 +206,9 @@ final class CrashCluster {
     await client.close()
   }
 
-  /// Waits until a node has applied everything that the leaders had applied when it started
-  /// serving. The target is fixed because a follower under load always lags slightly: it learns of
-  /// each commit only from the next message.
+  /// Waits until `node` has applied everything that the leaders had applied when `node` started
+  /// serving. These target indexes are read only once, because a follower under load always lags
+  /// slightly: it learns of each commit only from the leader's next message.
   ///
   /// - Parameter asking: An already connected client, for use when the nodes reject new
   ///   connections.
@@ -232,8 +232,8 @@ final class CrashCluster {
     await fresh.close()
   }
 
-  /// Returns each group leader's applied index, or nothing unless every group is led by a node
-  /// other than `node`.
+  /// Returns the leader's applied index for each Raft group. The result is empty if any group has
+  /// no leader or is led by `node`.
   private func appliedByLeaders(other node: UInt32, _ client: Client) async -> [UInt32: LogIndex] {
     var applied: [UInt32: LogIndex] = [:]
     for other in Self.nodes where other != node {

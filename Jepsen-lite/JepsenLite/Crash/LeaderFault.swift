@@ -21,7 +21,8 @@ enum LeaderFault {
   }
 
   private static let warmUp: UInt64 = 600
-  /// A round is invalid if fewer probe operations than this succeeded before the fault.
+  /// A round is invalid if fewer operations than this succeeded before the fault. Only the
+  /// operations of the client that measures the outage (`Probe`) count.
   private static let minimumSuccesses = 200
 
   static func run(

@@ -1,17 +1,21 @@
 internal import KVBase
 
-/// How long partitions were unavailable after a fault, as measured by the probe.
+/// How long partitions were unavailable after a fault, in nanoseconds. It is computed from the
+/// operations that `Probe` issues once per millisecond.
 struct Outage: Sendable {
-  /// The longest interval in which no operation of the probe succeeded.
+  /// The longest interval in which no operation succeeded on any of the measured partitions.
   var overall: UInt64
-  /// The longest interval without a successful operation on any single partition.
+  /// The longest outage of an individual partition: an interval in which none of that partition's
+  /// operations succeeded.
   var worstPartition: UInt64
-  /// The longest gap before the fault. This baseline is caused by the machine and the probe itself.
+  /// The longest interval without a success before the fault. This baseline shows the delay caused
+  /// by the machine and the measuring client.
   var before: UInt64
-  /// Successful operations before the fault, and how many of them the victim node served.
+  /// Number of successful operations before the fault, and how many of them were served by the node
+  /// that was then killed or stopped.
   var successesBefore = 0
   var servedByVictim = 0
-  /// Operations that other nodes served after the fault.
+  /// Number of operations that the surviving nodes served after the fault.
   var servedByOthers = 0
 
   /// - Parameters:

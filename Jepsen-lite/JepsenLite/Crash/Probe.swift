@@ -38,13 +38,14 @@ final class Probe: @unchecked Sendable {
     var result = Result.pending
   }
 
-  /// The partitions and keys for one run of the probe. Each run uses new keys.
+  /// The partitions and keys to use between one `start` and `stop`. Each round uses new keys.
   struct Plan: Sendable {
     var round: Int
     var partitions: [Int]
-    /// For each target, a hash tag that maps keys to the target's partition.
+    /// For each partition in `partitions`, a hash tag that maps a key to that partition.
     var tags: [String]
-    /// Kept moderate so that checking each key's history stays cheap.
+    /// Operations are spread over this many keys, so that each key's history is short enough for
+    /// the linearizability checker.
     static let keysPerPartition = 16
 
     init(round: Int, partitions: [Int], of count: Int) {

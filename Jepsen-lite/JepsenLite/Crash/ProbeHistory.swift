@@ -2,8 +2,8 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVClient
 
-/// Checks the probe's history. Each key's operations, followed by a final read of the key, must be
-/// linearizable.
+/// Checks the operations that `Probe` recorded while measuring an outage. Each key's operations,
+/// followed by a final read of the key, must be linearizable.
 enum ProbeHistory {
   static func problems(
     _ operations: [Probe.Operation], _ plan: Probe.Plan, reader: Client

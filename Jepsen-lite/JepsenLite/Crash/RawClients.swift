@@ -24,7 +24,7 @@ struct RawClients: Sendable {
         }
       }
     }
-    /// Commands that were rejected when their log entry was applied.
+    /// Number of commands whose client session was refused when their log entry was applied.
     var refusedApplied: Int {
       count {
         if case .applied(let result, _) = $0, result.conclusion == .sessionRefused {
@@ -34,7 +34,8 @@ struct RawClients: Sendable {
         }
       }
     }
-    /// Commands that were rejected before they were proposed.
+    /// Number of commands that were rejected before they were proposed, because the timestamp in
+    /// their client ID was too far in the future.
     var refusedUnstarted: Int {
       count {
         if case .failed(let failure) = $0, failure.reason == .createdAhead { true } else { false }
@@ -52,9 +53,10 @@ struct RawClients: Sendable {
     var leader = 0
   }
 
-  /// Sends one increment per stamp. Retries with the same stamp, switching nodes to find the
-  /// leader, until each command has been applied or rejected for its creation time. Blocks the
-  /// thread.
+  /// Sends one increment for each stamp (a client ID and a sequence number). Blocks the thread.
+  ///
+  /// Retries with the same stamp, switching nodes to find the leader. A command is finished once it
+  /// has been applied, or rejected because the timestamp in its client ID is too far in the future.
   mutating func addEach(_ stamps: [SessionStamp], within milliseconds: UInt64 = 30_000) -> Responses
   {
     var answers = Responses(replies: Array(repeating: nil, count: stamps.count))
@@ -79,8 +81,8 @@ struct RawClients: Sendable {
     }
   }
 
-  /// Increments the key's counter once per stamp, with all requests in flight at once. Blocks the
-  /// thread.
+  /// Increments the key's counter once for each stamp (a client ID and a sequence number), with all
+  /// requests in flight at once. Blocks the thread.
   private func add(_ stamps: [SessionStamp], within milliseconds: UInt64 = 10_000) -> Responses {
     var answers = Responses(replies: Array(repeating: nil, count: stamps.count))
     guard let socket = RawSocket(port: cluster.ports[cluster.leader]) else { return answers }

@@ -5,9 +5,11 @@ internal import KVCommand
 internal import KVLoop
 internal import KVWire
 
-/// The `sessions` scenario: misbehaving clients try to fill a partition's session table, or to
-/// raise its eviction floor above the creation time of all other clients. Well-behaved clients must
-/// still be served, and an active client must keep its session.
+/// The `sessions` scenario: misbehaving clients attack a partition's client session table.
+///
+/// They try to fill the table. They also use client IDs with future timestamps, because a partition
+/// refuses new sessions whose ID is no newer than that of an evicted session. Well-behaved clients
+/// must still be served, and an active client must keep its session.
 enum SessionAttack {
   private static let sessions = Limits.sessionsPerGroup + 4
   private static let workers = 8

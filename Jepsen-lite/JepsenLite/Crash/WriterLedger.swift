@@ -11,7 +11,8 @@ struct WriterLedger: Sendable {
     /// Sequence number of the last acknowledged write, or 0 if there is none.
     var acknowledged: UInt64 = 0
     var version: UInt64 = 0
-    /// Sequence numbers of later writes whose outcome is unknown, in order.
+    /// Sequence numbers of the writes after the last acknowledged one whose outcome is unknown, in
+    /// order.
     var unknown: [UInt64] = []
   }
 
@@ -141,7 +142,8 @@ struct WriterLedger: Sendable {
     }
   }
 
-  /// Checks the final value of a shared counter against all ledgers and returns the violations.
+  /// Checks the final value of a shared counter against the increments that all clients recorded.
+  /// Returns the violations.
   static func problems(
     withCounter counter: Int, final: Int64, _ ledgers: [WriterLedger]
   ) -> [String] {

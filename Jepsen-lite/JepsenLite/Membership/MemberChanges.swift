@@ -41,8 +41,8 @@ struct MemberChanges: Hashable, Sendable {
     for name in arguments.nemeses {
       for kind in Self.nemeses.first(where: { $0.name == name })?.kinds ?? []
       where !members.isEmpty {
-        // Remove an initial node first. Otherwise the cluster might just return to its original
-        // membership.
+        // The first node to be removed must be one of the initial nodes. Otherwise the cluster
+        // might just return to its original membership.
         let candidates = all.contains { $0.kind == .remove } ? members.count : initialNodes
         let node = kind == .join ? nodes + 1 : members[Int(random.below(UInt64(candidates)))]
         let change = MemberChange(kind: kind, node: node)
@@ -52,7 +52,7 @@ struct MemberChanges: Hashable, Sendable {
     }
   }
 
-  /// Number of nodes that are members at any point in the run.
+  /// Total number of nodes in the run: the initial nodes plus those that join.
   var nodes: Int { initialNodes + all.count { $0.kind == .join } }
 
   /// The reason why these changes are not possible, or `nil` if they are.

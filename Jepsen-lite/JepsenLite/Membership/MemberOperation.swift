@@ -69,7 +69,8 @@ struct MemberOperation {
   private func remove(_ control: any MemberControl) async throws -> String {
     node.allow(membershipExits: control.exitsAfterRemoval)
     try await retry {
-      // Check first, because an earlier attempt may have succeeded without returning a response.
+      // Check the membership first, because an earlier removal request may have succeeded even
+      // though its response was lost.
       if await control.view()?.members[node.number] != nil { try await control.remove(node.number) }
     }
     _ = try await waitUntilStable(control) { $0.members[node.number] == nil }
@@ -89,7 +90,8 @@ struct MemberOperation {
     }
     node.isPresent = false
     _ = await node.terminate(by: SIGKILL)
-    // Clear the journal of unsynced writes so that a later power loss cannot restore the old files.
+    // Clear the fault library's undo journal, so that a later simulated power loss cannot restore
+    // the erased files.
     if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
     let directory = cluster.layout.directory(of: node.number)
     for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }

@@ -8,10 +8,11 @@ internal import KVBase
 /// it. The first fault therefore starts after a random number of replica moves and targets the
 /// nodes present at that time. More faults follow while the change is in progress.
 struct MembershipNemesis {
-  /// Number of fault rounds after which a change may finish undisturbed, unless more rounds are
-  /// needed for every nemesis to run.
+  /// Maximum number of rounds of faults during one membership change; the change then finishes
+  /// undisturbed. The limit is exceeded if more rounds are needed to use every nemesis.
   private static let maximumRounds = 3
-  /// The first fault round starts after at most this many replica moves.
+  /// The first fault of a membership change starts after a random number of replica moves, up to
+  /// this limit.
   private static let maximumMovesBeforeFault: UInt64 = 12
   private static let longestFaultMilliseconds = 5_000
   private static let roundGapNanoseconds: UInt64 = 2_000_000_000
@@ -32,8 +33,8 @@ struct MembershipNemesis {
     random = SeededRandom(seed: seed)
   }
 
-  /// Spreads the changes evenly over `seconds`. Each change waits for the previous one. Stops after
-  /// the first change that does not complete.
+  /// Performs the membership changes, spread evenly over `seconds`. Each change waits for the
+  /// previous one. Stops after the first change that does not complete.
   mutating func run(_ changes: [MemberChange], seconds: Double) async -> [FaultRecord] {
     let interval = UInt64(seconds * 1e9) / UInt64(changes.count + 1)
     // Run enough fault rounds per change for every nemesis to be used at least once.
@@ -51,8 +52,8 @@ struct MembershipNemesis {
   }
 
   private mutating func execute(_ change: MemberChange, leastRounds: Int) async -> [FaultRecord] {
-    // Fork the random source so that the number of rounds in this change does not affect the next
-    // change.
+    // Fork the random source, so that the number of faults during this membership change does not
+    // affect the random choices for the next one.
     var random = random.fork()
     let trigger = await moves() + 1 + Int(random.below(Self.maximumMovesBeforeFault))
     let isOver = StopFlag()

@@ -18,8 +18,8 @@ struct MembershipVerdicts {
     others = faults.filter { !$0.changesMembers }
   }
 
-  /// Checks that every change completed. If `needsOverlap` is true, at least one other fault must
-  /// also have taken effect during a change.
+  /// Checks that every membership change completed. If `needsOverlap` is true and other faults were
+  /// injected, at least one of them must have taken effect during a change.
   func completion(needsOverlap: Bool) -> Verdict {
     func verdict(_ status: Verdict.Status, _ text: String) -> Verdict {
       Verdict("members changed", status, method: "cluster map and node status", text: text)
@@ -43,9 +43,9 @@ struct MembershipVerdicts {
       "\(text); \(hits) of \(others.count) other faults took effect during a change")
   }
 
-  /// Reports latency and failures during joins and removals. Only failures can fail the run,
-  /// because latency depends on the machine. Returns `nil` if other faults would distort the
-  /// measurement.
+  /// Reports client latency and failed operations during joins and removals. Only failed operations
+  /// can fail the run, because latency depends on the machine. Returns `nil` if other faults would
+  /// distort the measurement.
   func service(_ history: [HistoryOperation]) -> Verdict? {
     let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
     let moves = changes.filter { !kills.contains($0) }
@@ -78,7 +78,7 @@ struct MembershipVerdicts {
     let completed: Int
     let refused: Int
     let unknown: Int
-    /// In milliseconds; 0 if no operation completed.
+    /// The 99th percentile of latency in milliseconds, or 0 if no operation completed.
     let p99: Double
 
     init(_ operations: [HistoryOperation]) {

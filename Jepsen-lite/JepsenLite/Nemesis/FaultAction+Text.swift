@@ -1,5 +1,4 @@
-/// Formatting and parsing of faults in schedule syntax, such as `cut n3`, `kill n1,n2` or `slow 20
-/// ms and 10 ms`.
+/// Formatting and parsing of faults in schedule syntax, such as `cut n3` or `kill n1,n2`.
 extension FaultAction {
   /// Whether the fault makes random choices while it runs, and therefore needs a seed.
   var isRandomized: Bool {

@@ -50,9 +50,9 @@ extension FaultInjection {
   /// restores the bits and restarts the nodes again.
   mutating func flipBits(_ victims: [Int], _ bits: Int) async -> FaultEffect {
     let nodes = victims.map { cluster.node($0) }
-    // Stop gracefully. After SIGKILL, corruption of the last write would look like a torn write.
-    // The node would drop that write and be rejected by peers that know of it, and restoring the
-    // bit would not bring the write back.
+    // Stop the nodes gracefully. After SIGKILL, a flipped bit in the last write would look like a
+    // torn write, and the node would discard that write. Peers that know of the write would then
+    // reject the node, even after the bit is restored.
     _ = await Self.terminate(nodes, by: SIGTERM)
     begin()
     var parts: [String] = []

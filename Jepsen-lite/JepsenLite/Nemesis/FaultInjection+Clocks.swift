@@ -77,8 +77,9 @@ struct ClockSamples {
     if abs(nanoseconds) < 1_000_000 { correct += 1 }
   }
 
-  /// A strobe must show both the skewed and the correct time. A jump needs only one skewed sample,
-  /// because the node may also be paused or down and read its clock late.
+  /// Whether the samples show that the fault took effect. A strobe (a clock that jumps back and
+  /// forth) must show both the skewed and the correct time. A single jump needs only one skewed
+  /// sample, because the node may also be paused or down and read its clock late.
   func isAsExpected(_ fault: ClockFault) -> Bool {
     switch fault {
     case .jump: skewed > 0
@@ -95,9 +96,9 @@ struct ClockSamples {
 extension FaultInjection {
   // MARK: Clock rates
 
-  /// Runs each node's clocks at its own rate. In the second part of the fault, also isolates the
-  /// node that `choice` selects. This is normally the leader, whose reads then depend on its lease
-  /// alone for correctness.
+  /// Runs each node's clocks at its own rate. After 40 % of the fault's duration, also isolates the
+  /// node that `choice` selects. That is normally the leader, so that only its lease protects it
+  /// from serving stale reads.
   mutating func driftClocks(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {
@@ -129,8 +130,8 @@ extension FaultInjection {
       tookEffect: clocks.tookEffect && blocked > 0)
   }
 
-  /// Slows a node's clocks and isolates it at the same moment. If the node is the leader, its lease
-  /// has just been renewed.
+  /// Slows a node's clocks and isolates the node at the same moment. A leader is thus cut off with
+  /// a freshly renewed lease that expires too late.
   mutating func slowClocks(_ victims: [Int], _ rate: Int) async -> FaultEffect {
     guard let victim = victims.first else { return noHandle("clocks at \(rate)/1000", []) }
     let what = "n\(victim): clocks run at \(rate)/1000 of normal speed, and the node is isolated"
@@ -168,9 +169,9 @@ extension FaultInjection {
     return traffic.total(\.blockedBytes)
   }
 
-  /// Compares the drift that each process observed since `before` with the drift that its rate
-  /// implies. Only the difference counts, because an offset left by an earlier fault is not
-  /// evidence for this one.
+  /// Checks that the clock rate fault took effect, by comparing each process's observed drift with
+  /// the drift expected from its rate. Only drift since `before` counts, because an earlier fault
+  /// may have left an offset.
   private static func readBack(
     _ hit: [(node: Int, handle: FaultHandle)], _ rates: [Int], _ before: [DriftSample]
   ) -> (text: String, tookEffect: Bool) {

@@ -7,7 +7,8 @@ extension FaultInjection {
   /// Maximum time for which syncs are stalled before a power loss. The stall ensures that some data
   /// has been written but not synced.
   private static let stallMilliseconds = 400
-  /// How early the stall starts. Under a write load, a sync is blocked within this time.
+  /// How long before a power loss the stall of syncs starts. Under a write load, this is long
+  /// enough for at least one sync to block.
   private static let leadMilliseconds = 30
   /// A node must exit within this time after a failed sync.
   private static let exitTimeout = Duration.seconds(3)
@@ -23,8 +24,8 @@ extension FaultInjection {
         what: what, nodes: victims, proof: "the nodes run without the fault library",
         tookEffect: false)
     }
-    // Stall just before the power loss, so that the last unsynced writes hold served data rather
-    // than the system's own bookkeeping.
+    // Start stalling syncs only just before the power loss, so that the lost writes contain client
+    // data rather than only the system's own bookkeeping.
     await waitForStart(before: Self.leadMilliseconds)
     for handle in handles { handle.stall(forMilliseconds: Self.stallMilliseconds) }
     for _ in 0..<Self.stallMilliseconds / 5
@@ -123,7 +124,8 @@ extension FaultInjection {
       what: "n\(victim): \(fault)", nodes: victims, proof: text, tookEffect: tookEffect)
   }
 
-  /// After a failed sync, the data may or may not be on disk, so discard it half of the time.
+  /// Simulates the uncertain outcome of a failed sync: discards the unsynced data half of the time.
+  /// Returns a description of the result.
   private mutating func afterFailedSync(_ handle: FaultHandle) -> String {
     guard random.chance(1, in: 2) else { return "unsynced data was kept" }
     do {
@@ -133,7 +135,7 @@ extension FaultInjection {
     }
   }
 
-  /// Stops tolerating exits of the node, and restarts it if it has exited.
+  /// Ends the period in which the node is allowed to exit, and restarts the node if it has exited.
   ///
   /// - Returns: A description of how the node reacted to the fault.
   private func restart(_ node: ClusterNode) async -> String {

@@ -25,7 +25,7 @@ struct FaultInjection: Sendable {
   var random: SeededRandom
   /// The planned start time, if the fault must start at an exact time.
   var plannedNanoseconds: UInt64?
-  /// The node that was isolated during a clock rate fault.
+  /// The node that a clock rate fault isolated from the others; `nil` for other faults.
   var victimOfDrift: Int?
   /// The cluster members at the start of the fault.
   private(set) var present: [Int] = []
@@ -109,14 +109,14 @@ struct FaultInjection: Sendable {
     _ = await clock.wait(until: planned - min(planned, UInt64(milliseconds) * 1_000_000))
   }
 
-  /// Records the current time as the fault's start. A fault that needs preparation calls this
-  /// again.
+  /// Records the current time as the fault's start. A fault that needs preparation calls this a
+  /// second time, once the preparation is done.
   mutating func begin() { startNanoseconds = clock.now }
 
   /// Records the current time as the fault's end.
   mutating func finish() { endNanoseconds = clock.now }
 
-  /// Waits until the fault has lasted as long as planned.
+  /// Waits until the fault has lasted for `share` thousandths of its planned duration.
   func hold(forThousandths share: Int = 1000) async {
     _ = await clock.wait(until: startNanoseconds + nanoseconds(share))
   }

@@ -34,8 +34,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case kill(NodeChoice)
   case pause(NodeChoice)
   case clock(NodeChoice, ClockFault)
-  /// Each node's clocks run at their own rate, in thousandths of normal speed. In the second part
-  /// of the fault, the chosen node is isolated; to test leases, that node is the leader.
+  /// Each node's clocks run at their own rate, in thousandths of normal speed. Partway through the
+  /// fault, the chosen node is also isolated. Isolating the leader tests its lease.
   case rates([Int], NodeChoice)
   /// A node's clocks run at the given rate, in thousandths of normal speed, and the node is
   /// isolated.
@@ -49,8 +49,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     if case .members(let change) = self { change } else { nil }
   }
 
-  /// Selects the fault's target nodes when the fault starts. For `rates`, selects the node that is
-  /// isolated in the second part. `nil` if the fault has no such selection.
+  /// The rule that selects the fault's target nodes when the fault starts, or `nil` if the fault
+  /// has no such rule. For `rates`, the rule selects the node that is isolated.
   var choice: NodeChoice? {
     switch self {
     case .partition(let partition), .flapping(let partition, _): partition.choice
@@ -71,7 +71,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// The `mix` nemesis never combines two faults of the same family.
+  /// The part of the system that a fault affects. The `mix` nemesis never combines two faults of
+  /// the same family.
   enum Family: Hashable, Sendable { case network, process, clock }
 
   var families: Set<Family> {

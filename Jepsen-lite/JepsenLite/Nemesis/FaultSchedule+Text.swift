@@ -54,8 +54,8 @@ extension FaultSchedule {
   /// A schedule error, with a message for the user.
   struct Problem: Error, Hashable { var text: String }
 
-  /// Earliest start of a fault. Clients must already be running, and links must be observed before
-  /// they are cut.
+  /// Earliest start of a fault. Clients must already be running, and the harness needs time to see
+  /// which links carry traffic before it cuts them.
   static let minimumStartMilliseconds = 1_000
 
   static func parse(_ text: String) throws(Problem) -> [ScheduledFault] {

@@ -13,13 +13,14 @@ struct FaultRound: Hashable, Sendable {
 /// Generates all faults of a run from its seed. The same arguments always produce the same
 /// schedule.
 enum FaultSchedule {
-  /// Length of the fault-free period at the end of the load. A short run uses a quarter of its
-  /// length instead.
+  /// Length of the fault-free period at the end of the load. It is capped at a quarter of the run's
+  /// duration.
   static let quietEndMilliseconds = 5_000
-  /// Minimum length to which time slots are shortened so that every nemesis gets a slot.
+  /// The run is divided into time slots with one round of faults each. Slots are shortened so that
+  /// every nemesis gets one, but not below this length.
   private static let minimumSlotMilliseconds = 8_000
 
-  /// Returns an error message if the run is too short for every nemesis to get a time slot.
+  /// Returns an error message if the run is too short for every nemesis to inject a fault.
   static func problem(_ names: [String], seconds: Double) -> String? {
     let turns = names.count { $0 != "none" }
     let least = (turns * minimumSlotMilliseconds + quietEndMilliseconds) / 1000
@@ -39,7 +40,8 @@ enum FaultSchedule {
     let turns = names.compactMap(NemesisCatalog.named).filter { $0.name != "none" }
     guard !turns.isEmpty else { return [] }
     let usable = milliseconds - min(quietEndMilliseconds, milliseconds / 4)
-    // Each slot consists of a fault-free period, a fault, and time to recover.
+    // Divide the run into time slots. Each slot consists of a fault-free period, a fault, and time
+    // to recover.
     let slots = max(
       usable / 17_000, usable >= 45_000 ? 3 : 1, min(turns.count, usable / minimumSlotMilliseconds))
     let slot = usable / slots
@@ -60,8 +62,8 @@ enum FaultSchedule {
     return rounds
   }
 
-  /// Plans one round of a nemesis on the given nodes. `deck` is the queue of nemeses that `mix`
-  /// uses next.
+  /// Plans one round of overlapping faults for a nemesis. Only the `mix` nemesis plans more than
+  /// one fault; it draws them from `deck`, a shuffled queue of the other nemeses.
   static func round(
     _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int],
     _ abilities: ClusterCapabilities,
@@ -84,16 +86,17 @@ enum FaultSchedule {
       action: action, seed: random.next())
   }
 
-  /// Plans one to three faults of different families, with slightly staggered starts. The nemeses
-  /// are taken from a shuffled deck so that every kind is used before any kind repeats.
+  /// Plans one to three overlapping faults of different families (network, process, clock), with
+  /// slightly staggered starts. The nemeses are drawn from `deck`, a shuffled queue, so that every
+  /// kind is used before any kind repeats.
   private static func mixture(
     from start: Int, longest: Int, _ nodes: [Int], _ abilities: ClusterCapabilities,
     _ deck: inout [Nemesis],
     _ random: inout SeededRandom
   ) -> [FaultPlan] {
     let target = [1, 1, 1, 2, 2, 3][Int(random.below(6))]
-    // Nemeses that conflict with this round's faults stay at the front of the deck for the next
-    // round.
+    // Refill the shuffled queue at the back. Nemeses that are skipped because they conflict with
+    // this round's faults stay at the front for the next round.
     if deck.count < target * 4 {
       deck += NemesisCatalog.mixture(abilities).shuffled(using: &random)
     }

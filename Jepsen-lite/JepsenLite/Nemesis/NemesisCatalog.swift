@@ -17,8 +17,8 @@ struct Nemesis: Sendable {
   var nodes = 1
   var needsFrames = false
   var needsFaultLibrary = false
-  /// Whether `mix` excludes this nemesis, for example because it injects no fault or exceeds a
-  /// bound that the system's guarantees depend on.
+  /// Whether the `mix` nemesis never picks this nemesis. For example, the nemesis injects no fault,
+  /// or causes more clock drift than the system's guarantees allow for.
   var isExcludedFromMix = false
   /// Range of a fault's duration, in milliseconds.
   var length = 5_000...10_000
@@ -41,7 +41,8 @@ enum NemesisCatalog {
   /// Nemesis name used for faults that come from a schedule file.
   static let schedule = "schedule"
 
-  /// A random mixture of nemeses. `FaultSchedule` chooses the faults, so `make` returns `nil`.
+  /// The nemesis that combines other nemeses at random. `FaultSchedule` chooses its faults, so its
+  /// `make` closure returns `nil`.
   static let mix = Nemesis(
     name: "mix", text: "a seeded random mixture of the other nemeses, up to three at once",
     nodes: 3, make: { _, _ in nil })
@@ -66,7 +67,8 @@ enum NemesisCatalog {
   }
 
   private static func problem(_ action: FaultAction, _ abilities: ClusterCapabilities) -> String? {
-    // Any node works as the assumed leader, because explicitly named nodes do not depend on it.
+    // Assume that n1 is the leader. The assumption does not affect the nodes that the fault names
+    // explicitly, which are the ones to validate.
     let named = action.choice?.nodes(of: abilities.nodes, leader: 1) ?? []
     var links: [NodeLink] = []
     switch action {

@@ -35,8 +35,9 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Returns no nodes if the choice depends on the leader and no leader is known. Targeting some
-  /// other node would inject a different fault than the schedule specifies.
+  /// Resolves the choice to node numbers. The result is empty if the choice depends on the leader
+  /// and no leader is known. Targeting some other node would inject a different fault than the
+  /// schedule specifies.
   func nodes(of count: Int, leader: Int?) -> [Int] {
     nodes(among: Array(1...count), leader: leader)
   }
@@ -137,7 +138,8 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Number of neighbours on each side that a node needs to form a majority: one for five nodes.
+  /// In a ring-shaped network partition, the number of neighbours on each side that a node must
+  /// reach to form a majority. The result is 1 for five nodes.
   static func ringReach(_ nodes: Int) -> Int { (nodes / 2 + 1) / 2 }
 
   /// Returns all links between `part` and the remaining nodes, in both directions.
@@ -145,7 +147,8 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
     Set(NodeLink.all(nodes).filter { part.contains($0.from) != part.contains($0.to) })
   }
 
-  /// The selection of nodes whose links are cut, if it is resolved only when the fault starts.
+  /// The rule that selects the nodes to cut off when the fault starts. `nil` if the partition lists
+  /// its nodes itself.
   var choice: NodeChoice? {
     switch self {
     case .isolate(let choice), .deaf(let choice), .mute(let choice): choice

@@ -142,7 +142,7 @@ package enum ReplayCommand {
     while let candidate = shrinker.next(), !Interrupt.isRequested {
       let code = try await run(candidate)
       if code == .usage { return code }
-      // An invalid run gives no information about the fault that was removed.
+      // An invalid run does not show whether the omitted fault is needed for the violation.
       shrinker.recordResult(isViolated: code == .violated, wasTest: code != .invalid)
     }
     let kept = shrinker.faults
@@ -177,7 +177,8 @@ struct ScheduleShrinker {
     return fewer
   }
 
-  /// Records a candidate's result. Up to `tries` consecutive invalid runs do not count as attempts.
+  /// Records the result of a run with one fault omitted. Up to `tries` consecutive invalid runs
+  /// (`wasTest` is false) are ignored.
   mutating func recordResult(isViolated: Bool, wasTest: Bool = true) {
     if !wasTest, invalid < Self.tries {
       invalid += 1

@@ -1,16 +1,17 @@
 internal import JepsenHistory
 internal import JepsenNetwork
 
-/// Checks replica convergence after healing. It reads every key from every node that the current
-/// cluster map assigns to the key, and requires byte-for-byte equal values as seen by clients.
+/// Checks that the replicas have converged after healing. Reads every key from each node that the
+/// current cluster map assigns to it. The values that clients see must be equal byte for byte.
+///
 /// While one node is read, clients are cut off from all other nodes, so that no other node can
-/// serve the stale read.
+/// serve the read.
 struct ReplicaReads {
   static let name = "every node holds the same records"
   /// Maximum number of keys to read. The verdict reports how many were skipped.
   private static let maximumKeys = 5_000
-  /// Time limit for reading one node. It allows for replica lag and for the client to find the only
-  /// reachable node.
+  /// Time limit for reading all keys from one node. It allows for replica lag, and for the client
+  /// to find that node while the others are blocked.
   private static let timeout: Duration = .seconds(15)
   /// Delay before the replicas are read again if they differ.
   private static let pause: Duration = .seconds(2)
@@ -18,7 +19,8 @@ struct ReplicaReads {
   let cluster: LocalCluster
   /// The first unused client number.
   let firstClient: Int
-  /// Creates a client with the given number that connects through the shared client proxies.
+  /// Creates a client with the given number. It connects through the proxies that all clients
+  /// share.
   let connect: (Int) async throws -> any SystemClient
   /// Time allowed for the replicas to converge. Even with no new writes, a follower applies the
   /// last committed entries slightly after the leader has responded.
@@ -26,8 +28,8 @@ struct ReplicaReads {
   /// Read level. The default, `stale`, returns the node's local data.
   var level = Call.Level.stale
 
-  /// One node's responses for the keys that it replicates. A value is `nil` if the node did not
-  /// serve the read.
+  /// The results of reading one node, for each key that the node replicates. A result is `nil` if
+  /// the node did not serve the read.
   typealias Found = [String: CallResult?]
 
   func verdict(_ history: [HistoryOperation]) async -> Verdict {

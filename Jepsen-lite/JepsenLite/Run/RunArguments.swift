@@ -14,7 +14,8 @@ package struct RunArguments: Hashable, Sendable {
   /// The faults parsed from the schedule file.
   var faults: [ScheduledFault] = []
   package var seconds = 60.0
-  /// Workload steps per second across all clients. 0 means no limit.
+  /// Target rate of workload steps per second across all clients. A step consists of one or a few
+  /// operations. 0 means no limit.
   package var rate = 200
   package var clients = 10
   package var nodes = 3

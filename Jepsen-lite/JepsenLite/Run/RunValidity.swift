@@ -60,8 +60,8 @@ struct RunValidity {
 
   // MARK: Operation kinds
 
-  /// Requires successes of every operation kind. Otherwise reads alone could reach the required
-  /// rate, and a run without successful writes would pass.
+  /// Reports the kinds of operation that had too few successes. Without this check, reads alone
+  /// could reach the required rate, and a run without successful writes would pass.
   private var kindProblems: [String] {
     guard !kinds.isEmpty else { return [] }
     var minimums = OutcomeMinimums()
@@ -76,12 +76,14 @@ struct RunValidity {
 
   // MARK: Faults
 
-  /// Returns how many of `tried` faults of one kind are allowed to have no effect.
+  /// Returns how many faults of one kind may have no effect, out of `tried`, before the run is
+  /// invalid.
   static func allowedMisses(of tried: Int) -> Int { max(1, tried / 4) }
 
-  /// Reports each nemesis that was never injected, never took effect, or too often had no effect. A
-  /// mixture is checked both as a whole and per kind of fault, except for kinds that occurred only
-  /// once.
+  /// Reports each nemesis that was never injected, never took effect, or too often had no effect.
+  ///
+  /// The faults of `mix` or of a schedule are checked both together and by kind. A kind that
+  /// occurred only once is not checked separately.
   private var faultProblems: [String] {
     var problems: [String] = []
     for nemesis in nemeses {
@@ -123,9 +125,10 @@ struct RunValidity {
 
   // MARK: Unexpected node exits
 
-  /// Returns the verdict on unexpected node behavior, or `nil` if there was none. A node that
-  /// trapped detected a bug in itself, and a node that kept running after a failed sync cannot
-  /// guarantee durability. Findings like these are violations. An exit for an unrelated reason only
+  /// Returns the verdict on unexpected node behavior, or `nil` if there was none.
+  ///
+  /// A crash is a violation, because the node detected a bug in itself. So is running on after a
+  /// failed sync, because durability is then not guaranteed. An exit for an unrelated reason only
   /// makes the run invalid.
   static func verdict(ofEnds ends: [NodeFinding]) -> Verdict? {
     guard !ends.isEmpty else { return nil }

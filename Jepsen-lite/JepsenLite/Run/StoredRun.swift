@@ -5,7 +5,7 @@ internal import JepsenHistory
 struct StoredRun {
   /// The metadata file. Its presence marks a directory as the output of a run.
   static let file = "run.txt"
-  /// The file that lists the injected faults.
+  /// The schedule file that lists the faults that were injected, for replay.
   static let schedule = "schedule.txt"
 
   var arguments: RunArguments

@@ -1,8 +1,8 @@
 internal import JepsenHistory
 
-/// Checks the records that locks with fencing tokens guard. The writers' tokens must never decrease
-/// as a record's version increases, and each record must be a linearizable register. `LockModel`
-/// checks the locks themselves.
+/// Checks the records that are guarded by locks with fencing tokens. As a record's version
+/// increases, the tokens of its writers must never decrease. Each record must also be a
+/// linearizable register. `LockModel` checks the locks themselves.
 enum FencingCheck {
   static let name = "writes under locks are fenced"
 

@@ -3,7 +3,7 @@ internal import JepsenHistory
 /// Runs a workload's checks on the history of a run.
 struct RunChecker {
   private let history: [HistoryOperation]
-  /// Start time of the final reads, which read every key once more.
+  /// Start time of the final reads. After the load, the harness reads every key once more.
   private let finalFrom: UInt64
   private let guarantees: Guarantees
   private var checker = LinearizabilityChecker(bounds: .init())
@@ -54,8 +54,8 @@ struct RunChecker {
     return check.verdict()
   }
 
-  /// Counts overridden writes without failing the run. Under last-write-wins, a write may lose to
-  /// another write that ended before it started.
+  /// Counts lost writes without failing the run. Under last-write-wins, timestamps decide, so a
+  /// write may lose even to a write that ended before it started.
   private var overriddenWrites: Verdict {
     let found = guarantees.noLostWrites(finalFrom: finalFrom)
     return Verdict(

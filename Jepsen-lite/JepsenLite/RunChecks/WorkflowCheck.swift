@@ -1,8 +1,8 @@
 internal import JepsenHistory
 
-/// Checks that every workflow is either completed or compensated, exactly once. Each counter's
-/// final value must equal the result of the completed workflows, and no counter may ever be
-/// negative. No read may see a record created by a workflow that was compensated.
+/// Checks that every workflow (saga) is either completed or compensated, exactly once. Each
+/// counter's final value must equal the result of the completed workflows, and no counter may ever
+/// be negative. No read may see a record created by a workflow that was compensated.
 struct WorkflowCheck {
   static let name = "workflows end whole or undone"
 

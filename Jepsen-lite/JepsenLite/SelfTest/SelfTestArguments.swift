@@ -10,11 +10,13 @@ package struct SelfTestArguments: Hashable, Sendable {
   package var backendFilter = BackendFilter.all
   /// Duration of each run on real processes.
   package var seconds = 20
-  /// Maximum number of runs on real processes per fault and backend, each with a different seed.
+  /// Maximum number of attempts to catch a fault with one kind of run on real processes. Each
+  /// attempt uses a different seed.
   package var tries = 3
   /// Maximum number of simulated seeds per fault and profile.
   package var seeds = 400
-  /// Time limit per fault and backend, in seconds. No new run starts after it.
+  /// Time limit for catching one fault with one kind of run, in seconds. No new run starts after
+  /// the limit.
   package var limit = 120
   package var out: String?
   package var isMarkdown = false
@@ -103,7 +105,8 @@ package struct SelfTestArguments: Hashable, Sendable {
     return number
   }
 
-  /// Returns the backends of `fault` that `--backendFilter` selects.
+  /// Returns the kinds of run for `fault` that `--ways` selects: simulated, on real processes, or
+  /// both.
   func backends(of fault: SelfTestFault) -> [SelfTestBackend] {
     fault.backends.filter { way in
       switch backendFilter {
@@ -114,7 +117,7 @@ package struct SelfTestArguments: Hashable, Sendable {
     }
   }
 
-  /// The faults that `--only` selects and that have at least one selected backend.
+  /// The faults that `--only` selects, except those for which `--ways` leaves no run.
   var faults: [SelfTestFault] {
     SelfTestCatalogue.all.filter {
       (only.isEmpty || only.contains($0.name)) && !backends(of: $0).isEmpty

@@ -5,7 +5,7 @@ enum SelfTestBackend: Hashable, Sendable {
   /// `jepsen-lite run` on real processes.
   case run(workload: String, nemesis: String, extra: [String] = [])
 
-  /// The backend's label in the result table.
+  /// The label of this kind of run in the result table.
   var text: String {
     switch self {
     case .simulation(let profile): "sim \(profile)"

@@ -1,7 +1,7 @@
 internal import Glibc
 
-/// Runs one backend, with or without a planted fault, as a child process of the build with planted
-/// faults.
+/// Runs one self-test (a simulation or a run on real processes), with or without a planted fault.
+/// The child process uses the binaries that were built with planted faults.
 struct SelfTestRunner: Sendable {
   let arguments: SelfTestArguments
   /// Directory of the build with planted faults.
@@ -10,7 +10,7 @@ struct SelfTestRunner: Sendable {
   let folder: String
   let spawner: Spawner
 
-  /// The result of running one backend.
+  /// The result of testing one planted fault, or a control, with one kind of run.
   struct Finding: Hashable, Sendable {
     enum Outcome: Hashable, Sendable {
       /// A check was violated.
@@ -27,8 +27,8 @@ struct SelfTestRunner: Sendable {
     var tries: Int
   }
 
-  /// Runs the backend with the fault until a check is violated or the limit on tries or time is
-  /// reached.
+  /// Repeats a run with the planted fault until a check catches the fault or the limit on attempts
+  /// or time is reached.
   func tryToCatch(_ fault: SelfTestFault, _ way: SelfTestBackend) async -> Finding {
     let start = ContinuousClock.now
     let deadline = start + .seconds(arguments.limit)
@@ -43,7 +43,7 @@ struct SelfTestRunner: Sendable {
     return last
   }
 
-  /// Runs the backend without a planted fault, which must pass. An inconclusive run on real
+  /// Makes a control run, without a planted fault, which must pass. An inconclusive run on real
   /// processes is tried up to three times.
   func control(_ way: SelfTestBackend) async -> Finding {
     let start = ContinuousClock.now
@@ -109,7 +109,8 @@ struct SelfTestRunner: Sendable {
 struct SelfTestOutput {
   var text: String
   var backend: SelfTestBackend
-  /// Whether a fault was planted. If not, any violation counts, not only one of an expected check.
+  /// Whether a fault was planted. With a planted fault, only a violation of an expected check
+  /// counts. Without one, any violation counts.
   var isPlanted = true
 
   func finding(_ ended: ExitStatus?) -> SelfTestRunner.Finding {

@@ -25,7 +25,7 @@ struct SelfTestTable: Sendable {
 
   var rows: [Row] = []
 
-  /// Names of the faults that no backend caught.
+  /// Names of the planted faults that no run caught.
   var missed: [String] {
     var names: [String] = []
     for fault in rows.compactMap(\.fault) where !names.contains(fault.name) {

@@ -7,18 +7,18 @@
 /// coincidence may disappear. A schedule that is already small is therefore tried in several
 /// variants, which have the same faults but different random choices.
 struct FaultShrinker {
-  /// A selection of faults together with the variant to run it in.
+  /// A selection of faults, and a variant number that determines the run's other random choices.
   struct Schedule: Hashable, Sendable {
     var faults: FaultSelection
     var variant: UInt64 = 0
   }
 
-  /// Number of variants in which a schedule is tried after shrinking with a single variant has
-  /// finished.
+  /// Number of variants (runs with the same faults but different random choices) to try for each
+  /// candidate, once a single variant allows no further shrinking.
   static let variants: UInt64 = 16
 
-  /// Runs the faults in the given variants. Returns the first variant that violates the same check,
-  /// if any.
+  /// Runs the simulation with these faults in each variant (set of random choices). Returns the
+  /// first variant that reproduces the original violation, if any.
   private let fails: (FaultSelection, _ variants: [UInt64]) async -> UInt64?
   /// Whether the budget allows another run, given the number of runs so far.
   private let hasBudget: (_ runs: Int) -> Bool
@@ -86,8 +86,8 @@ struct FaultShrinker {
     }
   }
 
-  /// Splits the faults into `parts` and tries leaving out each part in turn. With two parts, this
-  /// tries each half alone.
+  /// Splits the faults into `parts` groups and tries a run without each group in turn. Returns true
+  /// as soon as one of these runs still fails.
   private mutating func dropOnePart(of parts: Int, inVariants variants: UInt64) async -> Bool {
     let all = kept
     for part in 0..<parts {

@@ -62,8 +62,9 @@ package struct MovesCommand {
     return !changes.isEmpty && !modes.isEmpty && every > 0
   }
 
-  /// Runs one sweep and returns the number of failed runs. A sweep with no runs counts as one
-  /// failure.
+  /// Tests one membership change in one keyspace mode, and returns the number of failed runs. A
+  /// problem in the initial run without a crash, or an empty selection of crash points, counts as
+  /// one failure.
   private func sweep(_ change: MoveScenario, _ mode: String) throws -> Int {
     let name = "--change \(change.rawValue) --mode \(mode) --seed \(seed)"
     let sweep = try MoveCrashSweep(change, isAp: mode == "ap", seed: seed)

@@ -10,10 +10,10 @@ package struct SimulationArguments: Sendable {
   package var jobs = 2
   package var plant: String?
   package var isReplay = false
-  /// The subset of the plan's faults to inject. Requires `isReplay`.
+  /// The subset of the planned faults to inject (`--faults`). Only valid with `--replay`.
   package var faults: FaultSelection?
-  /// A nonzero value keeps the fault plan but changes the other random choices. Requires
-  /// `isReplay`.
+  /// A nonzero value keeps the fault plan but changes the run's other random choices (`--variant`).
+  /// Only valid with `--replay`.
   package var variant: UInt64 = 0
   package var isTraced = false
   package var continuesAfterViolation = false

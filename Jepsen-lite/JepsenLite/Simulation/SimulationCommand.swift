@@ -137,8 +137,8 @@ package enum SimulationCommand {
       show("VIOLATED by \(summary.violated.count) of \(summary.runs) seeds")
       return .violated
     }
-    // The validity checks do not apply with `--faults`, because selected faults need not all take
-    // effect.
+    // With `--faults`, skip the checks that the run was a meaningful test. The user chose the
+    // faults, and they need not all take effect.
     let problems = arguments.faults == nil ? summary.problems : []
     if summary.runs < arguments.seeds.count || !problems.isEmpty {
       for problem in problems { show("INVALID: \(problem)") }
@@ -175,8 +175,8 @@ package enum SimulationCommand {
     }
   }
 
-  /// Formats violations. The first is shown with its time and any witness, the next three as one
-  /// line each, and the rest as a count.
+  /// Formats violations. The first is shown with its time and, if available, the operations that
+  /// prove it. The next three get one line each, and the rest are only counted.
   static func lines(_ violations: [Violation]) -> [String] {
     guard let first = violations.first else { return [] }
     var lines = ["\(Trace.stamp(first.timeNanoseconds)): \(first.check.rawValue): \(first.what)"]

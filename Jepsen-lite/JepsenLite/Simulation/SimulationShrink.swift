@@ -4,7 +4,8 @@ internal import KVSimulator
 struct SimulationShrink {
   let runner: SimulationRunner
   let report: SimulationReport
-  /// Limits of the search. The result is deterministic as long as `maximumTime` is not reached.
+  /// Limits on the number of runs and the real time spent shrinking. The result is deterministic
+  /// unless the time limit is reached.
   var maximumRuns = 3_000
   var maximumTime = Duration.seconds(60)
 
@@ -69,8 +70,8 @@ struct SimulationShrink {
 }
 
 extension SimulationRunner {
-  /// Returns the first of `variants` that violates `check`. Runs up to `--jobs` variants in
-  /// parallel.
+  /// Reruns `seed` with `faults` in each variant (set of random choices), and returns the first
+  /// variant that violates `check`. Runs up to `--jobs` variants in parallel.
   func firstVariant(
     _ variants: [UInt64], of seed: UInt64, faults: FaultSelection,
     violating check: KVSimulator.Check

@@ -15,15 +15,17 @@ package struct SimulationSummary: Sendable {
 
   package init() {}
 
-  /// Every profile flushes and compacts its log well before this many operations, and every profile
-  /// with faults installs a snapshot.
+  /// After this many operations, every profile should have compacted its log, and every profile
+  /// with faults should have installed a snapshot. Otherwise the runs are reported as invalid.
   private static let operationsThatFillALog: UInt64 = 10_000
-  /// Once a kind of fault was injected this often, a third of the injections must have taken
-  /// effect. The share is low because faults that wait for an election, or target a leader when
-  /// there is none, often have no effect.
+  /// Minimum number of injections of one fault kind before its success rate is checked.
+  ///
+  /// The runs are invalid if fewer than a third of those injections took effect. The threshold is
+  /// low because some faults often do nothing: they wait for an election that does not happen, or
+  /// target a leader when there is none.
   private static let minimumFaultSample: UInt64 = 12
-  /// Once a kind of operation was tried this often, one try in `triesPerSuccess` must have
-  /// succeeded.
+  /// Minimum number of attempts of one operation kind before its success rate is checked. The runs
+  /// are invalid if fewer than one attempt in `triesPerSuccess` succeeded.
   private static let minimumOperationSample: UInt64 = 40
   private static let triesPerSuccess: UInt64 = 20
 
@@ -56,8 +58,8 @@ package struct SimulationSummary: Sendable {
         "too few operations had a definite outcome: \(counts.definite) of \(answered)")
     }
     if counts.definite >= Self.operationsThatFillALog, !kinds.isEmpty {
-      // Without compaction, every recovery replayed the whole log and no follower needed a
-      // snapshot.
+      // If no log was compacted, the runs tested neither recovery from a compacted log nor
+      // snapshots.
       if counts.compactions == 0 {
         found.append("no log was compacted in \(counts.definite) operations")
       } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
@@ -77,7 +79,8 @@ package struct SimulationSummary: Sendable {
     }
     for kind in kinds {
       let count = counts.kinds[kind.index]
-      // Check each kind separately, because reads alone could supply enough definite outcomes.
+      // Check each kind of operation separately. Otherwise many successful reads could hide that
+      // almost all writes failed.
       if count.tried >= Self.minimumOperationSample,
         count.succeeded * Self.triesPerSuccess < count.tried
       {

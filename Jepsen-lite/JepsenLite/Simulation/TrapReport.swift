@@ -1,9 +1,9 @@
 internal import Glibc
 
-/// Prints the replay command when a failed precondition in a core traps, because the trap message
-/// does not include the seed.
+/// Prints the command that replays the current seed if the process crashes, for example on a failed
+/// precondition. The crash message itself does not include the seed.
 ///
-/// A run never changes threads, so the trapping thread identifies the seed.
+/// Each run stays on one thread, so the crashing thread identifies the seed.
 enum TrapReport {
   private static let slots = 256
   /// Pairs of thread ID and seed. Written before a run starts and read by the signal handler.

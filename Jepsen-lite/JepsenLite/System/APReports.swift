@@ -7,16 +7,16 @@ struct APReports {
 
   init(_ reports: [NodeReport]) { self.reports = reports }
 
-  /// Describes a quarantined node, meaning one that does not assign versions. `nil` if there is
-  /// none.
+  /// Describes a node that is quarantined, meaning that it refuses to coordinate ap writes. `nil`
+  /// if no node is quarantined.
   var quarantine: String? {
     reports.first { !$0.apReport.quarantine.isEmpty }.map {
       "node \($0.node.rawValue) is not coordinating writes: \($0.apReport.quarantine)"
     }
   }
 
-  /// Checks the state after writes have stopped. No hints may be pending, and all writes must be
-  /// stable, meaning that they are known to be on every replica.
+  /// Checks the ap replicas after writes have stopped. No hints may be pending, and every write
+  /// must be known to be on all of its replicas.
   func inspection(of nodes: Int) -> Inspection {
     let name = "ap replicas come to rest"
     let silent = nodes - reports.count

@@ -8,9 +8,9 @@ package enum Call: Hashable, Sendable {
   /// Sets the value to `new` if it equals `expected`. A `nil` `expected` requires the key to be
   /// absent.
   case compareAndSet(key: String, expected: String?, new: String)
-  /// Replaces the record that an earlier read returned with `new`. If the record has changed since,
-  /// the result depends on the system: the write is rejected, or the other change is kept as a
-  /// sibling, or the other change is lost.
+  /// Replaces the record that an earlier read returned with `new`. If another write has changed the
+  /// record since that read, the result depends on the system. It may reject this call, keep the
+  /// other write as a sibling, or lose the other write.
   case replace(key: String, Seen, new: String)
   case delete(key: String)
   /// Deletes the record if it still has the version from an earlier response.
@@ -18,14 +18,15 @@ package enum Call: Hashable, Sendable {
   case add(key: String, delta: Int64)
   /// Returns all keys with the prefix and their values, in key order.
   case scan(prefix: String)
-  /// Runs a workflow and returns when it has ended. The response's value is a `WorkflowEnd`.
+  /// Runs a multi-record workflow (a saga in kvstore) and returns when it has ended. The result's
+  /// value is a `WorkflowEnd`.
   case run(Workflow)
 
   /// The version and causal context of a record, as returned by a read.
   package struct Seen: Hashable, Sendable {
     /// 0 if the record did not exist.
     package var version: UInt64
-    /// See `CallResult.context`.
+    /// The causal context that the read returned; see `CallResult.context`.
     package var context: [UInt8]
 
     package init(version: UInt64, context: [UInt8] = []) {

@@ -7,16 +7,17 @@ internal import KVClient
 /// It holds one library client per node, each restricted to that node, and rotates the coordinator
 /// from call to call. The library would otherwise always pick a key's first replica. One node would
 /// then coordinate nearly all calls for the key, and clock skew between coordinators would hardly
-/// be tested. A client that is placed at a node tries that node first, like an application running
-/// on it.
+/// be tested.
+///
+/// A client can also simulate an application that runs on one node. It then tries that node first.
 final class KVAPClient: SystemClient {
   /// Decides the order in which nodes are tried as coordinator.
   private struct Rotation: Sendable {
     var next: Int
     let localNode: Int?
-    /// For each node, the time until which other nodes are tried first.
+    /// For each node, the end of its backoff period. Until then, the other nodes are tried first.
     var avoidedUntil: [ContinuousClock.Instant]
-    /// For each node, the number of consecutive refusals.
+    /// For each node, the number of consecutive calls that it has refused.
     var refusals: [Int]
 
     mutating func order() -> [Int] {
@@ -33,22 +34,25 @@ final class KVAPClient: SystemClient {
     }
   }
 
-  /// How long a node is tried last after it refuses a call. Doubles with each further refusal, up
-  /// to 8 times.
+  /// After a node refuses a call, the other nodes are preferred for this long. The period doubles
+  /// with each consecutive refusal, up to 8 seconds.
   private static let backoff: Duration = .seconds(1)
 
-  /// Indexed by node number minus one.
+  /// One library client per node, indexed by node number minus one, or a single client for all
+  /// nodes.
   private let clients: [Client]
   private let keyspace: KVKeyspace
   private let rotation: Locked<Rotation>
   /// Session token shared by all of `clients`, so that they act as a single client.
   private let session = Locked(SessionToken())
 
-  /// Returns the nodes that replicate a key, which are tried first. `nil` means all nodes.
+  /// Returns the nodes that replicate a key, or `nil` if that is unknown. These nodes are tried
+  /// first.
   private let holders: @Sendable (String) -> [Int]?
 
-  /// `clients` holds one client per node, or a single client for all nodes. `home` is the number of
-  /// the node at which this client is placed, starting at 1.
+  /// - Parameter clients: One client per node, or a single client for all nodes.
+  /// - Parameter home: The node that this client is co-located with and tries first, numbered from
+  ///   1. `nil` rotates among the nodes.
   init(
     _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0, beside home: Int? = nil,
     holders: @escaping @Sendable (String) -> [Int]?

@@ -10,8 +10,8 @@ struct KVEvents {
 
   private struct Commit {
     var index: Int
-    /// Whether the node has logged a role change since this commit. A restarted node logs one, and
-    /// may then report a lower commit index.
+    /// Whether the node has logged a role change since this commit. If so, the node may have
+    /// restarted, and is allowed to report a lower commit index.
     var hasNewRole: Bool
   }
 

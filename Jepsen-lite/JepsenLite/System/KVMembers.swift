@@ -105,7 +105,7 @@ final class KVMembers: MemberControl {
   }
 
   var exitsAfterRemoval: [ExpectedExit] {
-    // The second exit applies to a node that was down while its replicas were moved away.
+    // A node that was down during its removal exits with the second message when it restarts.
     [
       ExpectedExit(code: 0, message: "has left the cluster"),
       ExpectedExit(code: 1, message: "\(DirectoryAdvice.notAMember)"),

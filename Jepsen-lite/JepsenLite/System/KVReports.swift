@@ -55,8 +55,8 @@ struct KVReports {
       }
   }
 
-  /// Whether two replicas have the same applied index but different digests. Waiting cannot fix
-  /// that.
+  /// Whether two replicas have the same applied index but different state digests. Such replicas
+  /// have diverged, so there is no point in waiting for them to converge.
   var hasUnequalDigests: Bool { unequal != nil }
 
   private var unequal: String? {

@@ -53,8 +53,8 @@ package final class KVSystem: SystemUnderTest {
   package var hasFramedLinks: Bool { true }
   /// False if all keyspaces under test are ap keyspaces, which have no leaders.
   package var hasLeaders: Bool { settings.keyspaces.contains { $0.level == nil } }
-  /// Only the log counts. The state is rebuilt from the log, and many other files are only
-  /// diagnostics.
+  /// Only the write-ahead log counts as data that must survive a power loss. The state is rebuilt
+  /// from the log, and many other files are only diagnostics.
   package func holdsData(_ file: String) -> Bool { file.hasPrefix("log/") }
 
   package func expectedExits(under fault: FatalFault) -> [ExpectedExit] {
@@ -67,8 +67,9 @@ package final class KVSystem: SystemUnderTest {
     }
   }
 
-  /// A running node must keep running, and a starting node must recover its own data, even after a
-  /// power loss. A port that another process has taken is not the node's fault.
+  /// Treats a crash or a fatal error as a violation: a running node must keep running, and a
+  /// starting node must recover its own data, even after a power loss. The exception is a port that
+  /// another process has taken, which is not the node's fault.
   package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
     if status.isTrap { return true }
     guard status == .code(1) else { return false }
@@ -115,8 +116,8 @@ package final class KVSystem: SystemUnderTest {
     try connect(client: number, to: settings.keyspaces[0], layout)
   }
 
-  /// `place` is the number of the node at which the client is placed, starting at 1. The client can
-  /// reach the same nodes as that node.
+  /// Creates a client for `keyspace`. If `place` is given, the client is co-located with that node
+  /// (numbered from 1), so network partitions affect both in the same way.
   func connect(
     client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {

@@ -132,8 +132,8 @@ final class KVSystemClient: SystemClient {
     return answer
   }
 
-  /// Runs a workflow as a saga. The last step is the pivot, after which the saga cannot be
-  /// compensated.
+  /// Runs a workflow as a saga. The last step is the pivot: once it has taken effect, the saga
+  /// cannot be compensated.
   private func run(_ workflow: Workflow, _ timeout: Duration) async -> CallResult {
     var saga = SagaBuilder("workflow")
     for (at, step) in workflow.steps.enumerated() {

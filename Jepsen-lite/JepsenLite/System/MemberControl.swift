@@ -14,8 +14,8 @@ package protocol MemberControl: Sendable {
   func view() async -> MemberView?
   /// Returns the number of replicas that the node itself reports, or `nil` if it does not respond.
   func replicas(on node: Int) async -> Int?
-  /// Returns the nodes that replicate a key as of the last `view`, or `nil` if there is no view
-  /// yet.
+  /// Returns the nodes that replicate a key, according to the membership last fetched by `view()`.
+  /// Returns `nil` if none has been fetched.
   func holders(of key: String) -> [Int]?
 
   /// The expected exits of a node after it has been removed.

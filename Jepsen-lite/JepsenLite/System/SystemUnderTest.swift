@@ -87,7 +87,7 @@ extension SystemUnderTest {
 package struct Inspection: Hashable, Sendable {
   package var name: String
   package var isPassed: Bool
-  /// False if the check could not be performed. `isPassed` alone cannot express that case.
+  /// False if the check could not be performed, so that its result is unknown rather than failed.
   package var couldCheck: Bool
   package var text: String
 
@@ -118,19 +118,19 @@ package struct Layout: Sendable {
   package var folder: String
   /// Number of nodes, including those that join later.
   package var nodes: Int
-  /// For each node, the port on which it listens for clients. Peers use it too if the system has a
-  /// single port.
+  /// For each node, the port on which it listens for clients. Peers also connect to this port if
+  /// the system has no separate peer port.
   package var clientPorts: [UInt16]
   /// For each node, the port on which it listens for peers. Equal to `clientPorts` if the system
   /// has a single port.
   package var peerPorts: [UInt16]
   /// `links[a][b]` is the proxy port through which node a + 1 reaches the peer port of node b + 1.
-  /// It is the same for every a if the system has no directed ports.
+  /// If all nodes must use the same peer addresses, the port depends only on b.
   package var links: [[UInt16]]
   /// For each node, the proxy port through which clients reach it.
   package var clientLinks: [UInt16]
-  /// `localClientLinks[a][b]` is the proxy port through which clients placed at node a + 1 reach node b +
-  /// 1. Empty if no clients are placed at nodes.
+  /// Proxy ports for clients that are co-located with a node; empty if there are no such clients.
+  /// Clients at node a + 1 reach node b + 1 through `localClientLinks[a][b]`.
   package var localClientLinks: [[UInt16]] = []
 
   package init(

@@ -106,7 +106,8 @@ final class Spawner: Sendable {
       unsafe access(Self.setprivPath, X_OK) == 0
       ? [Self.setprivPath, "--pdeathsig", "KILL", "--"] : []
     if !environment.isEmpty {
-      // Set the variables through `env`, so that the wrapper programs do not preload the library.
+      // Set the variables through `env`, so that only the node preloads the fault library, not the
+      // wrapper programs that start it.
       tied += ["/usr/bin/env"] + environment.sorted { $0.key < $1.key }.map { "\($0)=\($1)" }
     }
     let whole = tied + command

@@ -14,8 +14,8 @@ struct ClusterConsole {
     self.system = system
   }
 
-  /// Writes one script per node. Each runs kvctl through proxies that reach only the nodes that
-  /// this node can reach.
+  /// Writes one kvctl wrapper script per node. Each script connects through proxies that put kvctl
+  /// on that node's side of any network partition.
   func writeClientScripts(in folder: RunFolder, bin: String) throws {
     for node in 1...system.nodes {
       let endpoints = cluster.layout.localClientLinks[node - 1].enumerated().map {

@@ -12,7 +12,7 @@ struct NodeFinding: Hashable, Sendable {
 }
 
 /// An exit code and log message with which a node is allowed to exit under a fault. Each fault
-/// lists its allowed exits. Any other exit is a `NodeFinding`.
+/// lists its allowed exits. Any other exit is reported as unexpected.
 package struct ExpectedExit: Hashable, Sendable {
   package var code: Int32
   /// Text that the end of the node's log must contain. An empty string matches any log.
@@ -41,7 +41,8 @@ final class ClusterNode: Sendable {
     var system: (any SystemUnderTest)?
     /// Offset in the log file at which the current process's output starts.
     var logOffset = 0
-    /// The active fault that allows the process to exit on its own, and the allowed exits.
+    /// Set while a fault allows the process to exit on its own: a description of the fault, and the
+    /// acceptable exit codes and messages.
     var allowedExits: (why: String, ends: [ExpectedExit])?
     /// Whether the harness is terminating the process or has terminated it.
     var isTerminating = false
@@ -134,19 +135,20 @@ final class ClusterNode: Sendable {
     }
   }
 
-  /// Allows the node to exit on its own in the given ways, without causing a finding.
+  /// Allows the node to exit on its own with one of the given codes and messages. Such an exit is
+  /// not reported as unexpected. `why` describes the fault.
   func allowExits(_ why: String, expecting ends: [ExpectedExit]) {
     state.withLock { $0.allowedExits = (why, ends) }
   }
 
-  /// Stops allowing exits. An exit that has already happened is still treated as allowed.
+  /// Reverts `allowExits`. An exit that happened before this call is still treated as allowed.
   func disallowExits() {
     checkForExit()
     state.withLock { $0.allowedExits = nil }
   }
 
-  /// Checks whether the process has exited on its own, and records a finding if the exit was not
-  /// allowed.
+  /// Checks whether the process has exited on its own, and records the exit as unexpected if no
+  /// fault or membership change allowed it.
   func checkForExit() {
     let hasEnded = state.withLock { state in
       !state.isTerminating && state.process.map { !$0.isRunning } ?? false
@@ -184,8 +186,8 @@ final class ClusterNode: Sendable {
 
   func addFinding(_ finding: NodeFinding) { state.withLock { $0.findings.append(finding) } }
 
-  /// Sends `signal` and waits for the exit, which does not count as a finding. Sends SIGKILL after
-  /// `timeout`.
+  /// Sends `signal` and waits for the process to exit. The exit is not reported as unexpected.
+  /// Sends SIGKILL after `timeout`.
   func terminate(by signal: Int32, within timeout: Duration = HarnessLimits.processExit) async
     -> ExitStatus?
   {

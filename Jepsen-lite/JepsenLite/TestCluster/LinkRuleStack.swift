@@ -30,9 +30,9 @@ struct Link: Hashable, Sendable {
 }
 
 extension LinkRule {
-  /// The variant of this rule for clients placed at the affected node. Frames are not duplicated,
-  /// reordered or corrupted for such clients, because only nodes tolerate duplicated and reordered
-  /// frames.
+  /// The variant of a node's link rule that applies to clients co-located with that node. Cuts and
+  /// delays still apply, but frames are not duplicated, reordered or corrupted. Only nodes tolerate
+  /// duplicated and reordered frames.
   var forClients: LinkRule {
     var rule = self
     rule.duplicatePerThousand = 0

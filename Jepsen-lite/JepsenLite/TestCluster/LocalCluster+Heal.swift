@@ -5,7 +5,8 @@ extension LocalCluster {
   /// Ends all remaining faults, restarts the nodes that are down, and waits until the cluster is
   /// healthy.
   ///
-  /// - Returns: The `heals` verdict: passed, or invalid with a description of the problem.
+  /// - Returns: A verdict named "heals". It is invalid and describes the problem if the cluster did
+  ///   not recover.
   func heal() async -> Verdict {
     linkRules.removeAllLayers()
     for node in nodes {

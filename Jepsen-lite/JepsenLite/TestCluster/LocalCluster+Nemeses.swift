@@ -14,8 +14,9 @@ extension LocalCluster {
       nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary)
   }
 
-  /// Injects scheduled faults, each at its own time and regardless of the earlier faults' results.
-  /// Only a membership change waits for the previous membership change.
+  /// Injects the faults of a schedule, each at its own time and regardless of the earlier faults'
+  /// results. Membership changes are the exception: each waits for the previous one, and is skipped
+  /// if that one failed.
   func inject(
     _ faults: [ScheduledFault], clock: RunClock, hotKey: String
   ) async -> [FaultRecord] {

@@ -32,7 +32,8 @@ final class LocalCluster: Sendable {
   private struct RunState: Sendable {
     var system: (any SystemUnderTest)?
     var monitor: ClusterMonitor?
-    /// "The leader" in a fault means the leader of this key's group.
+    /// A key that the workload uses throughout the run. A fault that targets "the leader" hits the
+    /// leader of this key's Raft group.
     var hotKey = ""
   }
 
@@ -59,9 +60,10 @@ final class LocalCluster: Sendable {
       count: { network.counters(from: $0.from, to: $0.to) })
   }
 
-  /// Creates the directories, ports and proxies, but starts no process. If `hasLocalClients` is true,
-  /// also creates proxies for clients placed at nodes. A network partition cuts such clients off
-  /// together with their node.
+  /// Creates the directories, ports and proxies, but starts no process.
+  ///
+  /// - Parameter hasLocalClients: Also creates proxies for clients that are co-located with a node.
+  ///   A network partition cuts such clients off together with their node.
   static func prepare(
     folder: String, system count: Int, hasDirectedPorts: Bool, hasFramedLinks: Bool,
     hasSeparatePeerPorts: Bool, usesFaultLibrary: Bool, hasLocalClients: Bool = false
@@ -136,8 +138,8 @@ final class LocalCluster: Sendable {
   var system: (any SystemUnderTest)? { runState.withLock { $0.system } }
 
   /// Whether any of these files holds data that the system must preserve. Paths are relative to a
-  /// node's data directory. A power loss that affects only a text log or a cache does not count as
-  /// effective.
+  /// node's data directory. A power loss that affects only a text log or a cache tests nothing, so
+  /// it counts as having had no effect.
   func holdsServedData(_ files: [String]) -> Bool {
     files.contains { file in system.map { $0.holdsData(file) } ?? true }
   }
@@ -214,7 +216,8 @@ final class LocalCluster: Sendable {
 
   // MARK: Observations
 
-  /// Each node's states, from the start of monitoring until now or until `shutDown`.
+  /// The timeline of each node's state (leader, follower, paused, down and so on), from the start
+  /// of monitoring until now or until `shutDown`.
   var nodeStates: [NodeState] { runState.withLock { $0.monitor }?.states ?? [] }
 
   /// Returns the findings about nodes that exited without a fault to explain it, or that kept
@@ -224,8 +227,8 @@ final class LocalCluster: Sendable {
     return nodes.flatMap(\.findings)
   }
 
-  /// Asks the system for the leader of the hot key's group. Returns `nil` if no leader is known or
-  /// the reported leader is not running.
+  /// Asks the system which node leads the Raft group of the workload's hot key. Returns `nil` if no
+  /// leader is known or the reported leader is not running.
   func queryLeader() async -> (leader: Int, key: String)? {
     let key = runState.withLock { $0.hotKey }
     guard let leader = await system?.leader(of: key), node(leader).isRunning else { return nil }

@@ -19,8 +19,8 @@ struct PortReservation: ~Copyable, Sendable {
 
   private static let lowest: UInt16 = 10_000
 
-  /// Reserves the first free port, starting the search at an offset derived from the PID. Returns
-  /// `nil` if no port is free.
+  /// Reserves the first free port. The search starts at an offset derived from the PID, so that
+  /// concurrent harness processes try different ports. Returns `nil` if no port is free.
   static func make() -> PortReservation? {
     let (low, high) = (Int(lowest), Int(max(firstEphemeral(), lowest + 1000)))
     let first = Int(UInt32(bitPattern: getpid()) &* 2_654_435_761 >> 8)

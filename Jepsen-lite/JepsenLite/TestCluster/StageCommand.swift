@@ -29,7 +29,7 @@ package enum StageCommand {
       var settings = KVSystem.Settings()
       settings.bin = request.bin
       let system = try KVSystem(nodes: request.nodes, settings: settings)
-      // Overwrite only the output of an earlier `cluster`, never the results of a run.
+      // Overwrite only the output of an earlier `jepsen-lite stage`, never the results of a run.
       let earlier = Scratch.read("\(request.out)/\(StoredRun.file)")
       guard !CommandReader.hasReader(pipe: "\(request.out)/orders") else {
         throw SystemProblem(

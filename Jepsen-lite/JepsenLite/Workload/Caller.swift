@@ -10,8 +10,8 @@ final class Caller {
   private let client: any SystemClient
   private let recorder: Recorder
   let timeout: Duration
-  /// The total number of clients. A client's process number increases by this step, so that the
-  /// numbers stay unique.
+  /// The total number of clients. After an operation with an unknown outcome, a client adds this to
+  /// its Jepsen process number, which keeps the numbers unique.
   private let clients: Int
   private(set) var process: Int
   private var values = 0
@@ -35,8 +35,8 @@ final class Caller {
     return "\(process).\(values)"
   }
 
-  /// Returns the unique value generated `count` values before the last one. It uses the current
-  /// process number, although that value may have been generated under an earlier number.
+  /// Reconstructs the value that `uniqueText()` returned `count` calls before its last call. If the
+  /// client's process number has changed since, the result is a value that was never generated.
   func textBefore(_ count: UInt64) -> String { "\(process).\(max(0, values - Int(count)))" }
 
   // MARK: Operations

@@ -15,7 +15,8 @@ private enum Elements {
     text.map { $0.isEmpty ? element : "\($0),\(element)" } ?? element
   }
 
-  /// Merges the elements of all siblings, sorted. A single value keeps its own order.
+  /// Returns the sorted union of the siblings' elements. If there is only one value, its elements
+  /// keep their order.
   static func union(_ siblings: [String]) -> [String] {
     siblings.count == 1
       ? decode(siblings[0]).map(String.init)
@@ -52,16 +53,16 @@ struct ListWorkload: Workload {
   }
 }
 
-/// Grow-only sets, stored and updated like the lists of `ListWorkload`. In an ap keyspace with
-/// siblings, the client that adds the next element merges the siblings. Without siblings, additions
-/// may be lost, and the losses are counted.
+/// Grow-only sets. Each set is one record, and an addition is a read-modify-write. In an ap
+/// keyspace with siblings, the client that adds the next element merges the siblings. Under
+/// last-write-wins, additions may be lost, and the losses are counted.
 struct SetWorkload: Workload {
   static let prefix = "set"
   /// Number of additions to one set in an ap keyspace before a new key replaces it.
   static let apElementsPerSet = 50
 
   private let wheel: RotatingKeys
-  /// The ap keyspace under test, or `nil` if the system totally orders all writes.
+  /// The ap keyspace under test, or `nil` for a linearizable system such as a cp keyspace.
   private let keyspace: KVKeyspace?
 
   init(keys: Int, in keyspace: KVKeyspace? = nil) {

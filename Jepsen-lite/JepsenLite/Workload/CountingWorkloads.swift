@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Counters, with reads and with increments that return the new value.
+/// A workload that reads and increments counters. An increment returns the new value.
 struct CounterWorkload: Workload {
   private let wheel: RotatingKeys
 

@@ -20,7 +20,8 @@ struct LockWorkload: Workload {
   private let locks: Int
   /// How long a client waits before it breaks a lock that another client holds.
   private let lease: Duration
-  /// Whether writes to the guarded record check the token. A test disables this to show the effect.
+  /// Whether writes to the guarded record check the fencing token. A test disables the check to
+  /// show that stale lock holders can then write.
   private let isFenced: Bool
   private let observedLocks = Locked([String: ObservedLock]())
 
@@ -51,8 +52,8 @@ struct LockWorkload: Workload {
       try? await Task.sleep(for: pause)
       let holder = caller.process
       await write(caller, lock, token)
-      // After a write with an unknown outcome, the client is a new process that does not hold the
-      // lock.
+      // After a write with an unknown outcome, the client continues as a new Jepsen process, which
+      // does not hold the lock.
       guard caller.process == holder else { return }
     }
     await release(caller, lock, token)

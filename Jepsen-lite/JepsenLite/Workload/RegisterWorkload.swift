@@ -1,8 +1,8 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Registers with unique values, on a few hot keys and many rarely used keys. Some of the rarely
-/// used keys are also deleted.
+/// A workload of registers in which every written value is unique. It uses a few hot keys and many
+/// rarely used keys. Some of the rarely used keys are also deleted.
 struct RegisterWorkload: Workload {
   private static let hotKeys = 3
 
@@ -21,7 +21,8 @@ struct RegisterWorkload: Workload {
 
   var hotKey: String { "hot-0" }
   var checks: [Check] {
-    // Level `one` guarantees only that every value that is read was written at some point.
+    // Consistency level `one` guarantees only that a read returns a value that was written at some
+    // point.
     level == .one
       ? [.staleness, .overriddenWrites, .ifLinearizable(.register)]
       : [.linearizable(.register), .noLostWrites, .noResurrection]

@@ -1,7 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Writes, and reads at level `session`. Each process must read its own writes and must never
+/// A workload of writes and `session` reads. Each process must read its own writes and must never
 /// observe an older state than it has seen before.
 struct SessionWorkload: Workload {
   private let keys: Int
@@ -33,7 +33,7 @@ struct SessionWorkload: Workload {
   }
 }
 
-/// Writes, and reads at level `stale`, in order to measure how stale the reads are.
+/// A workload of writes and `stale` reads that measures how out of date the reads are.
 struct StaleWorkload: Workload {
   private let keys: Int
   /// The consistency level of writes to an ap keyspace. `nil` for a cp keyspace.
@@ -62,8 +62,8 @@ struct StaleWorkload: Workload {
   }
 }
 
-/// Writes, and `stale` reads with a maximum age of one second. The check allows a small margin
-/// because a node's clock may run slightly slower than the harness's clock.
+/// A workload of writes and `stale` reads with a maximum age of one second. The check allows a
+/// small margin because a node's clock may run slightly slower than the harness's clock.
 struct MaximumAgeWorkload: Workload {
   private static let limit = Duration.seconds(1)
   private static let clockMargin = Duration.milliseconds(10)

@@ -33,7 +33,7 @@ struct ShopWorkload: Workload {
   }
 }
 
-/// Selects the operations of a combined history that belong to one of its workloads.
+/// Selects either the register operations or the set operations from a history of `ShopWorkload`.
 enum KeyPart: Hashable, Sendable {
   case registers
   case sets

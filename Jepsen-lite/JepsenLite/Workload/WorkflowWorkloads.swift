@@ -1,8 +1,8 @@
 internal import JepsenHistory
 internal import KVBase
 
-/// Starts workflows and tracks those with an unknown outcome, so that their results can be
-/// determined at the end of the run.
+/// Starts workflows (multi-record changes that kvstore runs as sagas). Tracks those with an unknown
+/// outcome, so that their results can be determined at the end of the run.
 struct WorkflowClients: Sendable {
   private struct State: Sendable {
     var last = 0
@@ -15,8 +15,8 @@ struct WorkflowClients: Sendable {
   private static let remembered = 64
   private let state = Locked(State())
 
-  /// Runs a new workflow. Occasionally resubmits a finished workflow instead, which must have no
-  /// effect.
+  /// Runs a new workflow. Occasionally resubmits a finished workflow instead, to check that a
+  /// duplicate has no effect.
   func run(_ caller: Caller, _ steps: [Workflow.Step]) async {
     let isRepeated = caller.random.chance(1, in: 20)
     let drawn = caller.random.next()
@@ -99,8 +99,9 @@ struct TransferWorkload: Workload {
   }
 }
 
-/// Each order takes an item from the stock, creates an order record that is not yet visible, and
-/// charges a purse. If there is not enough stock or money, the order must leave no trace.
+/// A workload of shop orders, each run as a saga. An order takes an item from the stock, creates an
+/// order record that is not yet visible, and charges an account. If there is not enough stock or
+/// money, the order must leave no trace.
 struct OrderWorkload: Workload {
   private let items: Int
   private let clients = WorkflowClients()

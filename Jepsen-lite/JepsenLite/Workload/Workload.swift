@@ -29,19 +29,20 @@ extension Workload {
 /// A check that can be run on a history.
 enum Check: Hashable, Sendable {
   case linearizable(LinearizabilityChecker.Model)
-  /// For each key, its presence or absence in every scan is consistent with that key's history.
+  /// Checks scans key by key: whether a scan returned a key must be consistent with that key's
+  /// writes and deletes.
   case scans
   /// Each workflow's changes took effect completely or not at all.
   case workflows
-  /// No guarded record accepted a write from a client that had lost the lock. A lock may be broken
-  /// once `lease` has passed since it was requested.
+  /// Checks that no lock-protected record accepted a write from a client that had lost the lock.
+  /// Other clients may break a lock once `lease` has passed since it was requested.
   case fencing(lease: Duration)
   case noLostWrites
   /// Checks linearizability although it is not guaranteed. A violation does not fail the run.
   case ifLinearizable(LinearizabilityChecker.Model)
-  /// Counts lost writes in a mode that does not guarantee to keep them.
+  /// Counts lost writes without failing the run, for modes that are allowed to lose writes.
   case overriddenWrites
-  /// Counts lost set additions in a mode that does not guarantee to keep them.
+  /// Counts lost set additions without failing the run, for modes that are allowed to lose them.
   case lostAdditions
   /// Measures how stale the reads of sets were.
   case setStaleness
@@ -52,7 +53,8 @@ enum Check: Hashable, Sendable {
   case staleness
   /// Applies another check to a subset of the keys.
   indirect case of(KeyPart, Check)
-  /// No read returns a value that had been overwritten for longer than this when the read started.
+  /// Checks that no read returns a value that was overwritten more than this long before the read
+  /// started.
   case maximumAge(Duration)
 }
 

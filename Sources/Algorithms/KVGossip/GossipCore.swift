@@ -207,14 +207,15 @@ package struct GossipCore: Sendable {
   }
 
   private mutating func refute(_ update: MemberUpdate, _ outputs: inout GossipOutputs) {
-    // Members that have not met this node yet use data directory ID 0. An incarnation number that
-    // jumps too far cannot come from a correct member, and could exhaust the number range.
+    // Accept data directory ID 0, which members use until they have met this node. Ignore a huge
+    // incarnation number: no correct member sends one, and it could exhaust the number range.
     guard update.directoryID == directoryID || update.directoryID == 0, own.number != 0,
       !isStopping, update.incarnation < own.number + Limits.incarnationJump
     else { return }
     switch update.claim {
     case .up:
-      // Refute only an update from before a restart whose incarnation number the disk has lost.
+      // An "up" claim needs refuting only if it is from before a restart and has an incarnation
+      // number at least as high as the current one. That can happen if the disk lost the number.
       guard update.incarnation >= own.number, update != ownUpdate else { return }
     case .suspect, .down:
       guard update.incarnation >= own.number else {

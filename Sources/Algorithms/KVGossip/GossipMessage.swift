@@ -13,7 +13,8 @@ package struct GossipMessage: Hashable, Sendable {
     /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A).
     case pingRequest(sequence: UInt32, target: NodeID, directoryID: UInt64)
     case ack(sequence: UInt32, Vitals)
-    /// The helper of an indirect probe is reachable, but the target did not respond to it.
+    /// The response to `pingRequest` if the target did not respond. It shows the requester that the
+    /// intermediate member, at least, is reachable.
     case nack(sequence: UInt32)
     /// Carries only the piggybacked updates.
     case updates

@@ -14,14 +14,14 @@ package struct GossipSettings: Sendable {
   /// Interval between gossip rounds, and the number of members that each round sends updates to.
   package var gossipInterval: TimeAmount = .milliseconds(100)
   package var gossipFanout = 3
-  /// Retransmission multiplier: an update is sent this many times per binary digit of the cluster
-  /// size.
+  /// Retransmission multiplier: an update is sent this many times log2(cluster size), where the
+  /// logarithm is the number of binary digits.
   package var transmissionsPerDigit = 2
   /// Expected number of members that probe a suspected member as soon as they learn of the
   /// suspicion.
   package var verifiers = 6
-  /// The minimum suspicion timeout is `suspicionPerDigit` times the number of binary digits of the
-  /// cluster size, counting at least `minSuspicionDigits` digits.
+  /// The minimum suspicion timeout is `suspicionPerDigit` * max(`minSuspicionDigits`, D). D is the
+  /// number of binary digits of the cluster size, roughly its log2.
   package var suspicionPerDigit: TimeAmount = .milliseconds(120)
   package var minSuspicionDigits = 7
   /// A suspicion that no other member confirms lasts this many times the minimum timeout.

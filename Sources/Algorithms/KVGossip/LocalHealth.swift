@@ -6,7 +6,8 @@ struct LocalHealth: Sendable {
   enum Event {
     /// A member responded to a probe in time.
     case probeSucceeded
-    /// A probe timed out, and either indirect probes had not started or a helper sent no `nack`.
+    /// A probe timed out, and this node may be at fault. Either it had not started the indirect
+    /// probes in time, or a member that it asked to probe did not respond either.
     case probeFailed
     /// Other members could not reach this node.
     case suspectedByOthers

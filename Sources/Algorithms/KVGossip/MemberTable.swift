@@ -45,7 +45,8 @@ struct MemberTable: Sendable {
     }
 
     var configured: GossipMember
-    /// The data directory ID that this state refers to, or zero if nothing has been received yet.
+    /// The data directory ID last received for the member, or zero if there is none yet. The
+    /// liveness state applies only to that data directory.
     var observedDirectoryID: UInt64 = 0
     var incarnation: UInt64 = 0
     /// The address that the member advertises, or empty if none has been received.

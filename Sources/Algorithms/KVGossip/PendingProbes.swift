@@ -54,8 +54,8 @@ struct PendingProbes: Sendable {
     return probes.remove(at: at)
   }
 
-  /// Records that a helper could not reach the target either, which shows that the missing response
-  /// is not caused by this node.
+  /// Records that a member asked to probe indirectly could not reach the target either. Its `nack`
+  /// shows that this node is not the cause of the missing response.
   mutating func nack(_ sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }),
       case .detection(nil, let missing) = probes[at].purpose
@@ -75,7 +75,8 @@ struct PendingProbes: Sendable {
     return due
   }
 
-  /// Records how many helpers were asked to probe. Each is expected to send `ack` or `nack`.
+  /// Records how many members were asked to probe indirectly. Each is expected to send `ack` or
+  /// `nack`.
   mutating func expectResponses(_ helpers: Int, about sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }) else { return }
     probes[at].purpose = .detection(help: nil, missingNacks: helpers)

@@ -6,8 +6,8 @@ struct Suspicion: Sendable {
   /// Maximum number of confirmations that are counted, in addition to the first report.
   private static let confirmations = 3
   static let sourceLimit = confirmations + 1
-  /// For `c` confirmations, how far the timeout moves from its maximum toward its minimum, in parts
-  /// per thousand: log(c + 1) / log(4).
+  /// Fraction by which the suspicion timeout moves from its maximum toward its minimum, in parts
+  /// per thousand. The index is the number of confirmations, c. The value is log(c + 1) / log(4).
   private static let shares: [UInt64] = [0, 500, 792, 1000]
 
   /// The start of the suspicion, moved forward by the time that this node was paused.

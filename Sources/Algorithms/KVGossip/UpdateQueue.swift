@@ -5,8 +5,8 @@ internal import KVBase
 struct UpdateQueue: Sendable {
   private struct Item {
     var update: MemberUpdate
-    /// Insertion number. An item is outdated if `latest` has a different number for its member, and
-    /// is discarded when it is next encountered.
+    /// Insertion number, used to detect that a newer update about the same member has been queued.
+    /// Such an outdated item is discarded when it is next encountered.
     var order: UInt64
   }
 

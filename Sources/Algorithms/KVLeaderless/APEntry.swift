@@ -5,20 +5,23 @@ package import KVBase
 /// A replica's state is a deterministic function of its entries in log order. An entry is validated
 /// once, when it is appended, and not again when it is applied or replayed.
 package enum APEntry: Hashable, Sendable {
-  /// A write that a coordinator sent to all replicas. `floor` is the stable time in the client's
-  /// context. `hints` lists the replicas that were unreachable at the time and need a hint; only
-  /// the coordinator's own entry has hints.
+  /// A write that a coordinator sent to the replicas.
+  ///
+  /// - `floor`: The client's causal context covers all versions at or below this time.
+  /// - `hints`: The replicas that were unreachable or busy and need a hint. Empty except in the
+  ///   coordinator's own log.
   case update(KeyedRecord, floor: HybridTime, hints: [ReplicaID])
-  /// Records received through hinted handoff, read repair or anti-entropy. `floor` is the stable
-  /// time of the replicas that they came from.
+  /// Records received through hinted handoff, read repair or anti-entropy. `floor` is the sender's
+  /// stable time: the sender counts every version at or below it as seen.
   case merge([KeyedRecord], floor: HybridTime)
   /// A write fence (a barrier for old writes). From this entry on, the replica rejects updates from
   /// coordinators with a timestamp at or below this time.
   case fence(HybridTime)
-  /// Raises the replica's stable time to this time, which is at or below its write fence.
+  /// Raises the replica's stable time, up to which all replicas agree. The new time is at or below
+  /// that of the last `fence` entry.
   case commit(HybridTime)
-  /// A clock ceiling: no assigned timestamp exceeds this time. The entry must be durable before any
-  /// version that relies on it is sent.
+  /// An upper bound on the timestamps that the node's hybrid clock may assign. The entry must be
+  /// durable before any write that relies on the new bound is sent.
   case ceiling(HybridTime)
   /// Stores hints for these keys, to be delivered to the given replica.
   case hint(ReplicaID, [KeyName])
@@ -28,8 +31,8 @@ package enum APEntry: Hashable, Sendable {
   case dropHints(ReplicaID)
   /// Deletes all records of a dropped keyspace.
   case dropKeyspace(KeyspaceID)
-  /// Joins an epoch of the partition's replica set. From this entry on, the replica ignores
-  /// coordinators with an older epoch.
+  /// Adopts an epoch (version) of the partition's replica set. From this entry on, the replica
+  /// ignores coordinators with an older epoch.
   case join(Epoch)
   /// Deletes all records and hints and resets the stable time to zero. Appended before a new
   /// replica copies the partition, and after a replica has left the partition.
@@ -39,8 +42,8 @@ package enum APEntry: Hashable, Sendable {
 /// Entries that one replica appended in one event loop iteration. They form the payload of one data
 /// record in the node's log.
 package struct APEntries: Hashable, Sendable {
-  /// Increases by one with each data record of the replica. Replay skips records whose sequence
-  /// number has already been applied.
+  /// Sequence number of this batch, counted per replica. Log replay skips batches that have already
+  /// been applied.
   package var sequence: UInt64
   package var entries: [APEntry]
 

@@ -56,7 +56,7 @@ extension RecentSlot: ListElement {
 extension SlotSum: ListElement {
   package static var minimumSize: Int { 33 }
 
-  /// Encoding: slot, sum.
+  /// Encoding: the `RecentSlot`, then the `RecordSum`.
   package func encode(into writer: inout ByteWriter) {
     slot.encode(into: &writer)
     sum.encode(into: &writer)
@@ -71,7 +71,7 @@ extension SlotSum: ListElement {
 extension RangeSum: ListElement {
   package static var minimumSize: Int { 27 }
 
-  /// Encoding: length-prefixed key, sum.
+  /// Encoding: the length-prefixed last key of the range, then the `RecordSum`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(short: last)
     sum.encode(into: &writer)

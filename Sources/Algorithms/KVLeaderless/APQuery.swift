@@ -8,16 +8,17 @@ package enum APQuery: Hashable, Sendable {
   /// Absent keys are omitted.
   case records([KeyName])
   case page(RecordRange)
-  /// Returns a digest sum for each `RecentSlot` up to this time. The sums cover only records that
-  /// have versions above the stable time.
+  /// Summarizes the recently written records for anti-entropy. Returns one checksum per
+  /// `RecentSlot` (a bucket of keys) up to this time. A record is recent if it has versions above
+  /// the stable time, up to which all replicas already agree.
   case sums(through: HybridTime)
-  /// Lists the keys in these slots with their digests.
+  /// Lists the keys in these anti-entropy buckets, each with a digest of its record.
   case outlines([RecentSlot])
   /// Lists the keys that have hints for a replica, starting after the key `after`.
   case hints(ReplicaID, after: KeyName?, limit: Int)
-  /// Returns digest sums by key range over all records, including those below the stable time.
-  /// Range boundaries are chosen by key hash, so replicas with nearly the same data produce nearly
-  /// the same ranges.
+  /// Returns one checksum per key range, for a full comparison of replicas (a scrub). Unlike
+  /// `sums`, it covers old records as well as recent ones. Range boundaries are chosen by key hash,
+  /// so replicas with nearly the same data produce nearly the same ranges.
   case digests(ScrubRange)
 
   /// Returns a copy with its own buffers, for a client query that has to wait.
@@ -53,13 +54,14 @@ package struct RecordRange: Hashable, Sendable {
   }
 }
 
-/// Selects up to `limit` records of a keyspace with `after` < key <= `through`. A `nil` bound
-/// leaves that side of the range open.
+/// The records for which a scrub (a full comparison of replicas) requests checksums: up to `limit`
+/// records of a keyspace with `after` < key <= `through`. A `nil` bound leaves that side of the
+/// range open.
 package struct ScrubRange: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var after: Bytes?
   package var through: Bytes?
-  /// Average number of records per digest sum. With 1, every record gets its own sum.
+  /// Average number of records that one checksum covers. With 1, every record gets its own.
   package var recordsPerSum: UInt16
   package var limit: Int
 
@@ -75,9 +77,11 @@ package struct ScrubRange: Hashable, Sendable {
   }
 }
 
-/// A bucket in which anti-entropy compares recently written keys. A key's slot consists of the
-/// second of its record's earliest timestamp above the stable time, and a few bits of the key's
-/// hash. The hash bits keep slots small, so that a mismatch narrows down to few keys.
+/// A bucket of recently written keys. Anti-entropy compares one checksum per bucket.
+///
+/// Two values select a key's bucket. The first is the second of the record's earliest timestamp
+/// above the stable time (up to which all replicas agree). The other is a few bits of the key's
+/// hash. The hash bits keep buckets small, so that a mismatch involves few keys.
 package struct RecentSlot: Hashable, Comparable, Sendable {
   package static let bucketsPerSecond: UInt64 = 16
 
@@ -94,8 +98,8 @@ package struct RecentSlot: Hashable, Comparable, Sendable {
   }
 }
 
-/// The sum of the digests of a set of records. Equal sets have equal sums, and different sets
-/// almost never do. Digests can be added and removed incrementally.
+/// A checksum of a set of records, computed by adding their digests. Equal sets have equal
+/// checksums, and different sets almost never do. Records can be added and removed incrementally.
 package struct RecordSum: Hashable, Sendable {
   package var low: UInt64 = 0
   package var high: UInt64 = 0
@@ -128,7 +132,8 @@ package struct RecordSum: Hashable, Sendable {
   }
 }
 
-/// XXH3-128 of a key and of its record's versions above a stable time.
+/// A hash (XXH3-128) of a key and its record, used to compare replicas. It covers only the versions
+/// above a given stable time.
 package struct RecordDigest: Hashable, Sendable {
   package var low: UInt64
   package var high: UInt64
@@ -139,6 +144,7 @@ package struct RecordDigest: Hashable, Sendable {
   }
 }
 
+/// The checksum of the records in one anti-entropy bucket.
 package struct SlotSum: Hashable, Sendable {
   package var slot: RecentSlot
   package var sum: RecordSum
@@ -149,7 +155,8 @@ package struct SlotSum: Hashable, Sendable {
   }
 }
 
-/// The digest sum of one key range, which starts after the last key of the previous range.
+/// The checksum of the records in one key range. The range starts after the last key of the
+/// previous range.
 package struct RangeSum: Hashable, Sendable {
   /// Average number of records in a range.
   package static let meanRecords: UInt16 = 64
@@ -164,7 +171,6 @@ package struct RangeSum: Hashable, Sendable {
   }
 }
 
-/// A key and the digest of its record.
 package struct KeyDigest: Hashable, Sendable {
   package var name: KeyName
   package var digest: RecordDigest
@@ -175,9 +181,11 @@ package struct KeyDigest: Hashable, Sendable {
   }
 }
 
-/// A query result together with the stable time of the state that it was read from. The result must
-/// never be sent with a later stable time, because a version that arrived between the two times
-/// would then count as superseded.
+/// A query result, with the replica's stable time at the moment of the read.
+///
+/// The result must be sent with this stable time, never a later one. A receiver treats versions
+/// that are at or below the stable time and missing from the result as superseded. With a later
+/// time, it would discard versions that arrived after the read.
 package struct APQueryResponse: Hashable, Sendable {
   package var result: APQueryResult
   package var stable: HybridTime
@@ -191,12 +199,14 @@ package struct APQueryResponse: Hashable, Sendable {
 /// The result of an `APQuery`.
 package enum APQueryResult: Hashable, Sendable {
   case record(APRecord)
-  /// `of` is the number of requested keys that were looked up, counted from the first.
+  /// The records found. Only the first `of` requested keys were looked up.
   case records([KeyedRecord], of: Int)
   case page([KeyedRecord], more: Bool)
-  /// Digest sums, sorted by slot. `nil` means that the replica's table of recent keys is incomplete
-  /// (see `RecentKeys`), so a scrub must compare the records instead. `.sums(nil)` is also the
-  /// result of a key listing that does not fit in one message.
+  /// One checksum per anti-entropy bucket, sorted by bucket.
+  ///
+  /// `nil` means that the replica's table of recently written keys (`RecentKeys`) is incomplete, so
+  /// a scrub must compare all records instead. An `outlines` query also returns `.sums(nil)` if its
+  /// keys do not fit in one message.
   case sums([SlotSum]?)
   case outlines([KeyDigest])
   case hints([KeyName], more: Bool)

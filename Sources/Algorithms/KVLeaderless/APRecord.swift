@@ -22,17 +22,18 @@ package struct VersionedValue: Hashable, Sendable {
 
 /// A replica's record of one key in an ap keyspace.
 ///
-/// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
-/// associative and idempotent, so replicas that merge the same updates converge regardless of
-/// order. A record's *floor* is the stable time of the side that holds the record. That side treats
-/// every version at or below its floor as seen, because a version that was not live there by then
-/// never will be.
-///
 /// - `lastWriteWins`: `live` has one element, a value or a tombstone, and `seen` is empty.
 /// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
 ///   but not in `live` is superseded.
 ///
-/// Tombstones at or below the floor are no longer needed, and `trim` removes them.
+/// **Floors.** A record is interpreted together with a *floor*: the stable time of the replica that
+/// holds it, up to which all replicas agree. That replica counts every version at or below the
+/// floor as seen, because such a version can never become live there later. Tombstones at or below
+/// the floor are therefore not needed, and `trim` removes them.
+///
+/// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
+/// associative and idempotent, so replicas that merge the same updates converge regardless of
+/// order.
 package struct APRecord: Hashable, Sendable {
   package var policy: ConflictPolicy
   /// The current values, sorted by version.
@@ -47,8 +48,8 @@ package struct APRecord: Hashable, Sendable {
     self.seen = seen
   }
 
-  /// Whether the record has no values, tombstones or seen versions. Only the floor then describes
-  /// the key's history.
+  /// Whether the record has no values, tombstones or seen versions. The key may still have had
+  /// versions that were purged.
   package var isEmpty: Bool { live.isEmpty && seen.isEmpty }
 
   /// Returns the values that are visible to a reader at `time`, sorted by version.
@@ -63,12 +64,11 @@ package struct APRecord: Hashable, Sendable {
 
   // MARK: Merging
 
-  /// Returns the merge of this record and `other`. `floor` is this record's stable time and
-  /// `otherFloor` is that of `other`. The result has the higher of the two floors and is not
-  /// trimmed.
+  /// Returns the merge of this record and `other`, without trimming it.
   ///
-  /// A version that only a floor marks as superseded is kept if the other side must have lost it
-  /// rather than superseded it (see `lost`).
+  /// `floor` and `otherFloor` are the stable times of the two replicas, and the higher one applies
+  /// to the result. A version that a replica lacks at or below its stable time normally counts as
+  /// superseded and is dropped. It is kept if that replica must have lost it instead (see `lost`).
   package func merged(
     with other: APRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> APRecord {
@@ -92,14 +92,14 @@ package struct APRecord: Hashable, Sendable {
 
   // MARK: Detecting lost values
 
-  /// Returns the versions that are live in this record and that the replica holding `other` must
-  /// have lost.
+  /// Detects data loss: returns the versions that are live in this record and that the replica
+  /// holding `other` must have lost. `floor` and `otherFloor` are the two replicas' stable times.
   ///
-  /// Replicas with stable time T have merged the same updates up to T. If a value from before T is
-  /// live on only one of two replicas, the other replica must therefore know a later write that
-  /// superseded it, which the first has not seen. If there is no such write, disk damage or manual
-  /// intervention removed the value from one replica or restored it on the other. A merge must not
-  /// treat that as a deletion, and an operator must be alerted.
+  /// Replicas with stable time T have merged the same updates up to T. Suppose that a value from
+  /// before T is live on replica A but not on B. Then B must know a later write that superseded the
+  /// value and that A has not seen. If B knows no such write, disk damage or manual intervention
+  /// removed the value from B or restored it on A. A merge must not treat that as a deletion, and
+  /// an operator must be alerted.
   ///
   /// No conclusion is possible from a replica whose stable time is behind the other's. That replica
   /// must adopt the higher stable time first.
@@ -117,8 +117,11 @@ package struct APRecord: Hashable, Sendable {
     return missing.map(\.version)
   }
 
-  /// Whether this record has lost, rather than superseded, any versions at or below `floor` that
-  /// are live in `other` and missing from this record.
+  /// Whether data loss is the only explanation if this record lacks an old value that is live in
+  /// `other`. "Old" means at or below `floor`, this replica's stable time.
+  ///
+  /// Returns false if the other replica's stable time is lower. Also returns false if this record
+  /// knows a write that `other` has not seen, because that write may have superseded the value.
   private func hasLost(
     _ other: APRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> Bool {
@@ -156,9 +159,11 @@ package struct APRecord: Hashable, Sendable {
     return union + rest.filter { keepOther($0.version) }
   }
 
-  /// Purges data that a replica with stable time `floor` no longer needs: tombstones at or below
-  /// `floor`, values whose version and expiry are both at or below it, and the part of `seen` up to
-  /// it.
+  /// Purges data that is no longer needed once all replicas agree up to `floor`:
+  ///
+  /// - tombstones at or below `floor`,
+  /// - expired values whose version and expiry are both at or below `floor`,
+  /// - the part of `seen` up to `floor`.
   package mutating func trim(through floor: HybridTime) {
     if live.contains(where: { $0.version.time <= floor && $0.isGone(at: floor) }) {
       live.removeAll { $0.version.time <= floor && $0.isGone(at: floor) }
@@ -172,19 +177,22 @@ package struct APRecord: Hashable, Sendable {
     return copy
   }
 
-  /// Whether the two records are equal after both are trimmed at the higher floor.
+  /// Whether two replicas' records are equal, ignoring data that either may already have purged.
+  /// `floor` and `otherFloor` are the replicas' stable times, up to which they purge.
   package func isEqual(to other: APRecord, floor: HybridTime, otherFloor: HybridTime) -> Bool {
     let higher = max(floor, otherFloor)
     return trimmed(through: higher) == other.trimmed(through: higher)
   }
 
   /// Filters a record from hinted handoff, read repair or anti-entropy before it is merged into
-  /// `self`, whose stable time is `floor`.
+  /// `self`, so that deleted values cannot reappear. `floor` is the local stable time, up to which
+  /// all replicas agree.
   ///
-  /// Versions at or below `floor` that are not live in `self` are removed. They were superseded,
-  /// and the superseding write may already have been purged. The incoming `seen` is left unchanged:
-  /// if the sender's stable time is lower, only `seen` shows which versions in `self` the sender
-  /// has superseded.
+  /// Incoming versions at or below `floor` are removed unless they are live in `self`. They were
+  /// superseded, and the superseding write may already have been purged.
+  ///
+  /// `incoming.seen` is left unchanged. If the sender's stable time is lower, nothing else shows
+  /// which local versions the sender has superseded.
   package func admitted(of incoming: APRecord, floor: HybridTime) -> APRecord {
     guard let first = incoming.live.first, first.version.time <= floor else { return incoming }
     var admitted = incoming

@@ -7,8 +7,8 @@ package import KVBase
 /// earlier than the key's previous version, because the client may not have seen that version.
 ///
 /// Memory is bounded by `Limits.assignedVersions`. The most recently written keys are kept in two
-/// generations. When the younger generation is full, the older one is discarded, and later
-/// intervals start no earlier than the latest discarded version.
+/// tables. When the younger table is full, it replaces the older one. Intervals then start no
+/// earlier than the latest version that was discarded.
 ///
 /// Keys are identified by hash. If two keys collide, a write to one counts as a write to both. The
 /// next interval then starts later than necessary, which is safe.
@@ -17,7 +17,7 @@ package struct AssignedVersions: Sendable {
   private var older: [UInt64: HybridTime] = [:]
   /// The latest timestamp assigned to any key in `older`.
   private var olderThrough: HybridTime
-  /// Every version assigned after this time is tracked by key.
+  /// The two tables are complete only after this time. Earlier assignments may have been discarded.
   private var since: HybridTime
 
   /// - Parameter since: The node's clock when the replica is opened. It is later than every
@@ -27,10 +27,12 @@ package struct AssignedVersions: Sendable {
     olderThrough = since
   }
 
-  /// Records that `time` was assigned to the key, and returns the exclusive start of the interval
-  /// `(start, time]` that the update marks as seen. `time` must increase with every call.
+  /// Records that the timestamp `time` was assigned to a write of the key. Returns `start`, such
+  /// that the write may mark this replica's versions in `(start, time]` as seen. `time` must
+  /// increase with every call.
   ///
-  /// - Parameter stable: The stable time. Versions at or below it always count as seen.
+  /// - Parameter stable: The time up to which all replicas agree. Versions at or below it always
+  ///   count as seen.
   package mutating func recordAssignment(
     _ name: KeyName, _ time: HybridTime, stable: HybridTime
   ) -> HybridTime {

@@ -53,14 +53,15 @@ package struct ClockOffsets: Sendable {
     if error <= oldError || abs(new.origin - old.origin) > error + oldError { peers[at] = new }
   }
 
-  /// Returns the reason why this node must not assign versions, or `nil` if its clock is
-  /// acceptable. Quarantine requires evidence: disagreement with a single peer, or with half of the
-  /// clocks, does not show which side is wrong.
+  /// Returns the reason why this node must not coordinate ap writes ("clock quarantine"), or `nil`
+  /// if its wall clock is acceptable. The clock must be too far from the median of all clocks.
+  /// Disagreement with a single peer, or with half of the clocks, is not enough, because it does
+  /// not show which side is wrong.
   package func quarantineReason(now: Now) -> String? {
     guard let heard = peers.map(\.measured).max() else { return nil }
     let offset = offsetFromMedian(now)
-    // Possible drift since the last measurement is not evidence of a wrong clock, so an isolated
-    // node keeps assigning versions.
+    // The offset does not include possible drift since the last measurement. Drift is not evidence
+    // of a wrong clock, and an isolated node should keep accepting writes.
     guard abs(offset) > Int64(Limits.clockOffset.microseconds) else { return nil }
     let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
     let found = "this node's clock is \(distance) the clocks of the other nodes"
@@ -75,10 +76,9 @@ package struct ClockOffsets: Sendable {
     return peers.count > 1 || peers.contains { abs(offset(from: $0, now)) <= limit }
   }
 
-  /// Returns the physical time to pass to a `HybridClock`. This is the local wall clock, or the
-  /// cluster median if the local clock is quarantined for being ahead. A hybrid clock never
-  /// decreases, so following a brief forward jump would stop the node from assigning versions until
-  /// the other clocks caught up.
+  /// Returns the physical time to pass to a `HybridClock`: the local wall clock, or the cluster
+  /// median if the local clock is too far ahead. A hybrid clock never decreases. If it followed a
+  /// brief forward jump, the node could not assign versions until the other clocks caught up.
   package func physicalMilliseconds(now: Now) -> UInt64 {
     let offset = offsetFromMedian(now)
     guard offset > Int64(Limits.clockOffset.microseconds) else { return now.wallMilliseconds }

@@ -8,24 +8,26 @@ package import KVBase
 /// resumes at that ceiling, so new timestamps are above all earlier ones. The ceiling is raised in
 /// advance, so writes rarely wait for it.
 package struct HybridClock: Sendable {
-  /// How far ahead of the clock a new ceiling is set. The next ceiling is written when half of this
-  /// lead is used up.
+  /// The *ceiling* is a durable upper bound on the timestamps that this clock may assign. Each new
+  /// ceiling is set this far ahead of the clock, and the next one is written when half of that
+  /// distance is left.
   private static let leadMilliseconds: UInt64 = 1000
-  /// A clock that has been unused for this long stops writing ceilings, so that an idle node does
-  /// not write to its disk.
+  /// A clock that has been unused for this long stops writing new upper bounds (ceilings) to the
+  /// log, so that an idle node does not write to its disk.
   private static let idleMilliseconds: UInt64 = 60_000
 
   /// At least as late as every timestamp that this clock has returned, observed or assigned.
   package private(set) var time: HybridTime
   private var ceiling: HybridTime
-  /// The ceiling that is being written to the log and is not yet durable.
+  /// The next upper bound on assigned timestamps, while it is being written to the log.
   private var pendingCeiling: HybridTime?
-  /// The clock's value at startup. Set to `nil` once the physical clock is close to that value.
+  /// The clock's value at startup, which may be ahead of the physical clock. No timestamp is
+  /// assigned until the physical clock is close to this value, which is then set to `nil`.
   private var start: HybridTime?
 
-  /// Whether the physical clock advances this clock. False while the physical clock may be far
-  /// ahead of the other nodes' clocks, because a hybrid clock can never move back. Timestamps
-  /// observed from other nodes advance the clock in either case.
+  /// Whether this hybrid clock follows the node's physical clock. False while the physical clock
+  /// may be far ahead of the other nodes' clocks, because a hybrid clock can never move back.
+  /// Timestamps received from other nodes advance the hybrid clock in either case.
   package var followsPhysical = true
 
   #if PlantedFaults
@@ -40,7 +42,7 @@ package struct HybridClock: Sendable {
 
   /// Creates the clock at node startup.
   ///
-  /// - Parameter ceiling: The highest ceiling found in the log.
+  /// - Parameter ceiling: The highest upper bound on assigned timestamps found in the log.
   /// - Parameter latest: The latest timestamp of any data that the node stores.
   package init(ceiling: HybridTime, latest: HybridTime) {
     time = max(ceiling, latest)
@@ -48,8 +50,8 @@ package struct HybridClock: Sendable {
     start = time
   }
 
-  /// Upper bound for a replica's low-water mark in an anti-entropy round. No future version gets a
-  /// timestamp at or below this time, even after a crash.
+  /// A time that all future timestamps from this clock will exceed, even after a crash. In an
+  /// anti-entropy round, a replica's low-water mark must not be later than this time.
   package var mark: HybridTime { min(time, ceiling) }
 
   /// Advances the clock to a timestamp received from another node or a client. Returns false, and
@@ -76,9 +78,10 @@ package struct HybridClock: Sendable {
   /// Assigns a timestamp for a new version, later than every timestamp returned, observed or
   /// assigned so far.
   ///
-  /// Returns `nil` if the timestamp would exceed the ceiling, or would be too far ahead for other
-  /// nodes to accept. After a restart only half of the usual lead is allowed, because the other
-  /// nodes' physical clocks may be behind this node's.
+  /// Returns `nil` if the timestamp would exceed the durable upper bound (`ceiling`), or would be
+  /// too far ahead for other nodes to accept. After a restart, the clock may be ahead by only half
+  /// of `Limits.clockAheadMilliseconds`, because the other nodes' physical clocks may be behind
+  /// this node's.
   package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
     #if PlantedFaults
@@ -107,9 +110,11 @@ package struct HybridClock: Sendable {
 
   // MARK: Clock ceiling
 
-  /// Returns a new ceiling if one must be written to the log now. Call `ceilingDurable` when the
-  /// write is durable. Only one ceiling is in flight at a time, unless the clock has already passed
-  /// it, in which case that write may never complete.
+  /// Returns a new ceiling (upper bound on assigned timestamps) if one must be written to the log
+  /// now. Call `ceilingDurable` when the write is durable.
+  ///
+  /// Normally only one ceiling is in flight. If the clock has already passed that ceiling, another
+  /// is returned, because the first write may never complete.
   package mutating func ceilingDue(physical: UInt64) -> HybridTime? {
     let latest = current(physical: physical)
     guard pendingCeiling ?? .zero < latest,

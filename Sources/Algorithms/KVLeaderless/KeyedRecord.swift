@@ -44,7 +44,7 @@ package struct KeyedRecord: Hashable, Sendable {
     self.record = record
   }
 
-  /// Size of the key and record in bytes, as counted toward page limits.
+  /// Size of the key and record in bytes. Used to limit the size of a page of results.
   package var size: Int { name.key.count + record.encodedSize }
 
   /// Encoding: the key, then the length-prefixed record.

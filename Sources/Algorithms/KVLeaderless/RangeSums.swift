@@ -1,11 +1,12 @@
 package import KVBase
 
-/// The digest sums that a replica computed for a `ScrubRange`.
+/// A replica's response in a scrub (a full comparison of replicas): one checksum for each
+/// consecutive key range within the requested `ScrubRange`.
 package struct RangeSums: Hashable, Sendable {
   /// Sorted by key.
   package var sums: [RangeSum]
-  /// The sums cover all of the replica's records up to this key. `nil` means that they cover the
-  /// whole requested range.
+  /// The checksums cover all of the replica's records up to this key. `nil` means that they cover
+  /// the whole requested range.
   package var through: Bytes?
   /// The next keyspace in which the replica has records, even if that keyspace is not in the node's
   /// cluster map. `nil` if there is none.
@@ -23,7 +24,8 @@ package struct RangeSums: Hashable, Sendable {
     self.isDropped = isDropped
   }
 
-  /// Encoding: optional key `through`, u32 next keyspace ID (0 for none), u8 `isDropped`, sums.
+  /// Encoding: optional key `through`, u32 next keyspace ID (0 for none), u8 `isDropped`, then the
+  /// list `sums`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(optionalKey: through)
     writer.append((next ?? .system).rawValue)

@@ -114,8 +114,8 @@ package struct SeenVersions: Hashable, Sendable {
     return union
   }
 
-  /// Removes everything at or below `floor`. A replica with that stable time treats those versions
-  /// as seen anyway.
+  /// Removes the versions at or below `floor`, the replica's stable time. The replica treats all
+  /// such versions as seen, so they need not be stored.
   package mutating func trim(through floor: HybridTime) {
     guard let earliest, earliest < floor else { return }
     rows = rows.compactMap { row in

@@ -3,13 +3,14 @@ package import KVBase
 /// The causal context of a read: the versions of a key that the read saw. A write that passes this
 /// context supersedes exactly those versions. The context is opaque to clients, which may store it.
 ///
-/// The encoding includes a hash of the key. If the context were used with another key, its floor
-/// would cover values that the read never saw.
+/// The encoding includes a hash of the key, so that the context cannot be used with another key.
+/// `floor` marks all older versions as seen, so such a write would supersede values that the client
+/// never read.
 package struct VersionContext: Hashable, Sendable {
   package var live: [Version]
   package var seen: SeenVersions
-  /// The stable time of the replicas that served the read. Every version at or below it counts as
-  /// seen.
+  /// Every version at or below this time counts as seen. It is the stable time of the replicas that
+  /// served the read.
   package var floor: HybridTime
 
   package init(live: [Version], seen: SeenVersions, floor: HybridTime) {
@@ -28,8 +29,8 @@ package struct VersionContext: Hashable, Sendable {
     max(floor, seen.latest, live.map(\.time).max() ?? .zero)
   }
 
-  /// All versions that the context explicitly marks as seen, not including those covered only by
-  /// the floor.
+  /// The versions that the context lists explicitly, in `live` or `seen`. Older versions that count
+  /// as seen only because of `floor` are not included.
   package var claims: SeenVersions {
     var claims = SeenVersions(live)
     claims.formUnion(seen)

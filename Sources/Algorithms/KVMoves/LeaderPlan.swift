@@ -17,12 +17,12 @@ extension ClusterMap {
     }
   }
 
-  /// Returns the node that should lead `group`, given its current `leader`, or `nil` if no
-  /// leadership transfer is needed.
+  /// Returns the node that should lead `group`, given its current `leader`, or `nil` if the leader
+  /// should stay.
   ///
   /// Normally this is the preferred leader. A group keeps its leader during a replica move, because
-  /// a new leader would restart the snapshot transfer. A leader that is drained, or whose own
-  /// replica is moving away, transfers leadership regardless.
+  /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or
+  /// whose own replica is moving away, transfers leadership even during a move.
   package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
     -> NodeID?
   {

@@ -86,7 +86,7 @@ package struct MovePlan: Sendable {
       }
       // Replacing a lost replica takes priority and ignores the limit on concurrent moves.
       if renewed.live(of: set.nextVoters) != set.nextVoters {
-        // Exclude nodes that were removed as lost, because they would never populate a new replica.
+        // Exclude nodes that were declared lost and removed. They would never fill a new replica.
         let gone = map.members.filter { $0.isLeaving && $0.isExpected }
         let present = gone.live(of: set.voters).map(\.node)
         let stays = (isPaused || wouldWait) && !present.isEmpty
@@ -100,8 +100,9 @@ package struct MovePlan: Sendable {
     return next
   }
 
-  /// Whether a running move may be replaced by a new plan. A move that has started copying ap data
-  /// is kept to avoid copying again, unless it depends on a leaving node, which may never respond.
+  /// Whether a running replica move may be replaced by a new plan. Once a move has started to copy
+  /// ap data, it is kept so that the data is not copied again. The exception is a move that depends
+  /// on a leaving node, which may never respond.
   private static func maySupersedeMove(of set: ReplicaSet, _ map: ClusterMap) -> Bool {
     if set.move?.stage == .announced || !map.hasHadAPKeyspace { return true }
     return set.nextVoters.contains { replica in

@@ -3,8 +3,8 @@ internal import KVCommand
 internal import KVPlacement
 
 extension ClusterMap {
-  /// The target placement of all partitions, computed from the state after the running moves. Nodes
-  /// below their quota gain replicas, and leaving nodes lose all of theirs.
+  /// The placement that the cluster should reach, assuming that the running moves complete. Nodes
+  /// with less than their fair share gain replicas, and leaving nodes lose all of theirs.
   var targetPlacement: Placement {
     func placed(_ record: MemberRecord) -> PlacementMember {
       PlacementMember(node: record.node, zone: record.zone)

@@ -14,8 +14,8 @@ enum BalancedAssignment {
     while improve(&lists, &loads) {}
   }
 
-  /// Moves one unit of load off the most loaded node that has an improving path. Returns false if
-  /// no node has one.
+  /// Moves one unit of load from the most loaded node that can pass one on to a less loaded node,
+  /// possibly through other nodes. Returns false if the balance cannot be improved.
   private static func improve(_ lists: inout [[Int]], _ loads: inout [Int]) -> Bool {
     // Sort by descending load, then by index, so that every node computes the same result.
     let order = loads.indices.sorted { loads[$0] != loads[$1] ? loads[$0] > loads[$1] : $0 < $1 }
@@ -47,8 +47,8 @@ enum BalancedAssignment {
     var to: Int
   }
 
-  /// Finds the shortest alternating path from `source` to a node whose load is lower by at least
-  /// two.
+  /// Finds the shortest chain of reassignments (an alternating path) that moves one unit of load
+  /// from `source` to a node whose load is lower by at least two.
   private static func chain(
     from source: Int, _ lists: [[Int]], _ loads: [Int], _ chosen: [[Int]]
   ) -> [Step]? {

@@ -1,8 +1,8 @@
 package import KVBase
 
 extension Placement {
-  /// Returns the members that have fewer replicas than the smallest quota in their zone. Use
-  /// `adding` to assign them more.
+  /// Returns the members that have too few replicas: fewer than the smallest target count (quota)
+  /// of any node in their failure zone. Use `adding` to assign them more.
   package func underloaded(among members: [PlacementMember], replication: Int) -> [NodeID] {
     let table = MemberTable(members)
     let quotas = PlacementQuotas(table, partitions: replicas.count, replication: replication)

@@ -3,9 +3,9 @@ package import KVBase
 /// Incremental changes to a placement. A replica moves only to the joining node or off the leaving
 /// node, never between two other nodes.
 extension Placement {
-  /// Returns the placement after a node joins. The new node takes its quota from the most loaded
-  /// nodes. It takes at most one replica per partition, and never reduces the number of zones that
-  /// a partition spans.
+  /// Returns the placement after a node joins. The new node takes its fair share of replicas from
+  /// the most loaded nodes. It takes at most one replica per partition, and never reduces the
+  /// number of failure zones that a partition spans.
   ///
   /// If there were fewer nodes than `replication`, the new node is added to every partition and no
   /// replica moves.
@@ -20,8 +20,9 @@ extension Placement {
     return change.placement()
   }
 
-  /// Returns the placement after a node leaves. Each of its replicas goes to the node that is
-  /// furthest below its quota, among the zones that the partition uses least.
+  /// Returns the placement after a node leaves. Each of its replicas goes to one of the failure
+  /// zones in which the partition has the fewest replicas. Among those nodes, the one furthest
+  /// below its fair share is preferred.
   ///
   /// If fewer nodes than `replication` remain, the replicas are not replaced.
   package func removing(

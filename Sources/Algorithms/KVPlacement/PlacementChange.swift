@@ -42,7 +42,8 @@ struct PlacementChange {
       lists[number].append(joiner)
       loads[joiner] += 1
     }
-    // Use the smallest quota in the zone, because rounding up would move more replicas than needed.
+    // Give the new node the smallest target replica count in its zone. Targets differ by one
+    // because of rounding, and the larger one would move more replicas than needed.
     let zone = table.nodesOfZone[table.zoneOf[joiner]]
     let share = zone.map { quotas.ofNode[$0] }.min() ?? 0
     while loads[joiner] < share {
@@ -58,9 +59,9 @@ struct PlacementChange {
     loads[joiner] += 1
   }
 
-  /// Chooses the next replica to move to the joining node, from the most loaded node that has one
-  /// to offer. Prefers the partition whose other nodes are least over quota, so that partitions
-  /// with several overloaded nodes remain available for later moves.
+  /// Chooses the next replica to move to the joining node, from the most loaded node that has a
+  /// movable replica. Prefers the partition whose other nodes are the least overloaded, so that
+  /// partitions with several overloaded nodes remain available for later moves.
   private func nextMove(to joiner: Int) -> (number: Int, donor: Int)? {
     let donors = loads.indices.filter { $0 != joiner }
       .sorted { (loads[$0], excess($0), $1) > (loads[$1], excess($1), $0) }
@@ -85,7 +86,8 @@ struct PlacementChange {
       ? others < best.others : affinity(joiner, number) < affinity(joiner, best.number)
   }
 
-  /// Whether the replica can move to the joining node without making the zone distribution worse.
+  /// Whether the replica of partition `number` can move from `donor` to the joining node. The move
+  /// must not spread the partition less evenly over the failure zones.
   private func canMove(_ number: Int, from donor: Int, to joiner: Int) -> Bool {
     let list = lists[number]
     guard list.contains(donor), !list.contains(joiner) else { return false }
@@ -113,8 +115,8 @@ struct PlacementChange {
     for (number, list) in zip(lacking, takers) { lists[number].append(list[0]) }
   }
 
-  /// Returns the nodes that can take a replica of the partition: those in the zones that the
-  /// partition uses least. The node furthest below its quota comes first.
+  /// Returns the nodes that can take a replica of the partition: those in the failure zones where
+  /// it has the fewest replicas. The node furthest below its target replica count comes first.
   private func candidates(for number: Int) -> [Int] {
     let list = lists[number]
     let free = table.nodes.indices.filter { !list.contains($0) }

@@ -1,18 +1,19 @@
-/// The target number of replicas for each zone and each node, computed before any replica is
-/// placed.
+/// The target number of replicas (the quota) for each failure zone and each node, computed before
+/// any replica is placed.
 ///
-/// Each partition's replicas are spread as evenly as possible over all zones. Every zone provides
-/// its `base` number of replicas, and `extrasPerPartition` of the zones with spare nodes provide
-/// one more. If there is a choice of zones, the load per node decides.
+/// Each partition's replicas are spread as evenly as possible over all zones. The partition gets
+/// `base` replicas in every zone. If that is not enough, it gets one extra replica in each of
+/// `extrasPerPartition` zones that have spare nodes. If there is a choice of zones, the load per
+/// node decides.
 struct PlacementQuotas {
   let partitions: Int
   /// Replicas per partition: the requested replication factor, capped at the number of nodes.
   let replication: Int
   /// For each zone, the minimum number of replicas that every partition has in it.
   let base: [Int]
-  /// Number of zones that provide one replica beyond their base to each partition.
+  /// Number of zones in which each partition has one extra replica, beyond the minimum in `base`.
   let extrasPerPartition: Int
-  /// For each zone, the number of partitions to which it provides an extra replica.
+  /// For each zone, the number of partitions that have an extra replica in it, beyond `base`.
   let extrasOfZone: [Int]
   /// For each node, its target number of replicas. Quotas within a zone differ by at most one.
   let ofNode: [Int]
@@ -37,8 +38,9 @@ struct PlacementQuotas {
     )
   }
 
-  /// Distributes `units` extra replicas one at a time, each to the zone whose nodes would then be
-  /// least loaded. A zone gets at most one extra replica per partition.
+  /// Distributes over the zones the `units` replicas that remain after each zone has its minimum
+  /// (`base`). Each goes to the zone whose nodes would then be least loaded. A zone gets at most
+  /// one of these replicas per partition.
   private static func spread(
     _ units: Int, over sizes: [Int], base: [Int], level: Int, partitions: Int
   ) -> [Int] {

@@ -5,7 +5,7 @@ struct PlacementWalk {
   private let table: MemberTable
   private let quotas: PlacementQuotas
   private let ring: VirtualNodes
-  /// The remaining quota of each node.
+  /// For each node, how many more replicas it must be assigned.
   private var nodeShare: [Int]
   /// For each zone, the number of remaining partitions with a replica in it. Set by `zoneCounts`.
   private var partitionsLeft: [Int]
@@ -26,8 +26,8 @@ struct PlacementWalk {
     for partition in 0..<quotas.partitions {
       let left = quotas.partitions - partition
       var counts = quotas.base
-      // First assign the zones that must provide an extra replica to every remaining partition. The
-      // ring walk chooses the other `free` zones.
+      // A zone that needs an extra replica from every remaining partition gets one first. The ring
+      // walk then chooses the zones for the other `free` extra replicas.
       var free = quotas.extrasPerPartition
       for zone in share.indices where share[zone] == left {
         assign(zone, &share, &counts)

@@ -16,15 +16,16 @@ struct PersistentState: Sendable {
   private(set) var hardState: HardState
   private(set) var log: RaftLog
   private(set) var durability: Durability
-  /// The highest log time seen, in milliseconds.
+  /// The highest entry timestamp ("log time") that this replica has seen, in milliseconds. New
+  /// entries are never stamped earlier.
   private(set) var logTime: UInt64
   /// The current configuration, the index of its entry, and whether this replica is a voter in it.
   /// These are cached from the log because they are read much more often than they change.
   private(set) var configuration: GroupConfiguration
   private(set) var configurationIndex: LogIndex
   private(set) var isVoter: Bool
-  /// The entries of an append request, if all of them were new. The next persist request reuses
-  /// this array.
+  /// The entries of the last append request, kept only if all of them were new. The next persist
+  /// request reuses this array to avoid a copy.
   private var received: [LogEntry] = []
 
   init(_ recovery: RaftRecovery, id: ReplicaID) {
@@ -64,8 +65,8 @@ struct PersistentState: Sendable {
   #if PlantedFaults
     mutating func forgetVote() { hardState.vote = nil }
 
-    /// Planted fault: extends the next persist request backwards by one entry, if that entry is
-    /// from the current term and comes after `commit`.
+    /// Planted fault: makes the next persist request also rewrite the entry before its first entry.
+    /// This applies only if that entry is from the current term and comes after `commit`.
     mutating func writeAgain(after commit: LogIndex) {
       guard let from = durability.dirtyFrom, from.previous > commit,
         from.previous >= log.tailFirst, log.term(at: from.previous) == term
@@ -76,7 +77,8 @@ struct PersistentState: Sendable {
 
   // MARK: Log
 
-  /// Appends an entry of the current term, stamped with the log time. Leader only.
+  /// Appends an entry of the current term. Its timestamp is the wall clock time, or the highest
+  /// timestamp seen so far if that is later. Leader only.
   mutating func appendAsLeader(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64,
     configuration: GroupConfiguration? = nil
@@ -172,15 +174,16 @@ struct PersistentState: Sendable {
     refreshConfiguration()
   }
 
-  /// Raises the log time to that of the applied state, which may come from entries that this
-  /// process has not seen.
+  /// Raises the highest known entry timestamp to that of the state machine. The state machine may
+  /// have applied entries that this process has not seen.
   mutating func note(logTime: UInt64) { self.logTime = max(self.logTime, logTime) }
 
   /// Records that the log store has discarded the entries up to and including `index`.
   mutating func compact(through index: LogIndex) { log.compact(through: index) }
 
-  /// Evicts entries from memory to bound the size of the tail. Entries that are not durable are
-  /// never evicted. Unapplied entries are kept as long as they fit in their budget.
+  /// Evicts old entries from memory to bound the memory use of the log. Entries that are not
+  /// durable are never evicted. Unapplied entries have an additional memory budget and are kept
+  /// while they fit in it.
   mutating func evict(applied: LogIndex, settings: RaftSettings) {
     log.evict(through: min(applied, stableIndex), maxBytes: settings.tailBytes)
     let unapplied = min(settings.unappliedTailBytes, settings.uncommittedBytes)
@@ -213,8 +216,8 @@ struct PersistentState: Sendable {
     return log.entries(from: from, through: log.lastIndex, maxBytes: .max)
   }
 
-  /// Marks all persist requests up to and including `token` as durable. Returns true if the stable
-  /// index advanced.
+  /// Marks all persist requests up to and including `token` as durable. Returns true if more log
+  /// entries are durable as a result.
   mutating func complete(_ token: PersistToken) -> Bool { durability.complete(token) }
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.

@@ -54,8 +54,8 @@ extension RaftCore {
         "committed entry \(index) of term \(committedTerm) conflicts with term \(receivedTerm)")
       return
     }
-    // If backpressure dropped the entries, do not acknowledge them. Acknowledge only the previous
-    // entry, which passed the consistency check.
+    // Entries that were dropped because of backpressure must not be acknowledged. In that case,
+    // acknowledge only the entry before them, which passed the log consistency check.
     let end = isTaken ? request.entries.count : 0
     let match = max(request.previousIndex + end, volatile.commitIndex)
     advanceCommit(to: min(request.commit, match), into: &outputs)
@@ -129,13 +129,13 @@ extension RaftCore {
     if let stamp = echoed(by: heartbeat, now: now) {
       volatile.noteLeaderCommit(heartbeat.leaderCommit, asOf: stamp, now: now)
     }
-    // A correct leader sends no commit index beyond this replica's match index. Ignore an index
-    // beyond the end of the log, which can only come from a faulty peer.
+    // A correct leader caps the commit index at the last entry that it knows this replica has. An
+    // index beyond the end of the log can only come from a faulty peer and is ignored.
     if heartbeat.commit <= persistent.log.lastIndex {
       advanceCommit(to: heartbeat.commit, into: &outputs)
     }
-    // The response extends the leader's lease, so it must wait until the term is durable. A replica
-    // that restarts without a stored term does not withhold its vote.
+    // The response extends the leader's lease, so it is held until the term is durable. After a
+    // restart, only a replica with a stored term honors the lease by withholding its vote.
     outputs.send(
       .heartbeatResponse(
         .init(

@@ -4,14 +4,14 @@ package import KVBase
 /// leadership transfers. These handlers are either called only on a leader or return immediately in
 /// other roles.
 extension RaftCore {
-  // MARK: Log time
+  // MARK: Entry timestamps
 
-  /// Lower bound for the log time of the next entry. This is the log time of the last entry, or of
-  /// a later entry that was truncated.
+  /// The highest entry timestamp ("log time") that this replica has seen, even in an entry that was
+  /// later truncated. The next entry is not stamped earlier than this.
   package var logTimeMilliseconds: UInt64 { persistent.logTime }
 
-  /// Reports the log time of the applied state, which may come from a snapshot or from entries
-  /// written before this process started.
+  /// Reports the timestamp of the last entry that the state machine has applied. The core may not
+  /// have seen that entry, if it came in a snapshot or was written before this process started.
   package mutating func noteLogTime(_ milliseconds: UInt64) {
     persistent.note(logTime: milliseconds)
   }
@@ -126,7 +126,8 @@ extension RaftCore {
     return replication.majorityMatch(own: ownMatch)
   }
 
-  /// The leader's own match index. Only durable entries count, so it may trail the followers'.
+  /// The last index at which the leader counts itself toward a majority. Only durable entries
+  /// count, so the leader may trail its followers.
   private var ownMatch: LogIndex {
     #if PlantedFaults
       if has(.countLeaderBeforeDurable) { return persistent.log.lastIndex }

@@ -23,8 +23,8 @@ extension RaftCore {
     return persistent.durability.outstandingHardState == nil
   }
 
-  /// The configuration whose voters a candidate requests votes from: the latest one in its log,
-  /// whether or not it is committed (Raft paper §6).
+  /// The configuration that determines the voters in an election: the latest one in the candidate's
+  /// log, whether or not it is committed (Raft paper §6).
   var electorate: GroupConfiguration {
     #if PlantedFaults
       let known = persistent.log.outline.configurations
@@ -58,8 +58,8 @@ extension RaftCore {
     return persistent.stableIndex
   }
 
-  /// The heartbeat round to record with a follower stamp that arrives now. The stamp is echoed once
-  /// a later round is confirmed.
+  /// The heartbeat round to store with a follower's timestamp that arrives now. The leader echoes
+  /// the timestamp to the follower only after a majority has confirmed a later round.
   var stampArrivalRound: UInt64 {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return 0 }

@@ -14,7 +14,8 @@ package import KVBase
 /// ```
 extension RaftCore {
   /// Becomes a follower in `term`; `leader` is `nil` if no leader is known. A higher term clears
-  /// the vote. The election deadline is unchanged, except on a former leader, which had none.
+  /// the vote. The election timer keeps running. A former leader had no election timer, so it
+  /// starts one.
   mutating func becomeFollower(
     term: Term, leader: ReplicaID?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -104,8 +105,9 @@ extension RaftCore {
 
   // MARK: Terms
 
-  /// Returns whether a message with this term is acceptable. A term too far above the local term is
-  /// a protocol violation: a replica that adopted the largest possible term could never advance.
+  /// Returns false if a message's term is implausibly far above the local term. Such a term is a
+  /// protocol violation: after adopting the largest possible term, a replica could never start
+  /// another election.
   package func admits(_ term: Term) -> Bool {
     guard term > persistent.term else { return true }
     return term.rawValue - persistent.term.rawValue <= Limits.termJump
@@ -141,7 +143,7 @@ extension RaftCore {
   ) {
     switch message.body {
     case .append, .heartbeat:
-      // Without this response, a stale leader that the others ignore would never step down.
+      // The response carries the current term, which makes the stale leader step down.
       outputs.send(.heartbeatResponse(.init(round: 0)), term: persistent.term, to: from)
     case .voteRequest(let request):
       outputs.send(

@@ -16,9 +16,9 @@ extension RaftCore {
     confirmRounds(into: &outputs)
   }
 
-  /// Starts one heartbeat round for all reads of this event loop iteration, after they have
-  /// arrived. It uses heartbeats instead of appends, because their responses do not wait for
-  /// entries to be written.
+  /// Starts one heartbeat round that confirms leadership for all reads received in this event loop
+  /// iteration. The round must start after the reads arrived. It uses heartbeats because heartbeat
+  /// responses, unlike append responses, do not wait for entries to be written.
   mutating func startReadRound(now: Instant, into outputs: inout RaftOutputs) {
     guard rounds.hasUnassignedTickets, rounds.hasRoom, let index = readIndexForNewRound else {
       return
@@ -40,9 +40,10 @@ extension RaftCore {
       toVotersOnly: toVotersOnly, header, echoing: roundForEchoes, into: &outputs)
   }
 
-  /// Follower stamps that arrived before this round started may be echoed. The value is `nil` (echo
-  /// nothing) until an entry of the current term is committed. Until then an earlier leader may
-  /// have committed more than this leader knows, even if a majority follows this leader.
+  /// The round that determines which follower timestamps may be echoed: those that arrived before
+  /// the round started. The value is `nil` (echo nothing) until an entry of the current term is
+  /// committed. Before that, an earlier leader may have committed more than this leader knows, even
+  /// if a majority follows this leader.
   private var roundForEchoes: UInt64? {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return rounds.current }

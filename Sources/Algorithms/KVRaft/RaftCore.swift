@@ -137,15 +137,15 @@ package struct RaftCore: Sendable {
     now - (roleState.isLeader ? majorityContact(now: now) : election.lastQuorumContact)
   }
 
-  /// Returns the maximum staleness of the applied state: it includes everything committed longer
-  /// ago than this. Returns `nil` if no leader has confirmed the state's freshness yet.
+  /// Returns an upper bound on the staleness of the applied state: any entry that it lacks was
+  /// committed more recently than this. Returns `nil` if no bound is known yet.
   package func age(now: Instant) -> TimeAmount? {
     volatile.asOf.map { now - $0 }
   }
 
   // MARK: - Messages and time
 
-  /// Handles a message from another replica, or ignores it if `admits` rejects its term.
+  /// Handles a message from another replica. Ignores a message whose term is implausibly high.
   package mutating func receive(
     _ message: RaftMessage, from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -184,7 +184,7 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Schedules an early election, on the preferred leader of a group that never had a leader.
+  /// Schedules an early election. Called on the preferred leader of a group that never had one.
   package mutating func campaignSoon(now: Instant) {
     guard !roleState.isLeader, persistent.isVoter else { return }
     election.startFastElection(now: now, delayUpTo: .zero)
@@ -272,8 +272,8 @@ package struct RaftCore: Sendable {
 
   // MARK: - Flushing and storage
 
-  /// Ends an event loop iteration: emits the persist request, starts a heartbeat round for the new
-  /// read tickets, and sends appends for the new proposals.
+  /// Ends an event loop iteration. Emits one persist request for all changes, starts a heartbeat
+  /// round for the new reads, and sends appends for the new proposals.
   package mutating func flush(now: Instant, into outputs: inout RaftOutputs) {
     var batch = emitPersist(into: &outputs)
     guard roleState.isLeader else { return }
@@ -300,7 +300,7 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Completes the pending `ReadLog` request. `entries` is `nil` if they have been compacted.
+  /// Delivers the entries that the core requested from disk; `nil` if they have been compacted.
   package mutating func logRead(
     from: LogIndex, entries: [LogEntry]?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -318,7 +318,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Applying
 
-  /// Returns the next committed and locally durable entries, and marks them as dispatched.
+  /// Returns the next committed and locally durable entries to apply. Each is returned only once.
   package mutating func nextToApply(maxBytes: Int) -> NextToApply {
     let ready = volatile.readyToApply(stable: applicableThrough)
     guard let (from, through) = ready else { return .nothing }
@@ -341,7 +341,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Snapshots
 
-  /// Reports that a snapshot through `index` reached a follower. `nil` means the transfer failed.
+  /// Reports that a follower has a snapshot through `index`, or that the transfer failed (`nil`).
   package mutating func snapshotFinished(
     to: ReplicaID, index: LogIndex?, now: Instant, into outputs: inout RaftOutputs
   ) {
@@ -359,10 +359,10 @@ package struct RaftCore: Sendable {
       from: from, term: term, index: index, snapshotTerm: snapshotTerm, now: now, into: &outputs)
   }
 
-  /// Returns whether a snapshot is still needed, just before it replaces the state and the log.
-  /// Call `flush` first, so that earlier writes precede it in the log. If true, a candidate
-  /// withdraws (it could not win), and no entries are appended or dispatched until the install
-  /// ends.
+  /// Call this after `flush` (so that earlier writes come first in the log) and just before a
+  /// snapshot replaces the state and the log. Returns false if the snapshot is no longer needed.
+  /// Otherwise appending and applying pause until the install ends, and a candidate withdraws
+  /// because it could not win.
   package mutating func beginInstall(
     index: LogIndex, term: Term, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {
@@ -373,7 +373,7 @@ package struct RaftCore: Sendable {
     return true
   }
 
-  /// Reports that the install was abandoned without changes. Check `nextToApply` afterwards.
+  /// Reports that a snapshot install was abandoned without changes. Call `nextToApply` afterwards.
   package mutating func installAbandoned() { volatile.abandonInstall() }
 
   /// Reports that a snapshot was installed durably. The log now starts after `index`.

@@ -18,8 +18,8 @@ package struct RaftSettings: Sendable {
   package var inflightBytes: Int = Limits.inflightBytes
   package var tailBytes: Int = Limits.logTailBytes
   package var uncommittedBytes: Int = Limits.uncommittedBytes
-  /// Additional bytes of entries, beyond `tailBytes`, kept in memory while they are durable but not
-  /// yet applied.
+  /// Extra memory for entries that are durable but not yet applied, in bytes. It is in addition to
+  /// `tailBytes`, the budget for recent entries.
   package var unappliedTailBytes: Int = Limits.uncommittedBytes
 
   package init() {}
@@ -43,12 +43,14 @@ package struct RaftRecovery: Sendable {
   let appliedIndex: LogIndex
   let logTimeMilliseconds: UInt64
 
-  /// `appliedIndex` is the last entry that the state machine has applied. It must be an entry in
-  /// `outline` or the outline's base index.
+  /// Creates the starting state from the log's metadata (`outline`).
   ///
-  /// `logTimeMilliseconds` is the log time of the applied state. Unapplied entries may have later
-  /// log times that a new leader cannot know. The state machine therefore takes the maximum of its
-  /// current log time and each entry's.
+  /// `appliedIndex` is the last entry that the state machine has applied. It must be in the log, or
+  /// be the index immediately before the log's first entry.
+  ///
+  /// `logTimeMilliseconds` is the highest timestamp of the applied entries. Unapplied entries may
+  /// have later timestamps, which a new leader cannot know. The state machine therefore advances
+  /// its clock to an entry's timestamp only if that timestamp is later.
   package init(
     hardState: HardState, outline: LogOutline, appliedIndex: LogIndex,
     logTimeMilliseconds: UInt64 = 0

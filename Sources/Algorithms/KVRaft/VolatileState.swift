@@ -17,7 +17,7 @@ struct VolatileState: Sendable {
   private(set) var isInstalling = false
   private var freshness: Freshness
   private(set) var backlog = ApplyBacklog()
-  /// The condition that this replica reports in its responses to the leader.
+  /// The backpressure and health flags that this replica reports in its responses to the leader.
   var condition: FollowerCondition = []
 
   init(applied: LogIndex, random: SeededRandom, now: Instant) {
@@ -62,8 +62,8 @@ struct VolatileState: Sendable {
 
   // MARK: Apply backlog
 
-  /// Records the entries of an append request in the backlog. They are in the log, and may have
-  /// been there before. Follower only.
+  /// Adds the entries of an append request to the backlog of unapplied entries. The entries must
+  /// already be in the log; duplicates are not counted twice. Follower only.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
     backlog.received(entries, logEnd: logEnd)
   }
@@ -86,21 +86,24 @@ struct VolatileState: Sendable {
 
   // MARK: Freshness
 
-  /// Returns the stamp to send in the next response to the leader, which later echoes it.
+  /// Returns a local timestamp for the next heartbeat response. The leader later echoes it, which
+  /// tells this replica how fresh its state is.
   func stamp(at now: Instant) -> FollowerStamp { freshness.stamp(at: now) }
 
-  /// Records that no leader had committed beyond `commit` when this replica created `stamp`.
+  /// Records that the group's commit index was at most `commit` when this replica created the
+  /// timestamp `stamp`.
   mutating func noteLeaderCommit(_ commit: LogIndex, asOf stamp: FollowerStamp, now: Instant) {
     freshness.note(leaderCommit: commit, asOf: stamp, applied: appliedIndex, now: now)
   }
 
-  /// Records that a majority confirmed a heartbeat round that started at `time`. At that time no
-  /// replica had committed beyond this leader's commit index.
+  /// Records that a majority confirmed a heartbeat round that started at `time`. This proves that
+  /// the group's commit index at `time` was no higher than this leader's.
   mutating func noteConfirmedRound(startedAt time: Instant) {
     freshness.note(commit: commitIndex, at: time, applied: appliedIndex)
   }
 
-  /// The applied state includes every entry that was committed at this time. `nil` if unknown.
+  /// The latest time at which the applied state is known to have been up to date: it includes every
+  /// entry committed by then. `nil` if unknown.
   var asOf: Instant? { freshness.asOf(applied: appliedIndex) }
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.

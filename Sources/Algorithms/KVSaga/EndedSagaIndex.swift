@@ -1,23 +1,24 @@
 internal import KVBase
 
-/// The ended sagas that a coordinator remembers so that their IDs cannot start a new saga, indexed
-/// by end order and by ID.
+/// Remembers a coordinator's ended sagas, so that their IDs cannot start a new saga. They are
+/// indexed by end order and by ID.
 ///
-/// The earliest ones are purged when there are too many or they are too old. Unknown IDs created no
-/// later than a purged ID are then rejected, because it is impossible to tell whether they have
-/// already run.
+/// The earliest ones are purged when there are too many or they are too old. The coordinator then
+/// cannot tell whether an old, unknown ID has already been used. It therefore rejects every unknown
+/// ID that was created no later than a purged one.
 struct EndedSagaIndex: Sendable {
   private let limit: Int
   private let longestMilliseconds: UInt64
   /// The sagas, earliest end first. Elements before index `first` have been purged.
   private var sagas: [EndedSaga] = []
   private var first = 0
-  /// Maps an ID's name to its position among all sagas ever added, including purged ones. Never
-  /// iterated, because dictionary order is not deterministic.
+  /// Maps a saga's name to its sequence number among all sagas ever added, including purged ones.
+  /// Never iterated, because dictionary order is not deterministic.
   private var positions: [Bytes: Int] = [:]
   /// The number of elements removed from the front of `sagas`.
   private var dropped = 0
-  /// Unknown IDs created at or before this time are rejected.
+  /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
+  /// at or before this time are rejected, because they may already have been used.
   private(set) var floorMilliseconds: UInt64?
 
   init(limit: Int, longestMilliseconds: UInt64 = Limits.keptSagaMilliseconds) {
@@ -40,8 +41,9 @@ struct EndedSagaIndex: Sendable {
 
   mutating func restore(floorMilliseconds floor: UInt64?) { floorMilliseconds = floor }
 
-  /// Purges the sagas that are too old at log time `milliseconds` or exceed the limit, and returns
-  /// their IDs. One call purges at most `Limits.sagasPurgedAtOnce`.
+  /// Purges the ended sagas that are too old or exceed the count limit, and returns their IDs.
+  /// `milliseconds` is the timestamp of the current log entry. One call purges at most
+  /// `Limits.sagasPurgedAtOnce` sagas.
   mutating func purge(at milliseconds: UInt64) -> [SagaID] {
     var forgotten: [SagaID] = []
     while first < sagas.count, forgotten.count < Limits.sagasPurgedAtOnce {

@@ -2,41 +2,45 @@
 /// compiled in only if the package trait `PlantedFaults` is set, and are never enabled in a release
 /// build.
 package enum SagaFault: String, Sendable, CaseIterable {
-  /// A compensation takes effect every time that it is delivered.
+  /// Bug: a compensation takes effect every time that it is delivered.
   case undoneTwice
-  /// A step takes effect although it was cancelled before it arrived.
+  /// Bug: a step takes effect although it was cancelled before it arrived.
   case fenceForgotten
-  /// A lock is not released when its saga ends.
+  /// Bug: a lock is not released when its saga ends.
   case lockLeftBehind
-  /// The step after the pivot is sent before the pivot has completed.
+  /// Bug: the step after the pivot is sent before the pivot has completed.
   case pivotNotAwaited
-  /// A step's row is discarded when its run ends, although late messages can still arrive.
+  /// Bug: a participant forgets a step as soon as the saga ends or restarts, although duplicates of
+  /// the step can still arrive.
   case rowRemovedEarly
-  /// A step that timed out is treated as rejected, so it is not compensated.
+  /// Bug: a step that timed out is treated as rejected, so it is not compensated.
   case silenceTakenForRefusal
-  /// Readers see values that were written under a lock.
+  /// Bug: readers see a saga's writes to a locked key before the lock is released.
   case pendingShown
-  /// A coordinator's watermark reports a saga as ended while it is still running.
+  /// Bug: a coordinator tells participants that a saga has ended while it is still running.
   case watermarkPassesLive
-  /// A saga that restarts loses the age of its first run, and with it its priority.
+  /// Bug: a saga that restarts after a conflict loses its original start time, which is its
+  /// priority in conflicts.
   case ageForgotten
-  /// A key does not record the oldest saga that is waiting for it.
+  /// Bug: a key does not record the oldest saga that is waiting for it.
   case reservationForgotten
-  /// A late end message for one run removes the write intent of the saga's next run.
+  /// Bug: after a saga restarts, a delayed end message from the earlier attempt removes the new
+  /// attempt's write intent.
   case markOfSaga
-  /// A step that hit a conflict leaves no row, so a duplicate of it may take effect later.
+  /// Bug: a participant does not record that a step hit a conflict, so a duplicate of the step may
+  /// take effect later.
   case diedWithoutRow
-  /// A compensation restores the previous value even if the key has been written since.
+  /// Bug: a compensation restores the previous value even if the key has been written since.
   case undoOverwrites
-  /// Other sagas can add to a locked record.
+  /// Bug: other sagas can add to a locked record.
   case lockShared
-  /// An abort compensates the acknowledged steps but not the step in flight.
+  /// Bug: an abort compensates the acknowledged steps but not the step in flight.
   case abortForgetsLastStep
-  /// A pivot that timed out is treated as rejected.
+  /// Bug: a pivot that timed out is treated as rejected.
   case pivotTakenForRefused
-  /// A step in an ap keyspace is written with a new version each time that it is sent.
+  /// Bug: a step in an ap keyspace is written with a new version each time that it is sent.
   case versionGivenAnew
-  /// A saga ID can start a second saga once the first one has been purged.
+  /// Bug: a saga ID can start a second saga once the first one has been purged.
   case idStartsAnew
 
   #if PlantedFaults

@@ -3,8 +3,9 @@ package import KVBase
 /// Identifies a saga. A client may repeat the start request with the same ID, and only one saga
 /// starts.
 ///
-/// The creation time comes from the client's clock, as for a client session. It tells the
-/// coordinator whether it may already have purged the ID. It is ignored when IDs are compared.
+/// The ID includes the time at which the client created it, by the client's clock. The coordinator
+/// uses that time to recognize IDs so old that it may already have purged them. Comparisons of IDs
+/// ignore the time.
 package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
   package var createdMilliseconds: UInt64
   package var name: Bytes
@@ -27,7 +28,7 @@ package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
 package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// The group that coordinates the saga and has it in its log.
   package var coordinator: GroupID
-  /// Index of the log entry that started the run.
+  /// Index of the coordinator's log entry that started or restarted the saga.
   package var index: LogIndex
 
   package init(coordinator: GroupID, index: LogIndex) {
@@ -45,7 +46,7 @@ package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible 
 /// A saga's priority in conflicts: the older saga has priority. A saga keeps its age across all of
 /// its runs, so it eventually becomes the oldest and can no longer be displaced.
 package struct SagaAge: Hashable, Comparable, Sendable {
-  /// The coordinator's log time when the first run started.
+  /// The timestamp of the coordinator's log entry that first started the saga.
   package var milliseconds: UInt64
   package var first: SagaRun
 

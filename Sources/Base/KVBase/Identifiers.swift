@@ -76,11 +76,11 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package init(_ rawValue: UInt32) { self.rawValue = rawValue }
   @inlinable package static var system: KeyspaceID { KeyspaceID(0) }
   @inlinable package static var `default`: KeyspaceID { KeyspaceID(1) }
-  /// Built-in keyspace that stores each saga under its ID, in the saga's coordinator partition. It
-  /// exists in every cluster but is not listed in the cluster map.
+  /// Built-in keyspace that stores each saga under its ID, in the partition that coordinates the
+  /// saga. Every cluster has this keyspace, but the cluster map does not list it.
   @inlinable package static var sagas: KeyspaceID { KeyspaceID(.max - 1) }
-  /// Built-in keyspace for the state that sagas keep at a group's keys. Only the group itself reads
-  /// it.
+  /// Built-in keyspace for internal saga bookkeeping, such as write intents and executed steps.
+  /// Only the Raft group that stores this data reads it; clients do not.
   @inlinable package static var sagaState: KeyspaceID { KeyspaceID(.max) }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
   @usableFromInline package var description: String { "k\(rawValue)" }
@@ -132,7 +132,7 @@ package struct Epoch: RawRepresentable, Hashable, Comparable, Sendable, CustomSt
   @usableFromInline package var description: String { "\(rawValue)" }
 }
 
-/// A position on the hash ring: the XXH3-64 hash of a key's routing part.
+/// A position on the hash ring: the XXH3-64 hash of the part of a key that is used for routing.
 @frozen
 @usableFromInline
 package struct Token: RawRepresentable, Hashable, Comparable, Sendable {
@@ -141,8 +141,8 @@ package struct Token: RawRepresentable, Hashable, Comparable, Sendable {
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Numbers the successive versions of a replica's data on its node. Installing a snapshot starts a
-/// new generation.
+/// Identifies one copy of a replica's state on its node. A snapshot is installed as a new copy with
+/// a higher number, which then replaces the old copy.
 @frozen
 @usableFromInline
 package struct Generation: RawRepresentable, Hashable, Comparable, Sendable,
@@ -156,9 +156,9 @@ package struct Generation: RawRepresentable, Hashable, Comparable, Sendable,
   @usableFromInline package var description: String { "\(rawValue)" }
 }
 
-/// Identifies the client that sends a mutation: its creation time plus 64 random bits. The creation
-/// time lets a partition discard a client's session permanently and still tell an expired client
-/// from a new one (see docs/internals/client-sessions.md).
+/// Identifies the client that sends a mutation: the time at which the client was created, plus 64
+/// random bits. After a partition has discarded a client's session, this time lets it recognize the
+/// client as expired instead of new (see docs/internals/client-sessions.md).
 @frozen
 @usableFromInline
 package struct ClientID: Hashable, Comparable, Sendable, CustomStringConvertible {

@@ -11,8 +11,8 @@ package enum Limits {
   @inlinable package static var keyspaceNameBytes: Int { 64 }
   /// Maximum number of keyspaces. Creating another fails with RESOURCE_EXHAUSTED.
   @inlinable package static var keyspaces: Int { 1024 }
-  /// Maximum number of ranges of dropped keyspace IDs; further drops get RESOURCE_EXHAUSTED. Ranges
-  /// are separated by live keyspaces and, in a group, by keyspaces that it has not yet deleted.
+  /// Maximum number of ID ranges in the set of dropped keyspaces; further drops then fail with
+  /// RESOURCE_EXHAUSTED. Each keyspace that is live, or not yet deleted locally, can split a range.
   @inlinable package static var droppedKeyspaceRanges: Int { 65_536 }
   /// Maximum number of keyspace deletions that a group's leader has in flight. The rest wait.
   @inlinable package static var dropsInFlight: Int { 64 }
@@ -28,13 +28,14 @@ package enum Limits {
   @inlinable package static var partitions: Int { 4096 }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
   @inlinable package static var metaVoters: Int { 5 }
-  /// Default maximum number of concurrent partition moves; the rest wait. The second limit applies
-  /// to moves with ap replicas. It is higher because those mostly wait between stages.
+  /// Default maximum number of concurrent partition moves; the rest wait. Moves of ap replicas use
+  /// `stagedMovesAtOnce`, which is higher because they spend most of their time waiting.
   @inlinable package static var movesAtOnce: Int { 4 }
   @inlinable package static var stagedMovesAtOnce: Int { 12 }
   /// Allowed range of a node's transfer rate limit, in bytes per second. Other values are clamped.
   @inlinable package static var transferRates: ClosedRange<Int> { (1 << 20)...(1 << 32) }
-  /// Maximum time a move's target may be unreachable. The move then aborts until the node returns.
+  /// A replica move is aborted if its target node is unreachable for this long. The move starts
+  /// again when the node returns.
   @inlinable package static var moveTargetTimeout: TimeAmount { .seconds(30) }
 
   // Maximum bytes of a frame. A larger frame closes the connection with a GOAWAY that explains why.
@@ -46,7 +47,7 @@ package enum Limits {
   /// Maximum time to wait for HELLO when the connection limit is reached. After this time, the
   /// oldest connection without HELLO is closed to make room for a new one.
   @inlinable package static var helloTimeoutWhenFull: TimeAmount { .milliseconds(200) }
-  /// Number of connections reserved for other nodes. A client that would use one gets a GOAWAY.
+  /// Connections reserved for other nodes. A client is sent GOAWAY if only these are left.
   @inlinable package static var connectionsForNodes: Int { 64 }
   /// Maximum bytes queued for another node. Above this, the connection is closed and reopened.
   @inlinable package static var peerOutputBytes: Int { 64 << 20 }
@@ -55,11 +56,11 @@ package enum Limits {
   /// Ping interval on a connection to a peer, and the maximum silence before the node reconnects.
   @inlinable package static var peerPingInterval: TimeAmount { .milliseconds(500) }
   @inlinable package static var peerSilenceLimit: TimeAmount { .seconds(3) }
-  /// Maximum number of a data directory's starts listed in HELLO; the oldest is dropped. A peer
-  /// that last saw a dropped start compares only log positions.
+  /// Number of recent process starts that a node lists in HELLO for rollback detection. If a peer
+  /// last saw an older start, it can check only that the node's log has not become shorter.
   @inlinable package static var rememberedStarts: Int { 64 }
-  /// Maximum number of other nodes' data directories whose log positions a node tracks. At the
-  /// limit, the node drops the directory whose last HELLO is oldest.
+  /// Maximum number of peer data directories that a node remembers for rollback detection. At the
+  /// limit, the node forgets the directory whose last HELLO is oldest.
   @inlinable package static var rememberedDirectories: Int { 2 * nodes }
   /// Maximum number of keys in one multi-get request to one node. A request with more is rejected.
   @inlinable package static var multiGetKeys: Int { 1024 }
@@ -87,14 +88,14 @@ package enum Limits {
   /// Maximum number of results kept by all client sessions of a group. Above this, the least
   /// recently used sessions are evicted.
   @inlinable package static var resultsPerGroup: Int { 1 << 18 }
-  /// Maximum number of client sessions per partition. At the limit, an ended session, or else the
-  /// least recently used one, is evicted and the session floor is raised to its creation time.
+  /// Maximum client sessions per partition. At the limit, an ended or else the least recently used
+  /// session is evicted. Unknown clients at least as old as the evicted one are then rejected.
   @inlinable package static var sessionsPerGroup: Int { 4096 }
-  /// Maximum number of a partition's client sessions whose creation time is ahead of its log time.
-  /// Further clients are rejected without effect and told which creation time to use.
+  /// Maximum number of a partition's client sessions whose client ID has a timestamp later than the
+  /// log's clock. Further such clients are rejected without effect and sent a timestamp to use.
   @inlinable package static func sessionsAhead(of sessions: Int) -> Int { max(1, sessions / 4) }
-  /// Maximum milliseconds by which a client's creation time may be ahead of the leader's clock.
-  /// Beyond this, the leader proposes nothing and tells the client which creation time to use.
+  /// Maximum milliseconds by which the timestamp in a client ID may be ahead of the leader's clock.
+  /// Beyond this, the leader proposes nothing and sends the client a timestamp to use instead.
   @inlinable package static var creationAheadMilliseconds: UInt64 { 10_000 }
 
   // Raft.
@@ -134,8 +135,8 @@ package enum Limits {
   /// Maximum bytes of committed but unapplied entries on a follower, which then accepts no entries
   /// until half are applied. An ap replica accepts no writes while its backlog is larger.
   @inlinable package static var backlogBytes: Int { 8 << 20 }
-  /// Maximum bytes of apply backlog per node, for its groups and for its ap replicas. Above this, a
-  /// replica whose own backlog is at least `smallBacklogBytes` accepts no more.
+  /// Maximum bytes waiting to be applied on a node, counted separately for cp and ap. Above this, a
+  /// replica with at least `smallBacklogBytes` waiting accepts no more entries.
   @inlinable package static var nodeBacklogBytes: Int { 64 << 20 }
   @inlinable package static var smallBacklogBytes: Int { 256 << 10 }
   /// Maximum number of unapplied appends whose sizes a follower tracks individually. The bytes of
@@ -177,15 +178,15 @@ package enum Limits {
   /// Maximum bytes of entries that all groups apply in one event loop iteration. The rest wait for
   /// the next iteration, so that the backlog from a stall does not delay heartbeats.
   @inlinable package static var applyTurnBytes: Int { 512 << 10 }
-  /// Maximum number of records read from disk for one group before applying resumes, and maximum
-  /// bytes per part of that lookup. The remaining records are read in a later step.
+  /// When entries need records from disk before they can be applied: the maximum number of records
+  /// fetched per group at a time, and the maximum bytes per read job. The rest are fetched later.
   @inlinable package static var applyLookups: Int { 64 }
   @inlinable package static var applyLookupBytes: Int { 256 << 10 }
-  /// Maximum number of groups with apply lookups in progress, and their total bytes. Others wait.
+  /// Maximum groups that fetch records from disk at once, and total bytes fetched. Others wait.
   @inlinable package static var applyLookupGroups: Int { 8 }
   @inlinable package static var nodeLookupBytes: Int { 16 << 20 }
-  /// Maximum time per event loop iteration for work caused by the node's own outputs. The rest
-  /// waits until sockets and timers have been serviced.
+  /// Maximum time per event loop iteration for follow-up work that the node generates itself. The
+  /// rest waits until sockets and timers have been serviced.
   @inlinable package static var turnLength: TimeAmount { .milliseconds(5) }
   /// Number of threads per pool for state store reads, and for scans. Further jobs are queued.
   @inlinable package static var readThreads: Int { 4 }
@@ -211,14 +212,14 @@ package enum Limits {
   @inlinable package static var apOperations: Int { 32_768 }
   /// Maximum bytes of a node's unsent ap writes that wait for peers. More gets RESOURCE_EXHAUSTED.
   @inlinable package static var waitingWriteBytes: Int { 64 << 20 }
-  /// Maximum numbers of pending state queries by a node's ap replicas. Above the first, clients get
-  /// RESOURCE_EXHAUSTED. Above the second, reads from other nodes get no response and try another
-  /// replica. Above the third, hint delivery and anti-entropy rounds have to restart.
+  /// Limits on a node's pending ap storage queries. At `clientQueries`, clients get
+  /// RESOURCE_EXHAUSTED. At `readQueries`, reads from other nodes are dropped, so those nodes try
+  /// another replica. At `queries`, hint delivery and anti-entropy rounds have to restart.
   @inlinable package static var clientQueries: Int { 32_768 }
   @inlinable package static var readQueries: Int { 49_152 }
   @inlinable package static var queries: Int { 65_536 }
   /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.
-  /// Further reads wait, because all held reads could complete at once for a single client.
+  /// Further reads wait, because all of these values could be sent to one client at once.
   @inlinable package static var apReadBytes: Int { 16 << 20 }
   /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
   @inlinable package static var outstandingUpdateBytes: Int { 8 << 20 }
@@ -227,8 +228,8 @@ package enum Limits {
   @inlinable package static var siblings: Int { 100 }
   /// Maximum bytes of a key's siblings. Writes beyond `siblingBytes(ofReplicas:)` are rejected.
   @inlinable package static var siblingBytes: Int { 1 << 20 }
-  /// Maximum bytes of a key's siblings after a merge. Isolated replicas each accept writes up to
-  /// their own limit, so each rejects writes beyond its equal share of this total.
+  /// Maximum bytes of a key's siblings after all replicas have merged them. Partitioned replicas
+  /// accept writes independently, so each replica may accept only an equal share of this total.
   @inlinable package static var mergedSiblingBytes: Int { 3 << 20 }
   @inlinable package static func siblingBytes(ofReplicas count: Int) -> Int {
     min(siblingBytes, mergedSiblingBytes / count)
@@ -237,24 +238,24 @@ package enum Limits {
   /// and a log record with its key and headers. A larger record is never sent, so no log holds it.
   /// The node raises an alarm, and clients see part of the record.
   @inlinable package static var recordBytes: Int { min(frameBytes, logDataBytes) - 64 << 10 }
-  /// Maximum number of keys changed after the stable time that a node keeps in memory, split
-  /// equally among its ap replicas. A replica with more drops its list, and anti-entropy compares
-  /// by scanning until the stable time has passed those keys.
+  /// Maximum number of recently changed keys that a node tracks in memory for anti-entropy, split
+  /// equally among its ap replicas. A replica that exceeds its share drops its list. Anti-entropy
+  /// then scans that replica until all replicas are known to agree on those changes.
   @inlinable package static var recentKeys: Int { 1 << 20 }
-  /// Maximum number of tombstones and expired values that one background step collects for the next
-  /// apply to purge. A later step collects the rest.
+  /// Maximum number of tombstones and expired values that one background step selects for purging.
+  /// The next apply purges them, and a later step selects the rest.
   @inlinable package static var dueRows: Int { 1024 }
-  /// Maximum records and bytes read by one background or scrub step. The next step continues.
+  /// Maximum records and bytes read by one step of a background scan or scrub. The rest follow.
   @inlinable package static var scannedRecords: Int { 8192 }
   @inlinable package static var scannedBytes: Int { 4 << 20 }
-  /// Maximum scrub rate: records hashed per replica and bytes exchanged between replicas, per
-  /// second. The scrub pauses to stay below both.
+  /// Maximum rate of a scrub (a full comparison of a partition's replicas): records hashed per
+  /// replica and bytes exchanged between replicas, per second. The scrub pauses to stay below both.
   @inlinable package static var scrubRecordsPerSecond: UInt64 { 200_000 }
   @inlinable package static var scrubBytesPerSecond: UInt64 { 32 << 20 }
-  /// Maximum number of undecided records listed in a repair reply. The rest are only counted.
+  /// Maximum number of unresolved differences listed in a repair reply. The rest are only counted.
   @inlinable package static var undecidedRecords: Int { 64 }
-  /// Maximum bytes and age (in milliseconds) of hints. Above either, all hints of a partition for
-  /// the affected replica are dropped, and anti-entropy repairs that replica.
+  /// Maximum bytes of hints per node, and their maximum age in milliseconds. Above either, all
+  /// hints for an affected replica are dropped, and anti-entropy repairs that replica.
   @inlinable package static var hintBytes: Int { 1 << 30 }
   @inlinable package static var hintAgeMilliseconds: UInt64 { 3 * 3_600_000 }
   /// Maximum bytes of the causal context returned by a read. The oldest versions are left out.
@@ -265,21 +266,23 @@ package enum Limits {
   /// Maximum offset of a node's clock from the median of the nodes' clocks. Beyond this offset, the
   /// node assigns no versions.
   @inlinable package static var clockOffset: TimeAmount { .milliseconds(250) }
-  /// Maximum number of keys whose last assigned version a replica remembers. It forgets the least
-  /// recently written keys, and later writes of those keys supersede a shorter version interval.
+  /// Maximum number of keys for which a replica remembers the last version that it assigned. The
+  /// least recently written keys are forgotten, so their next write supersedes fewer old versions.
   @inlinable package static var assignedVersions: Int { 16_384 }
 
   // The node's log.
-  /// Maximum idle time of an unsealed log. After this time without writes, the log is sealed once.
+  /// After this long without writes, the log is sealed once: empty batches are appended that record
+  /// the last write as durable, so that recovery can tell later damage from a torn write.
   @inlinable package static var logSealDelay: TimeAmount { .milliseconds(500) }
-  /// Maximum bytes of log kept for a follower that receives or has just received a snapshot; older
-  /// entries are discarded. This applies even if less is kept for other followers, because the
-  /// follower would otherwise need another snapshot as soon as it has installed this one.
+  /// Maximum bytes of log kept for a follower that is receiving or has just received a snapshot.
+  /// This overrides a lower limit for other followers. Otherwise the entries after the snapshot
+  /// could be gone when it is installed, and the follower would need another snapshot.
   @inlinable package static var transferLogBytes: Int { 1 << 30 }
   /// Maximum bytes of one log batch. A larger batch is a bug in the caller and stops the node.
   @inlinable package static var logBatchBytes: Int { 1 << 30 }
-  /// Maximum bytes of a leaderless group's entries that are rewritten at the end of the log. A
-  /// group with more blocks segment recycling until it has a leader again.
+  /// A Raft group without a leader cannot compact its entries, so they are copied to the end of the
+  /// shared log to free old segments. A group with more bytes than this is not copied, and keeps
+  /// its segments in use until it has a leader again.
   @inlinable package static var logRewriteBytes: Int { 64 << 20 }
   /// Maximum bytes of one log write, unless it is a single record. More is split into several.
   @inlinable package static var logWriteBytes: Int { 4 << 20 }
@@ -328,8 +331,8 @@ package enum Limits {
   @inlinable package static var sagaValueBytes: Int { 64 << 10 }
   /// Maximum bytes of values that one partition keeps for running sagas. Further steps wait.
   @inlinable package static var sagaSavedValueBytes: Int { 16 << 20 }
-  /// Maximum number of unfinished sagas per partition; further sagas are rejected. The same number
-  /// again may be waiting for an operator.
+  /// Maximum number of running sagas per partition; further sagas are rejected. Up to the same
+  /// number of additional sagas may be stuck, waiting for an operator.
   @inlinable package static var liveSagas: Int { 1024 }
   /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The
   /// oldest are then purged. Submitting a remembered ID does not start a new saga.
@@ -345,10 +348,10 @@ package enum Limits {
   @inlinable package static var liveSagaBytes: Int { 16 << 20 }
   /// Maximum number of sagas that add to one record concurrently. Others wait.
   @inlinable package static var sagaIntentsPerKey: Int { 64 }
-  /// Maximum number of unfinished sagas that a coordinator lists in its watermark of ended sagas.
-  /// If there are more, the watermark stops at the last listed saga.
+  /// A saga coordinator tells participants "all sagas up to X have ended, except these". This is
+  /// the maximum number of exceptions. If there are more, X is lowered to the last one listed.
   @inlinable package static var unfinishedSagasNamed: Int { 128 }
-  /// Maximum number of attempts of a saga that conflicts with others. It then ends as compensated.
+  /// Maximum attempts of a saga that keeps conflicting with others. It then ends as compensated.
   @inlinable package static var sagaAttempts: Int { 100 }
 
   // Event loop and connections.

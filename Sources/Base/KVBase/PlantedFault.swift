@@ -52,15 +52,16 @@
     case failedSyncIgnored
     /// The driver reports log writes as durable before they are synced.
     case persistedBeforeSync
-    /// A log segment is recycled while a replica still needs it, because recycling follows the most
-    /// advanced replica instead of the least advanced.
+    /// A segment of the node's shared log is reused while one replica still needs it, because the
+    /// decision considers only the replica that needs the least log.
     case neededSegmentRecycled
-    /// When a group's entries are rewritten at the end of the log, only the first record is copied.
+    /// When a group's entries are copied to the end of the log to free old segments, only the first
+    /// log record is copied.
     case rewriteCutShort
     /// The log is compacted up to the applied index, although the state is not yet flushed that
     /// far.
     case compactedPastFlush
-    /// An installed snapshot is activated before it is durable.
+    /// A replica switches to a received snapshot before that snapshot is durable.
     case installBeforeDurable
 
     // Membership.
@@ -68,9 +69,11 @@
     /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
     /// node ID.
     case lostDiskAdmitted
-    /// Rollback detection compares only the number of starts of a data directory.
+    /// Rollback detection compares only how often a node was started on its data directory, and not
+    /// how much it had written.
     case copyJudgedByStartCount
-    /// A restarted node forgets the log positions that other nodes reported.
+    /// A restarted node forgets how far the logs of its peers had grown, so it cannot detect that a
+    /// peer was restored from an older copy.
     case positionsForgotten
     /// A node with an empty data directory participates without waiting for admission by its peers.
     case formsWithoutAsking
@@ -91,11 +94,12 @@
     /// A replica serves a `session` read before it has applied everything that the session has
     /// seen.
     case sessionReadTooEarly
-    /// A follower measures its staleness from when the leader's message arrived, which ignores
-    /// delays.
+    /// A follower computes its staleness from the arrival time of the leader's heartbeat, so it
+    /// ignores network delay.
     case ageFromArrival
-    /// A leader echoes follower timestamps immediately, before a majority has confirmed that it is
-    /// still the leader and knows the latest commit index.
+    /// A leader tells a follower that it is up to date (by echoing the follower's timestamp) too
+    /// early. A majority has not yet confirmed that the leader still leads and knows the latest
+    /// commit index.
     case echoBeforeConfirmation
 
     // State machine.
@@ -104,12 +108,12 @@
     case conditionIgnored
     /// A retry is executed again: client sessions are recorded but never checked.
     case sessionsIgnored
-    /// A client session is evicted without raising the session floor, so its client is treated as
-    /// new.
+    /// A client session is evicted without recording the eviction. If that client retries, it is
+    /// treated as a new client instead of being rejected as expired.
     case evictedWithoutFloor
     /// A restart loses the last-use times of client sessions, so replicas evict different sessions.
     case lastUseForgotten
-    /// A leader accepts any client creation time without checking it.
+    /// A leader accepts any timestamp in a client ID, even one far in the future.
     case creationTimeUnchecked
     /// Retries are matched by sequence number alone, so a different command gets the first
     /// command's result.
@@ -118,8 +122,8 @@
     case forgetSessionsInSnapshot
     /// A snapshot omits some records.
     case snapshotMissesRecords
-    /// A snapshot transfer resumes from the data of any earlier transfer, without comparing indexes
-    /// or digests.
+    /// A snapshot transfer resumes from chunks that were received for a different snapshot, because
+    /// indexes and digests are not compared.
     case snapshotsMixed
     /// Every eighth entry is applied twice.
     case appliedTwice
@@ -149,31 +153,39 @@
     case hintCountedAsCopy
     /// Tombstones are purged after two seconds, even if some replica has not received them.
     case deletionForgottenByAge
-    /// An anti-entropy round commits a stable time before all replicas have the exchanged records.
+    /// Anti-entropy advances the stable time (up to which all replicas are known to agree) before
+    /// all replicas have received the records that they lack.
     case committedBeforeExchange
-    /// A replica accepts updates from their coordinator at or below its write barrier.
+    /// A replica accepts updates from a coordinator at or below its write fence, the timestamp up
+    /// to which it has agreed to reject new writes.
     case fenceIgnored
-    /// A replica acknowledges a write barrier before the barrier is durable.
+    /// A replica confirms a write fence (its agreement to reject writes up to a timestamp) before
+    /// the fence is durable.
     case fencedBeforeDurable
-    /// During log replay, updates are checked again, against the latest write barrier.
+    /// Log replay rejects updates that were valid when they were logged, because it checks them
+    /// against the latest write fence (the timestamp up to which new writes are rejected).
     case fenceJudgedAtReplay
-    /// A replica proposes a stable time above the versions of writes that are still in flight.
+    /// A replica reports to anti-entropy that its writes up to some timestamp have finished,
+    /// although one of them is still in flight.
     case markAboveOpenWrite
-    /// Records exchanged in an anti-entropy round claim to have seen everything up to the new
-    /// stable time, so values that the sender lacks are deleted.
+    /// Anti-entropy messages wrongly claim that the sender has seen every write that the round
+    /// covers. The receiver then treats values that the sender lacks as deleted.
     case exchangeDeletes
-    /// The hybrid clock is reset at a restart and assigns timestamps above its durable ceiling.
+    /// The hybrid clock is reset at a restart and ignores the upper bound that it saved on disk, so
+    /// a timestamp can be assigned twice.
     case versionGivenAgain
     /// A write's causal context is treated as covering every version that the coordinator has.
     case contextCoversUnseen
-    /// An update claims to supersede all versions that its coordinator ever assigned to the key.
+    /// An update supersedes all earlier versions that its coordinator assigned to the key,
+    /// including versions that the client has not seen.
     case claimCoversUnseen
-    /// Versions below the sender's stable time are not treated as seen by the sender.
+    /// A merge ignores the sender's stable time, up to which the sender has seen every write. Old
+    /// values that the sender has deleted or overwritten therefore survive.
     case floorNotSeen
-    /// A replica does not adopt a higher stable time before it processes the message that carries
-    /// it.
+    /// A message reports a newer stable time (up to which all replicas agree), but the receiver
+    /// processes the message without adopting that time first.
     case commitNotTakenFirst
-    /// The last value of a record is merged as if it were the whole record.
+    /// A merge receives only the last sibling of a record but treats it as the whole record.
     case pieceMergedAsWhole
     /// A `quorum` write is assigned its version without first querying the other replicas' clocks.
     case writeWithoutClocks
@@ -181,14 +193,15 @@
     case readWithoutWriteBack
     /// A read does not wait for writes that were acknowledged but are not yet applied.
     case readBeforeApplied
-    /// An update that a replica never acknowledges stays in the in-flight accounting forever.
+    /// If a replica never acknowledges an update, the update's bytes are counted as in flight
+    /// forever.
     case updateCountedForever
     /// Clocks and versions are accepted no matter how far in the future they are.
     case futureClockAccepted
     // Replica moves.
 
-    /// A replica that installs a snapshot from before it joined adopts the ID of its predecessor on
-    /// that node.
+    /// A new replica installs a snapshot taken before it joined the group. It then wrongly adopts
+    /// the ID of an earlier replica on the same node, which that snapshot lists.
     case replicaTakenForAnother
     /// After a crash, a node creates and removes replicas according to a possibly stale cluster
     /// map.
@@ -208,13 +221,14 @@
     /// Cluster IDs are not compared, so a node of another cluster at a member's address is
     /// accepted.
     case clustersMerged
-    /// In the joint stage of an ap replica move, a quorum of the old replicas alone is accepted.
+    /// While ap replicas are moving, operations need quorums of both the old and the new replicas.
+    /// With this fault, a quorum of the old replicas is enough.
     case jointQuorumIgnored
 
     // Sagas.
 
-    /// The leader of a coordinator partition reports which sagas have ended before it knows all of
-    /// its sagas.
+    /// A new leader of a saga coordinator partition tells participants which sagas have ended
+    /// before it has loaded the list of running sagas.
     case sagasJudgedEarly
     /// A participant does not remember which saga steps it has already executed.
     case sagaStepRepeated

@@ -45,8 +45,8 @@ extension ClusterMap {
     return .done
   }
 
-  /// Declares the given data directory lost. Repeating the command has no effect on the data
-  /// directory that replaced the lost one.
+  /// Declares the node's data directory with this ID lost. Does nothing if the node has a different
+  /// ID by now, so that a repeated command cannot declare the replacement directory lost too.
   mutating func replace(_ node: NodeID, _ directoryID: UInt64) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == node }) else {
       return .memberRefused(.unknown)
@@ -64,9 +64,11 @@ extension ClusterMap {
     return .done
   }
 
-  /// Whether the member can be deleted from the map: it is leaving, and no group can still need its
-  /// vote. This matters because a deleted member is fenced. A replica that a move added may vote
-  /// until the group's last move has completed, even if the move that added it was aborted.
+  /// Whether the member can be deleted from the cluster map: it must be leaving, and no group may
+  /// still need its vote, because a deleted member is fenced.
+  ///
+  /// A replica that a move added can vote until the group's latest move completes. This holds even
+  /// if the move that added the replica was aborted.
   package func canDelete(_ member: MemberRecord) -> Bool {
     guard member.isLeaving, !holdsPartition(member.node), let meta = replicaSets.first else {
       return false

@@ -14,7 +14,8 @@ extension ClusterMap {
     lastMove += 1
     let set = replicaSets[at]
     func replica(_ node: NodeID) -> ReplicaID {
-      // The node may still hold a replica that an earlier move added and a later move dropped.
+      // Reuse the node's replica if it has one. That includes a replica that an unfinished move
+      // added and a later move dropped, because it may still exist.
       let present =
         set.move?.replica(on: node) ?? set.replica(on: node)
         ?? set.move?.leaving.last { $0.node == node }
@@ -62,8 +63,8 @@ extension ClusterMap {
     return .done
   }
 
-  /// Whether the group has a move in progress that can be reverted, which requires that none of its
-  /// current voters is lost.
+  /// Whether the group's move can be aborted. The move must not itself be an abort, and none of the
+  /// group's current voters may be lost, because an abort returns to those voters.
   package func canAbortMove(of set: ReplicaSet) -> Bool {
     set.move != nil && !set.isMovingBack && members.live(of: set.voters) == set.voters
   }
@@ -71,9 +72,9 @@ extension ClusterMap {
   /// Aborts a move by superseding it with a move back to the current replicas. A reverse move is
   /// needed because the group's Raft configuration may already contain the new replicas.
   ///
-  /// The reverse move skips the ap stages and therefore waits for no node. This is safe because, in
-  /// every stage of the aborted move, reads and writes needed a quorum of the current replicas, and
-  /// anti-entropy rounds needed all of them.
+  /// The reverse move starts in the last `MoveStage`, so it waits for no node. This is safe because
+  /// the current replicas never stopped taking part: throughout the aborted move, ap reads and
+  /// writes needed a quorum of them, and anti-entropy rounds needed all of them.
   mutating func abort(_ group: GroupID, _ number: UInt32) -> CommandResult {
     guard let set = replicaSet(of: group), let aborted = set.move, aborted.number == number,
       canAbortMove(of: set)

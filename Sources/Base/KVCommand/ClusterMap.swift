@@ -19,8 +19,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var replication: UInt8 = 3
   /// Number of the most recently planned replica move. Moves are numbered from 1.
   package var lastMove: UInt32 = 0
-  /// Whether an ap keyspace exists or has ever existed. If so, the ap replicas have made
-  /// commitments that a new replica must learn, so moves go through every `MoveStage`.
+  /// Whether an ap keyspace exists or has ever existed. If so, replica moves go through every
+  /// `MoveStage`, because a new ap replica must uphold the guarantees that the old replicas gave.
   package var hasHadAPKeyspace = false
   package var movePolicy = MovePolicy()
   package var leaderChoices = LeaderChoices()
@@ -88,9 +88,9 @@ package struct ClusterMap: Hashable, Sendable {
 
   /// Encoding: u8 version 5, u64 epoch, u64 cluster id, members (u32 count; `MemberRecord`),
   /// replica sets (u32 count; `ReplicaSet`), u8 replication, u32 last move, u8 whether an ap
-  /// keyspace has ever existed, u32 next keyspace, keyspaces (u32 count; `KeyspaceDescriptor`: u32
-  /// id, short name, u8 mode, and `APSettings` in mode ap), dropped (`KeyspaceIDSet`),
-  /// `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it lacks the last two fields.
+  /// keyspace has ever existed, u32 next keyspace, keyspaces (u32 count; `KeyspaceDescriptor`),
+  /// dropped (`KeyspaceIDSet`), `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it
+  /// lacks the last two fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(Self.formatVersion)
     writer.append(epoch.rawValue)

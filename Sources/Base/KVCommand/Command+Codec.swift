@@ -2,8 +2,8 @@ package import KVBase
 
 /// Command encoding: u8 version 1, u8 kind, session (u64 client created, u64 client random, u64
 /// sequence, u64 lowest unacknowledged), then the fields of the kind. For a key mutation these are
-/// u32 keyspace, short key and the mutation's fields. docs/reference/protocol.md lists all kinds;
-/// the tests contain golden encodings.
+/// u32 keyspace, key (u16 length, bytes) and the mutation's fields. docs/reference/protocol.md
+/// lists all kinds; the tests contain golden encodings.
 extension Command {
   package static let formatVersion: UInt8 = 1
 
@@ -94,8 +94,8 @@ extension Command {
   /// Encoded size of the version, kind and session, in bytes.
   private static let headerSize = 34
 
-  /// Returns the client's creation time from a valid encoded command. The leader checks this time
-  /// before it proposes the command.
+  /// Returns the creation time in the client ID of a valid encoded command. The leader checks that
+  /// this time is not too far in the future before it proposes the command.
   package static func createdMilliseconds(inEncoded bytes: Bytes) -> UInt64 {
     bytes.load(UInt64.self, at: 2)
   }

@@ -29,8 +29,9 @@ package enum CommandBody: Hashable, Sendable {
   /// Deletes a keyspace's records in this group and rejects later commands on the keyspace.
   /// Idempotent.
   case dropKeyspaceRecords(KeyspaceID)
-  /// Evicts the sessions of clients created at or before this time, and raises the session floor to
-  /// it. The time is capped at the group's log time.
+  /// Evicts the sessions of clients created at or before this time. From then on, such clients are
+  /// rejected as expired. The time is capped at the group's log time (the latest leader timestamp
+  /// in its log).
   case expireSessions(createdThroughMilliseconds: UInt64)
   /// Ends the client's session in this group. The client needs no more results, and its later
   /// commands are rejected. The sequence number is ignored. Idempotent.

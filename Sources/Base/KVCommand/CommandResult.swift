@@ -14,27 +14,29 @@ package enum CommandResult: Hashable, Sendable {
   /// The condition did not hold; nothing changed. `current` is the record's version, or 0 if the
   /// record does not exist.
   case conditionFailed(current: LogIndex)
-  /// The sum would be outside the bounds; nothing changed.
+  /// Adding the delta would take the counter outside its bounds; nothing changed.
   case outOfBounds(current: Int64)
   /// The record's value is not a 64-bit decimal integer; nothing changed.
   case notAnInteger
   /// The value would exceed the size limit; nothing changed. `current` is its size in bytes.
   case valueTooLong(current: UInt32)
   case keyspaceDropped
-  /// The client is unknown and was created at or before the partition's session floor. This attempt
-  /// had no effect, and the outcome of earlier attempts can no longer be determined. The partition
-  /// accepts a new client ID with the creation time `renewAt` (milliseconds since 1970).
+  /// The partition has no session for this client, and the client is old enough that its session
+  /// may have been evicted. This attempt had no effect, and the outcome of earlier attempts is
+  /// unknown. To continue, the client needs a new ID with the creation time `renewAt` (milliseconds
+  /// since 1970).
   case sessionExpired(renewAt: UInt64)
   /// The sequence number is below the client's lowest unacknowledged one; rejected without effect.
   case sequenceTooLow
   /// The session would exceed `Limits.resultsPerSession` unacknowledged results; rejected without
   /// effect.
   case tooManyUnacknowledged
-  /// A command that the system proposed internally was applied.
+  /// The command was applied and has no specific result. Used for internal commands and for cluster
+  /// administration.
   case done
-  /// The client is unknown, its creation time is ahead of log time, and the limit on such sessions
-  /// is reached; rejected without effect. The partition accepts a new client ID with the creation
-  /// time `renewAt`.
+  /// The client is new, and the creation time in its ID is later than any timestamp in the group's
+  /// log. The partition already has the maximum number of such sessions, so nothing changed. To
+  /// continue, the client needs a new ID with the creation time `renewAt`.
   case createdAhead(renewAt: UInt64)
   /// The sequence number was already used for a different command. Rejected without effect, as is
   /// every retry.
@@ -52,8 +54,8 @@ package enum CommandResult: Hashable, Sendable {
   case sagaRefused(SagaRefusal)
   /// A membership change was rejected; nothing changed.
   case memberRefused(MemberRefusal)
-  /// The saga was not started because its creation time is ahead of the coordinator partition's log
-  /// time. `milliseconds` is that log time.
+  /// The saga was not started because the creation time in its ID is in the future. `milliseconds`
+  /// is the current time according to the coordinator partition's log.
   case sagaAhead(milliseconds: UInt64)
 }
 
@@ -83,8 +85,8 @@ package enum MemberRefusal: UInt8, Sendable {
   }
 }
 
-/// The reason why a coordinator partition rejected a saga or an operator command for a saga, or why
-/// a participant rejected a step.
+/// The reason why a saga operation was rejected: starting a saga, an operator command for a saga,
+/// or a single step.
 package enum SagaRefusal: UInt8, Sendable {
   case otherBody = 1
   case expired = 2

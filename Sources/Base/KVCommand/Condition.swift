@@ -31,7 +31,8 @@ package enum Condition: Hashable, Sendable {
     return Record.problem(withValue: expected)
   }
 
-  /// Encoding: u8 kind, followed by a u64 version for `ifVersion` or a sized value for `ifValue`.
+  /// Encoding: u8 kind. `ifVersion` adds a u64 version, and `ifValue` adds the value (u32 length,
+  /// bytes).
   package func encode(into writer: inout ByteWriter) {
     switch self {
     case .always: writer.append(UInt8(0))

@@ -3,7 +3,7 @@ package import KVBase
 extension KeyMutation {
   /// Appends bytes to the value. An absent value counts as empty. Nothing changes if the new value
   /// would exceed `Limits.valueBytes`, so that limit must be the same on all replicas. Fields:
-  /// `sized` suffix.
+  /// suffix (u32 length, bytes).
   package struct Append: KeyMutationKind {
     package var suffix: Bytes
 

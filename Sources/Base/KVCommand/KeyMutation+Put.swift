@@ -1,7 +1,7 @@
 package import KVBase
 
 extension KeyMutation {
-  /// Sets the value if the condition holds. Fields: condition, `sized` value.
+  /// Sets the value if the condition holds. Fields: condition, value (u32 length, bytes).
   package struct Put: KeyMutationKind {
     package var value: Bytes
     package var condition: Condition

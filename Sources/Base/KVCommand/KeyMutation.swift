@@ -142,7 +142,8 @@ protocol KeyMutationKind: Hashable, Sendable {
   var problem: String? { get }
   var needsRecord: Bool { get }
   var needsConsensus: Bool { get }
-  /// The alternative to suggest when an ap keyspace rejects the mutation for needing consensus.
+  /// Advice for the error message if an ap keyspace rejects this mutation because it needs
+  /// consensus. It names an alternative that ap keyspaces support.
   var adviceWithoutConsensus: String { get }
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect
 }

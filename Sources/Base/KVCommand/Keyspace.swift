@@ -40,7 +40,7 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     KeyspaceDescriptor(id: .sagas, name: "$sagas", mode: .cp)
   }
 
-  /// Encoding: u32 id, short name, u8 mode; in mode `ap`, followed by `APSettings`.
+  /// Encoding: u32 id, name (u16 length, bytes), u8 mode; in mode `ap`, followed by `APSettings`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(id.rawValue)
     writer.append(short: name)

@@ -38,8 +38,8 @@ package struct LeaderChoice: Hashable, Sendable {
 package struct LeaderChoices: Hashable, Sendable {
   /// Sorted by group ID.
   private var choices: [LeaderChoice] = []
-  /// The value of `ClusterMap.lastMove` when leaders were last chosen. Leaders are rebalanced after
-  /// later moves.
+  /// The number of the latest replica move (`ClusterMap.lastMove`) at the time the leaders were
+  /// chosen. If more moves have happened since, the leaders are rebalanced.
   package var asOfMove: UInt32 = 0
 
   init() {}
@@ -54,7 +54,7 @@ package struct LeaderChoices: Hashable, Sendable {
     }
   }
 
-  /// Encoding: the choices, then u32 move number.
+  /// Encoding: the list of choices (`LeaderChoice.encode`), then u32 `asOfMove`.
   func encode(into writer: inout ByteWriter) {
     LeaderChoice.encode(choices, into: &writer)
     writer.append(asOfMove)

@@ -18,12 +18,15 @@ package struct MemberRecord: Hashable, Sendable {
   package var directoryID: UInt64
   /// The `host:port` at which the node serves.
   package var address: String
-  /// The node's zone. Placement spreads replicas across zones.
+  /// The node's failure domain, such as a rack or availability zone. Placement spreads replicas
+  /// across zones.
   package var zone: String
-  /// Replicas on this node that were added by moves with a lower number were lost with their disk.
-  /// 0 means that the node still has the disk that it was bootstrapped with.
+  /// The number of the first replica move after the node joined or its disk was replaced. Any
+  /// replica that an earlier move put on this node is considered lost. 0 means that the node still
+  /// has the disk that it was bootstrapped with.
   package var firstMove: UInt32 = 0
-  /// IDs of the data directories that were declared lost. They are never admitted again.
+  /// IDs of the node's data directories that were declared lost, so that they are not admitted
+  /// again. Only the latest `Limits.replacedDisksPerMember` are kept.
   package private(set) var lostDirectoryIDs: [UInt64] = []
   package var state = State.active
 
@@ -35,8 +38,8 @@ package struct MemberRecord: Hashable, Sendable {
   }
 
   package var isLeaving: Bool { state == .leaving }
-  /// Whether the node was added, or its disk was declared lost, and the node has not registered a
-  /// data directory since.
+  /// Whether the cluster is waiting for this node to register a data directory. That is the case
+  /// after the node was added or its disk was declared lost.
   package var isExpected: Bool { directoryID == 0 && firstMove > 0 }
 
   /// Whether `replica` was on a disk of this node that was declared lost.
@@ -51,8 +54,8 @@ package struct MemberRecord: Hashable, Sendable {
     self.firstMove = firstMove
   }
 
-  /// Encoding: u32 node, u64 data directory ID, short address, short zone, u32 first move, u8 count
-  /// of lost data directory IDs, u64 each, u8 state.
+  /// Encoding: u32 node, u64 data directory ID, address and zone (each u16 length, bytes), u32
+  /// `firstMove`, lost data directory IDs (u8 count, u64 each), u8 state.
   package func encode(into writer: inout ByteWriter) {
     writer.append(node.rawValue)
     writer.append(directoryID)

@@ -2,7 +2,7 @@ package import KVBase
 
 /// A command that changes the cluster map. The meta group applies it.
 package enum MetaCommand: Hashable, Sendable {
-  /// `quorum` applies only to mode `ap`.
+  /// Creates a keyspace. The settings in `quorum` are used only if the mode is `ap`.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
@@ -27,13 +27,15 @@ package enum MetaCommand: Hashable, Sendable {
   case pauseMoves(Bool)
   /// Sets the limits in `MovePolicy`; 0 selects the default.
   case limitMoves(atOnce: UInt16, bytesPerSecond: UInt64)
-  /// Pauses moves and aborts all partition moves that are in progress.
+  /// Pauses moves and aborts the partition moves that are in progress. A move continues if one of
+  /// the partition's current voters is lost (`ClusterMap.canAbortMove`).
   case abortMoves
-  /// Returns the group to the replicas that it had before the given move.
+  /// Aborts the move with this number, so that the group returns to its previous replicas.
   case abortMove(GroupID, number: UInt32)
   /// Moves the group to the given nodes. The preferred leader comes first.
   case move(GroupID, voters: [NodeID], learners: [NodeID])
-  /// Records that the partition's ap replicas have reached the given stage of the move.
+  /// Advances the partition's move with this number to the given stage, once the partition's ap
+  /// replicas are ready for that stage.
   case advanceMove(GroupID, number: UInt32, to: MoveStage)
   /// Records that the group has completed the move.
   case completeMove(GroupID, number: UInt32)

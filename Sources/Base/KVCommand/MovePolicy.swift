@@ -2,7 +2,8 @@ internal import KVBase
 
 /// The operator's settings for replica moves.
 package struct MovePolicy: Hashable, Sendable {
-  /// While true, no partition move starts, except to replace a lost replica on the same node.
+  /// While true, no new partition move starts. The exception is a move that rebuilds a lost replica
+  /// on the same node.
   package var isPaused = false
   /// Maximum number of partitions that move concurrently; 0 selects the default.
   package var atOnce: UInt16 = 0

@@ -6,8 +6,8 @@ package enum ReadCommand: Hashable, Sendable {
   /// Reads all keys from one snapshot. The results are in the order of the keys.
   case multiGet(keyspace: KeyspaceID, keys: [Bytes])
   case scan(ScanCommand)
-  /// Performs the wrapped read as sagas see the data, including values that they have written under
-  /// their locks.
+  /// Performs the wrapped read, but also returns the uncommitted values that running sagas have
+  /// written to keys that they have locked.
   indirect case pending(ReadCommand)
 
   package var keyspace: KeyspaceID {

@@ -84,7 +84,8 @@ package struct ReplicaSet: Hashable, Sendable {
 
 /// The progress of moving a partition's ap replicas. The partition's Raft group moves after them.
 package enum MoveStage: UInt8, Sendable {
-  /// The stable time stops advancing once all replicas know about the move.
+  /// The move is in the cluster map, but no data is copied yet. Once all replicas know about the
+  /// move, their stable time (up to which they all agree) stops advancing.
   case announced = 0
   /// Data is being copied to the new replicas.
   case copying = 1
@@ -108,15 +109,17 @@ package enum MoveStage: UInt8, Sendable {
 /// The target replica set of a group that is moving. The group's leader performs the move: it adds
 /// the new replicas as learners, waits for them to catch up, and then changes the voters.
 package struct ReplicaMove: Hashable, Sendable {
-  /// Cluster-wide sequence number of the move. Replicas that the move adds use it as their ordinal.
+  /// Cluster-wide sequence number of the move. It becomes part of the ID of each replica that the
+  /// move adds (`ReplicaID.ordinal`).
   package var number: UInt32
   package var voters: [ReplicaID]
   package var learners: [ReplicaID]
-  /// Replicas of earlier moves that this move superseded. They may vote until this move completes.
+  /// Replicas that an earlier, superseded move added and that this move drops. They may still vote
+  /// until this move completes.
   package var leaving: [ReplicaID]
   package var stage = MoveStage.ready
-  /// The cluster map epoch that announced the move. From stage `joint` on, the epoch at which the
-  /// move entered `joint`.
+  /// The cluster map epoch at which the move was created. It is updated once, to the current epoch,
+  /// when the move enters the stage `joint`.
   package var epoch = Epoch(0)
 
   package init(

@@ -44,13 +44,15 @@ extension Client {
 
   /// The result of a read.
   public struct Found: Hashable, Sendable {
-    /// The value, or `nil` if the key does not exist. With siblings, the latest version.
+    /// The value, or `nil` if the key does not exist. If the key has several concurrent values
+    /// (siblings), this is the value with the latest version.
     public var value: Value?
     /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can
     /// return more than one.
     public var siblings: [Value]
-    /// In an ap keyspace, the context to pass to a write that should supersede the values found.
-    /// Pass it even if no value was found. `nil` in a cp keyspace.
+    /// The context to pass to a later write, so that the write supersedes the values that this read
+    /// found. Pass it even if no value was found. `nil` unless the keyspace is an ap keyspace that
+    /// keeps siblings.
     public var context: ReadContext?
     /// Details of how the read was served.
     public var receipt: Receipt
@@ -62,9 +64,10 @@ extension Client {
   ///   - key: The key, 1 to 4,096 bytes.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default.
   ///   - options: The keyspace, timeout and other options.
-  /// - Returns: The value, or `nil` if the key does not exist. With siblings, the latest version.
+  /// - Returns: The value, or `nil` if the key does not exist. If the key has siblings, only the
+  ///   value with the latest version is returned; use `find` to get all of them.
   /// - Throws: `KVError`: `invalidArgument` if the keyspace does not support the level, or a common
-  ///   error (see `Client`). A read is safe to repeat after either outcome.
+  ///   error (see `Client`). A failed read is always safe to repeat.
   public func get(
     _ key: some KeyConvertible, consistency: Consistency? = nil,
     options: Options = Options()
@@ -80,7 +83,7 @@ extension Client {
   ///   - options: The keyspace, timeout and other options.
   /// - Returns: The result of the read. Its `value` is `nil` if the key does not exist.
   /// - Throws: `KVError`: `invalidArgument` if the keyspace does not support the level, or a common
-  ///   error (see `Client`). A read is safe to repeat after either outcome.
+  ///   error (see `Client`). A failed read is always safe to repeat.
   public func find(
     _ key: some KeyConvertible, consistency: Consistency? = nil,
     options: Options = Options()
@@ -101,17 +104,21 @@ extension Client {
     }
   }
 
-  /// Reads several keys. Keys that are fetched from a partition in one request (up to 1,024 keys
-  /// and 3 MiB) are read from one snapshot. There is no snapshot across partitions.
+  /// Reads several keys.
+  ///
+  /// The client sends one request to each partition, or several if the partition has more than
+  /// 1,024 of the keys or the response would exceed 3 MiB. In a cp keyspace, each request reads
+  /// from one snapshot. There is no snapshot across requests or partitions.
   ///
   /// - Parameters:
   ///   - keys: Up to 16,384 keys.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default.
   ///   - options: The keyspace, timeout and other options.
-  /// - Returns: The values in the order of `keys`, with `nil` for a key that does not exist. With
-  ///   siblings, only the latest version is returned; use `find` to get all of them.
+  /// - Returns: The values in the order of `keys`, with `nil` for a key that does not exist. If a
+  ///   key has siblings, only the value with the latest version is returned; use `find` to get all
+  ///   of them.
   /// - Throws: `KVError`: `invalidArgument` for too many keys or an unsupported level, or a common
-  ///   error (see `Client`). A read is safe to repeat after either outcome.
+  ///   error (see `Client`). A failed read is always safe to repeat.
   public func multiGet(
     _ keys: [some KeyConvertible], consistency: Consistency? = nil,
     options: Options = Options()
@@ -232,12 +239,13 @@ extension Client {
   /// - Parameters:
   ///   - key: The key of the counter. A key that does not exist counts as 0.
   ///   - delta: The amount to add, which may be negative.
-  ///   - bounds: The range in which the sum must lie.
+  ///   - bounds: The range in which the counter's new value must lie.
   ///   - options: The keyspace, timeout and other options.
-  /// - Returns: The sum, the new version and the receipt.
-  /// - Throws: `KVError`: `outOfRange` if the sum would be outside `bounds` or the value is not an
-  ///   integer, `aborted` if a saga blocks the record, `invalidArgument` in an ap keyspace, or a
-  ///   common error (see `Client`). If the outcome is `unknown`, repeating the call may add twice.
+  /// - Returns: The counter's new value, the new version and the receipt.
+  /// - Throws: `KVError`: `outOfRange` if the new value would be outside `bounds` or the current
+  ///   value is not an integer, `aborted` if a saga has locked the record, `invalidArgument` in an
+  ///   ap keyspace, or a common error (see `Client`). If the outcome is `unknown`, repeating the
+  ///   call may add twice.
   @discardableResult
   public func add(
     _ key: some KeyConvertible, _ delta: Int64 = 1,
@@ -295,7 +303,7 @@ extension [UInt8]: KeyConvertible {
 }
 
 extension KVError {
-  /// Converts an outcome that the caller does not accept as success into an error.
+  /// Creates the error for a call that did not end with the result that the caller expected.
   package init(_ outcome: KVClientCore.Outcome) {
     switch outcome {
     case .rejected(let failure): self.init(.rejected, failure)

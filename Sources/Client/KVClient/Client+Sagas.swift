@@ -7,27 +7,27 @@ internal import KVWire
 
 /// Sagas: workflows that change several records.
 extension Client {
-  /// Maximum number of attempts to start a saga. More than one attempt is needed if this machine's
-  /// clock differs from the nodes' clocks.
+  /// Maximum number of times that a saga's start request is sent. The request carries a timestamp,
+  /// and is resent with a corrected one if this machine's clock differs from the nodes' clocks.
   private static let maximumStartAttempts = 8
 
-  /// Starts a saga from a JSON definition. Once this method returns, the cluster runs the saga to
-  /// its end even if the client or a node fails.
+  /// Starts a saga from a JSON definition. Once this method returns, the cluster keeps running the
+  /// saga even if the client or a node fails.
   ///
   /// - Parameters:
   ///   - definition: The saga definition in JSON; see docs/reference/sagas.md.
   ///   - inputs: The values of the definition's `${name}` references.
-  ///   - id: The saga ID, or `nil` to generate one. Starting the same saga twice with one ID runs
-  ///     it once. For a generated ID this holds forever. For an ID that you chose, it holds for as
-  ///     long as the cluster retains the saga.
+  ///   - id: The saga ID, at most 128 bytes, or `nil` to generate one. Starting the same saga twice
+  ///     with one ID runs it once. For a generated ID this holds forever. For an ID that you chose,
+  ///     it holds for as long as the cluster retains the saga.
   ///   - options: Options for the call. The timeout applies to each request; the keyspace is
   ///     ignored.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
-  ///   message gives the location); `aborted` if a different saga has the ID, the ID has expired,
-  ///   or too many sagas are unfinished; or a common error (see `Client`). If the outcome is
-  ///   `unknown`, the saga may have started. Repeating the call is then safe only if you passed an
-  ///   `id`.
+  ///   message gives the location); `aborted` if a different saga has the ID, a generated ID is too
+  ///   old to be reused, or too many sagas are unfinished; or a common error (see `Client`). If the
+  ///   outcome is `unknown`, the saga may have started. Repeating the call is then safe only if you
+  ///   passed an `id`.
   @discardableResult
   public func startSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
@@ -36,8 +36,8 @@ extension Client {
     try await start(sagaPlan(definition, inputs: inputs, options: options), id, options)
   }
 
-  /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster runs
-  /// the saga to its end even if the client or a node fails.
+  /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster keeps
+  /// running the saga even if the client or a node fails.
   ///
   /// - Parameters:
   ///   - saga: The steps of the saga.
@@ -46,9 +46,9 @@ extension Client {
   ///     ignored.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if a step is invalid; `aborted` if a different saga has
-  ///   the ID, the ID has expired, or too many sagas are unfinished; or a common error (see
-  ///   `Client`). If the outcome is `unknown`, the saga may have started. Repeating the call is
-  ///   then safe only if you passed an `id`.
+  ///   the ID, a generated ID is too old to be reused, or too many sagas are unfinished; or a
+  ///   common error (see `Client`). If the outcome is `unknown`, the saga may have started.
+  ///   Repeating the call is then safe only if you passed an `id`.
   @discardableResult
   public func startSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
@@ -123,8 +123,9 @@ extension Client {
       case .applied(.written, _): return name
       // This machine's clock is ahead of the cluster's. Retry with the cluster's time.
       case .applied(.sagaAhead(let milliseconds), _): plan.createdMilliseconds = milliseconds
-      // This machine's clock is behind, so the ID looks expired. Retry with the maximum creation
-      // time, to which the cluster responds with `sagaAhead` and its own time.
+      // This machine's clock is behind, so the cluster takes the new saga for an expired one. To
+      // learn the cluster's time, retry with a timestamp far in the future. The cluster rejects
+      // that with `sagaAhead`, which carries its current time.
       case .applied(.sagaRefused(.expired), _): plan.createdMilliseconds = .max
       default: throw KVError(outcome)
       }
@@ -287,24 +288,25 @@ extension Client {
   }
 }
 
-/// Generates and parses the IDs of sagas for which the caller chose none. A generated ID contains
-/// its creation time, so the coordinator partition can reject an old ID even after it has removed
-/// the saga's record.
+/// Generates and parses saga IDs for callers that do not supply their own. A generated ID contains
+/// the time at which it was generated. The cluster can therefore reject a reused ID as too old,
+/// even after it has deleted the saga's record.
 enum SagaName {
   private static let timeDigits = 8
   private static let digits = 16
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
 
-  /// Returns `title`, a hyphen, and 16 base-36 digits: the creation time, a random part and a check
-  /// digit. An arbitrary ID matches the check digit with a probability of 1 in 36.
+  /// Returns a new saga ID: `title`, a hyphen, and 16 base-36 digits. The digits hold the
+  /// timestamp, a random part and a check digit. An ID that a user chose passes the check by
+  /// accident with a probability of 1 in 36.
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
     return "\(title.prefix(40))-\(time)\(chance)\(checkDigit(of: time + chance))"
   }
 
-  /// Returns the creation time contained in a generated ID, or `nil` if the ID was chosen by the
-  /// caller.
+  /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is
+  /// not a generated ID.
   static func createdMilliseconds(of id: String) -> UInt64? {
     let last = String(id.split(separator: "-", omittingEmptySubsequences: false).last ?? "")
     guard last.utf8.count == digits, last.last == checkDigit(of: String(last.dropLast())),

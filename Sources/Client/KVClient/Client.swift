@@ -45,7 +45,7 @@ public final class Client: Sendable {
   }
 
   /// Creates a client that runs on `loop`. If `loop` is `nil`, the client uses the event loop that
-  /// all clients of the process share.
+  /// all clients of the process share. If `seed` is `nil`, a random seed is used.
   package init(endpoints: [String], loop: EventLoop?, seed: UInt64?) throws(KVError) {
     let settings = try Self.settings(endpoints)
     if let loop { self.loop = loop } else { self.loop = try SharedLoop.get() }

@@ -29,7 +29,7 @@ package final class ClientDriver: @unchecked Sendable {
   /// Called exactly once for each call, with the call's outcome.
   package var onCompletion: CompletionHook
 
-  /// Must be called on the event loop's thread if the loop is already running.
+  /// Creates a driver. No connection is opened until the first call.
   package init(
     loop: EventLoop, settings: ClientSettings, seed: UInt64,
     onCompletion: @escaping CompletionHook
@@ -60,8 +60,9 @@ package final class ClientDriver: @unchecked Sendable {
     executeOutputs()
   }
 
-  /// Cancels all calls and ends the client's sessions in the partitions, waiting at most
-  /// `Limits.sessionEndTimeout`. Then closes all connections and calls `done`.
+  /// Cancels all calls and asks the partitions to discard their retry deduplication state for this
+  /// client. Waits at most `Limits.sessionEndTimeout` for their responses. Then closes all
+  /// connections and calls `done`.
   package func close(_ done: @escaping () -> Void) {
     guard !isShutDown, onClosed == nil else { return done() }
     core.cancelAll(now: SystemClock.now(), into: &outputs)

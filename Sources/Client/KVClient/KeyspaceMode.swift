@@ -19,7 +19,8 @@ public enum KeyspaceMode: Hashable, Sendable {
 
   var core: KVCommand.KeyspaceMode { self == .cp ? .cp : .ap }
 
-  /// The settings of an ap keyspace. For a cp keyspace, the default settings.
+  /// The conflict policy, default consistency level and durability of an ap keyspace. For a cp
+  /// keyspace, returns the default values.
   var apSettings: APSettings {
     guard case .ap(let conflict, let level, let durability) = self else { return APSettings() }
     return APSettings(
@@ -48,8 +49,8 @@ public enum KeyspaceMode: Hashable, Sendable {
 public enum ConflictPolicy: Hashable, Sendable {
   /// The write with the latest version wins. This is the default.
   case lastWriteWins
-  /// All concurrent values are kept as siblings until a write supersedes them by passing the
-  /// `ReadContext` of a read that returned them.
+  /// All concurrent values are kept as siblings. To replace them, read the key and pass the read's
+  /// `ReadContext` to a write.
   case siblings
 }
 

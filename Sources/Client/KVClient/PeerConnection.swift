@@ -21,8 +21,8 @@ final class PeerConnection: ConnectionHandler {
 
   func send(_ type: FrameType, stream: UInt32, bytes: [UInt8], from start: Int, to end: Int) {
     guard let connection else { return }
-    // A PING means that the peer has been silent, possibly because it is still receiving a large
-    // request. If the peer has accepted more bytes, report that as progress.
+    // The client sends a PING when the peer has been silent. The peer may just be busy receiving a
+    // large request, so report progress if it has accepted more bytes.
     if type == .ping, connection.hasDrained() { driver.didMakeWriteProgress(self) }
     let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
     unsafe bytes.withUnsafeBytes {

@@ -10,16 +10,18 @@ internal import KVWire
 /// the supported levels.
 public enum Consistency: Hashable, Sendable {
   /// Reads the newest value. The leader confirms its leadership by ReadIndex or by a lease,
-  /// depending on the node's configuration. For cp keyspaces only, and their default.
+  /// depending on the node's configuration. Only cp keyspaces support this level, and it is their
+  /// default.
   case linearizable
   /// Involves a majority of the replicas. In a cp keyspace, a read always contacts a majority and
   /// returns the newest value. In an ap keyspace, a read returns the newest value if all writes and
   /// reads of the key use `quorum` or `all`.
   case quorum
-  /// Reads from any replica that is at least as up to date as the session token.
+  /// Reads from any replica that has all the writes and reads recorded in the session token. For
+  /// reads only.
   case session(SessionToken)
   /// Reads from any replica, which may return an old value. With `maximumAge`, the replica may lag
-  /// by at most that duration. For cp keyspaces only.
+  /// by at most that duration. For reads in cp keyspaces only.
   case stale(maximumAge: Duration? = nil)
   /// Uses any one reachable replica. This is the most available level, but a read may return an old
   /// value. For ap keyspaces only.
@@ -89,7 +91,8 @@ public struct NodeHealth: Hashable, Sendable {
   public var groupsWithLeader: Int
   /// The number of Raft groups in which the node has a replica.
   public var groups: Int
-  /// Whether the node has Raft groups, each has a known leader, and the node is not shutting down.
+  /// Whether the node can serve requests. A node is ready if it has at least one Raft group, knows
+  /// the leader of each of its groups, and is not shutting down.
   public var isReady: Bool
 }
 
@@ -97,15 +100,16 @@ public struct NodeHealth: Hashable, Sendable {
 public struct Options: Hashable, Sendable {
   /// The name of the keyspace to access.
   public var keyspace: String
-  /// The time limit for the call, including retries. If the partition has no quorum, the call fails
-  /// early: after 1/20 of the timeout, but no sooner than 0.6 s (0.25 s in an ap keyspace).
+  /// The time limit for the call, including retries. If the partition has no quorum, the call can
+  /// fail early. It first waits for 1/20 of the timeout, and for at least 0.6 s (0.25 s in an ap
+  /// keyspace).
   public var timeout: Duration
-  /// If set, a write to an ap keyspace gets a later version than everything recorded in this token,
-  /// even if another client recorded it. Writes are always ordered after everything that the same
-  /// `Client` has seen, with or without a token.
+  /// A session token that orders writes to ap keyspaces. Each write gets a later version than all
+  /// writes and reads in the token, even if another client made them. No token is needed to order a
+  /// write after the earlier calls of the same `Client`.
   public var session: SessionToken?
-  /// Whether reads in cp keyspaces return values that unfinished sagas have written under a lock.
-  /// Such values may still be rolled back.
+  /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
+  /// written to the records that they have locked. Such values may still be rolled back.
   public var includesPending = false
 
   /// Creates options for a call.

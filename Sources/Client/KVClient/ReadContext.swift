@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// The causal context of a read in an ap keyspace. A write that passes the context supersedes
-/// exactly the values that the read saw. The context is opaque; you can store it and use it in
-/// another process.
+/// The causal context of a read in an ap keyspace that keeps siblings. A write that passes the
+/// context supersedes exactly the values that the read saw. The context is opaque; you can store it
+/// and use it in another process.
 ///
 ///     let cart = try await client.find("cart/7", options: carts)
 ///     try await client.put("cart/7", merge(cart.siblings), context: cart.context, options: carts)

@@ -5,8 +5,9 @@ package import KVWire
 /// Details of how a call was served: by which node, by which method, and at which position in the
 /// log. Add receipts to a `SessionToken` for session consistency.
 public struct Receipt: Hashable, Sendable {
-  /// The method by which the call was served: `commit`, `read-index`, `lease`, `session` or
-  /// `stale`. In an ap keyspace, the consistency level: `one`, `quorum`, `all` or `session`.
+  /// How the call was served. In a cp keyspace, this is `commit`, `read-index`, `lease`, `session`
+  /// or `stale`. In an ap keyspace, it is the consistency level: `one`, `quorum`, `all` or
+  /// `session`.
   public var served: String
   /// The ID of the node that responded.
   public var node: UInt32
@@ -24,8 +25,9 @@ public struct Receipt: Hashable, Sendable {
 
   /// The details of a receipt that apply only to ap keyspaces.
   public struct Quorum: Hashable, Sendable {
-    /// For a write, the version assigned to it. For a read, the latest version of the key or, if
-    /// the key has none, the time up to which the replica has all writes. See `Value.version`.
+    /// For a write, the version that was assigned to it. For a read, the latest version of the key.
+    /// If a read finds no version, this is the time up to which the replica has received all
+    /// writes. See `Value.version` for the format.
     public var version: UInt64
     /// The IDs of the nodes that responded, starting with the coordinator.
     public var answered: [UInt32]

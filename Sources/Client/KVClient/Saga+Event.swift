@@ -10,8 +10,8 @@ extension Saga {
       case done
       /// The step was refused, so the earlier steps are compensated.
       case refused
-      /// The step conflicted with another saga over its record. This saga is compensated and
-      /// restarted.
+      /// Another saga was using the step's record. This saga compensates its completed steps and
+      /// then restarts.
       case displaced
       /// The step received no response within its timeout.
       case timedOut = "timed_out"

@@ -2,10 +2,10 @@ internal import KVBase
 internal import KVCommand
 package import KVSaga
 
-/// The state of a saga, as read from its coordinator partition.
+/// The state of a saga at the time it was read.
 ///
-/// A saga is a workflow that changes records in any partitions. Either all its steps take effect,
-/// or the completed steps are compensated (rolled back).
+/// A saga is a workflow that changes several records, which may be in different partitions. Either
+/// all its steps take effect, or the completed steps are compensated (rolled back).
 public struct Saga: Hashable, Sendable {
   /// The lifecycle state of a saga.
   public enum State: String, Hashable, Sendable {
@@ -52,7 +52,8 @@ public struct Saga: Hashable, Sendable {
       case undone
       /// The step was refused, or was cancelled before it took effect.
       case refused
-      /// The step was refused although it must succeed, or it cannot be compensated.
+      /// The step needs an operator. Either the step was refused although it must succeed, or its
+      /// compensation was refused.
       case stuck
       /// An operator skipped the step or its compensation.
       case skipped
@@ -62,7 +63,7 @@ public struct Saga: Hashable, Sendable {
     public var name: String
     /// The key of the record that the step changes.
     public var key: [UInt8]
-    /// The state of the step in the saga's current or last attempt.
+    /// The state of the step. If the saga has restarted, this refers to the latest attempt.
     public var state: State
     /// The result of the step, or `nil` if the step has not taken effect.
     public var answer: Answer?
@@ -81,7 +82,8 @@ public struct Saga: Hashable, Sendable {
   /// The number of attempts, starting at 1. A saga restarts when it conflicts with another saga
   /// over a record.
   public var runs: Int
-  /// The start time in milliseconds since 1970, by the clock of the coordinator partition.
+  /// The start time in milliseconds since 1970, by the clock of the partition that coordinates the
+  /// saga.
   public var startedMilliseconds: UInt64
   /// The end time in milliseconds since 1970, or `nil` if the saga has not ended.
   public var endedMilliseconds: UInt64?

@@ -160,9 +160,10 @@ public struct SagaStepOptions: Hashable, Sendable {
   public var isPivot: Bool
   /// How long the saga waits for a response to the step. `nil` means 10 seconds.
   public var timeout: Duration?
-  /// The number of times that the step is retried if it is refused.
+  /// The number of times that the step is retried if it is refused, at most 100.
   public var retries: Int
-  /// The delay before the first retry; it doubles with each retry. `nil` means 100 milliseconds.
+  /// The delay before the first retry, from 1 ms to 1 minute. The delay doubles with each retry, up
+  /// to about a minute, and has jitter. `nil` means 100 milliseconds.
   public var retryPause: Duration?
   /// How to compensate the step. `nil` means the inverse of the step.
   public var compensation: Compensation?
@@ -218,8 +219,9 @@ public struct SagaStepReference: Hashable, Sendable {
   }
 }
 
-/// A string that can interpolate the results of earlier saga steps, such as `"left:
-/// \(reserve.sum)"`.
+/// A string that can interpolate the results of earlier saga steps:
+///
+///     "left: \(reserve.sum)"
 public struct SagaText: Hashable, Sendable, ExpressibleByStringInterpolation {
   /// Collects the parts of an interpolated string literal. The compiler calls these methods.
   public struct StringInterpolation: StringInterpolationProtocol {

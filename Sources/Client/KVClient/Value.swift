@@ -40,7 +40,8 @@ public struct Value: Hashable, Sendable {
 public struct Entry: Hashable, Sendable {
   /// The bytes of the key.
   public var key: [UInt8]
-  /// The value. Its bytes are empty in a keys-only scan. With siblings, the latest version.
+  /// The value. Its bytes are empty in a keys-only scan. If the key has several concurrent values
+  /// (siblings), this is the value with the latest version.
   public var value: Value
   /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can return
   /// more than one.

@@ -51,8 +51,9 @@ extension ClientCore {
 
   // MARK: Resolving
 
-  /// Resolves the call's keyspace and route. Returns `false` if the call is waiting for the cluster
-  /// map, has finished, or was split into parts.
+  /// Looks up the call's keyspace and determines which nodes can serve the call. Returns `false` if
+  /// the call cannot be sent now, because it is waiting for the cluster map, has finished, or was
+  /// split into sub-calls.
   private mutating func resolve(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -136,7 +137,7 @@ extension ClientCore {
       calls[slot].keyspace = keyspace.id
       calls[slot].mode = keyspace.mode
       guard var problem = calls[slot].problemWithMode else { return true }
-      // The caller may simply have forgotten to name a keyspace, so add a hint.
+      // The caller may have forgotten to name a keyspace, so explain how to select one.
       if keyspace.name == "default" {
         problem +=
           "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
@@ -159,8 +160,9 @@ extension ClientCore {
     return false
   }
 
-  /// Assigns a sequence number to a mutation. Returns `false` if the mutation has to wait for room
-  /// in the session window or was refused.
+  /// Assigns a sequence number to a mutation, so that its retries can be deduplicated. Returns
+  /// `false` if too many mutations to the same Raft group are in flight. The mutation is then
+  /// queued, or fails if the queue is full.
   private mutating func admit(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -186,7 +188,8 @@ extension ClientCore {
 
   // MARK: Sending
 
-  /// Sends the call to the best candidate that it has not yet tried in this retry round.
+  /// Sends the call to the best node that it has not tried yet in the current retry round (one pass
+  /// over all nodes that could serve the call).
   private mutating func dispatch(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -219,7 +222,8 @@ extension ClientCore {
     endRound(slot, candidates, now, &outputs)
   }
 
-  /// Whether a candidate that the call has not tried in this round is connected and responsive.
+  /// Whether the call has an alternative: a node that is connected and responsive, and that the
+  /// call has not tried in the current retry round.
   private func hasReadyCandidate(_ slot: Int32, _ candidates: [Int32], _ now: Now) -> Bool {
     candidates.indices.contains { position in
       calls[slot].round.tried >> UInt64(position) & 1 == 0
@@ -244,8 +248,8 @@ extension ClientCore {
     let base =
       calls[slot].work.isLong ? settings.longAttemptTimeout : settings.attemptTimeout
     let answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
-    // This peer already has the mutation and still has to respond. Sending a second copy would only
-    // lengthen its log.
+    // An earlier attempt to this peer timed out but is still pending. Keep waiting for its
+    // response, because a second copy of the mutation would only lengthen the Raft log.
     if let stream = calls[slot].attempts.overdue[peer] {
       return calls.wait(slot, .sent(peer: peer, stream: stream), until: answerBy)
     }
@@ -305,12 +309,14 @@ extension ClientCore {
 
   // MARK: Retry rounds
 
-  /// Returns the bit that represents `peer` in the bit masks of the call's retry round.
+  /// Returns the bit for `peer` in the bit masks that record which nodes the call has tried (see
+  /// `RetryRound`).
   func mask(of peer: Int, for slot: Int32) -> UInt64 {
     routes.mask(of: peer, calls[slot].route, calls[slot].round)
   }
 
-  /// Records that `peer` could not serve the call in this retry round.
+  /// Records that `peer` was unreachable or otherwise could not serve the call during the call's
+  /// current pass over the nodes.
   mutating func markBlocked(_ slot: Int32, _ peer: Int) {
     calls[slot].round.blocked |= mask(of: peer, for: slot)
   }

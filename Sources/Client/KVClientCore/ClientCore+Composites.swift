@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Composite calls, which are split into parts for several groups: multi-gets, scans, and ending
-/// the client's sessions.
+/// Composite calls: multi-gets, scans, and ending the client's sessions. Each is split into
+/// sub-calls, called parts, that go to one Raft group each.
 extension ClientCore {
   private mutating func addPart(_ slot: Int32, _ work: Work) {
     var part = Call()
@@ -25,8 +25,8 @@ extension ClientCore {
     for (group, client) in left { addPart(slot, .endSession(client, group: group)) }
   }
 
-  /// Handles a finished `endSession` part. A failure is ignored because the partition eventually
-  /// evicts the session anyway.
+  /// Handles a finished request to end the client's session in one Raft group. A failure is ignored
+  /// because the group eventually evicts the session anyway.
   mutating func sessionEnded(
     _ part: CallRef, of parent: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -66,8 +66,8 @@ extension ClientCore {
     }
   }
 
-  /// Splits a multi-get part in half because its response would be too large. Returns `false` if
-  /// the part cannot be split.
+  /// Replaces one request of a multi-get by two requests with half the keys each, because the
+  /// response would be too large. Returns `false` if the request cannot be split.
   mutating func splitMultiGet(_ slot: Int32) -> Bool {
     guard case .gets(let keys, let positions) = calls[slot].work, keys.count > 1,
       let parent = calls[slot].parent, calls.isLive(parent)
@@ -113,8 +113,8 @@ extension ClientCore {
     continueScan(slot, now, &outputs)
   }
 
-  /// Finishes the call if the merged page is complete. Otherwise requests more records from the
-  /// partitions.
+  /// Finishes the scan call if its page of results is complete. Otherwise requests more records
+  /// from the partitions.
   private mutating func continueScan(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -127,7 +127,8 @@ extension ClientCore {
     }
   }
 
-  /// Merges a page from one partition into the parent scan.
+  /// Merges the records that one partition returned into the results of the scan that requested
+  /// them.
   mutating func pageArrived(
     _ slot: Int32, _ partition: Int, _ page: PartitionPage, more: Bool, by peer: Int,
     _ now: Now, _ outputs: inout ClientOutputs

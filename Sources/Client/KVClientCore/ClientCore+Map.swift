@@ -25,9 +25,9 @@ extension ClientCore {
     if now.instant < earliest { calls.wait(fetch.slot, .backingOff, until: earliest) }
   }
 
-  /// Handles a retry round in which no node returned the cluster map. If all nodes were
-  /// unreachable, fails the calls that have waited long enough. Returns `false` if no call is
-  /// waiting any more, in which case the fetch is abandoned.
+  /// Called when the client has tried every node and none returned the cluster map. If all nodes
+  /// were unreachable (`isBlocked`), fails the calls that have waited long enough for the map. If
+  /// no call is still waiting, abandons the fetch and returns `false`.
   mutating func endFetchRound(
     _ slot: Int32, isBlocked: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
@@ -50,15 +50,16 @@ extension ClientCore {
     return isWanted
   }
 
-  /// The last error that a node returned to the cluster map fetch in progress.
+  /// The last error that a node returned instead of the cluster map, or `nil` if there was none or
+  /// no fetch is in progress.
   var mapRefusal: Failure? {
     guard let fetch = mapFetch.running, calls.isLive(fetch) else { return nil }
     return calls[fetch.slot].lastFailure
   }
 
-  /// Installs a cluster map received by the call in `slot`, finishes that call, and resumes the
-  /// calls waiting for a map. If the map is unacceptable, returns the reason and leaves the call
-  /// unfinished.
+  /// Installs a cluster map that a node has returned. Finishes the call that fetched the map and
+  /// resumes the calls that were waiting for it. If the map is unacceptable, returns the reason and
+  /// leaves the call unfinished.
   mutating func mapArrived(
     _ slot: Int32, _ new: ClusterView, _ now: Now, _ outputs: inout ClientOutputs
   ) -> String? {
@@ -76,7 +77,8 @@ extension ClientCore {
     return nil
   }
 
-  /// Adopts `new` unless it is older than the current map. Leader hints are taken in either case.
+  /// Adopts the cluster map `new` unless it is older than the current one. Even an older map is
+  /// used to fill in unknown group leaders.
   private mutating func install(_ new: ClusterView) {
     if routes.adopt(new) {
       for member in new.map.members { peers.learn(member.node, member.address) }

@@ -26,8 +26,8 @@ extension ClientCore {
     }
   }
 
-  /// Releases a finished mutation's slot in the session window and admits mutations that are queued
-  /// for the same group.
+  /// Removes a finished mutation from its Raft group's window of in-flight mutations. Mutations
+  /// that were queued for the same group can then proceed.
   private mutating func release(_ ticket: SessionTicket) {
     sessions.release(ticket)
     while let call = sessions.nextWaiting(for: ticket.group) {
@@ -39,8 +39,8 @@ extension ClientCore {
     }
   }
 
-  /// Passes a part's outcome to its parent call. A failed part fails the parent, except when ending
-  /// sessions.
+  /// Passes the outcome of a sub-call to its parent call. If the sub-call failed, the parent fails
+  /// too, unless the sub-call was only ending a client session.
   private mutating func partFinished(
     _ part: CallRef, of parent: Int32, _ work: Work, _ outcome: Outcome, _ now: Now,
     _ outputs: inout ClientOutputs
@@ -57,9 +57,8 @@ extension ClientCore {
     if let whole = composites.outcome(composite) { finish(parent, whole, now, &outputs) }
   }
 
-  /// Fails a call that no response has confirmed. The outcome is `rejected` if every attempt is
-  /// known to have had no effect, and `unknown` otherwise. A refused retry proves nothing about
-  /// earlier attempts.
+  /// Finishes a call with an error. The outcome is `rejected` if every attempt is known to have had
+  /// no effect, and `unknown` otherwise. A refused retry proves nothing about earlier attempts.
   mutating func fail(
     _ slot: Int32, _ failure: Failure, _ now: Now, _ outputs: inout ClientOutputs
   ) {

@@ -76,7 +76,7 @@ extension ClientCore {
   }
 
   /// Handles a response that violates the protocol. The connection can no longer be trusted, so it
-  /// is closed and the attempt counts as uncertain.
+  /// is closed and the effect of the request counts as unknown.
   mutating func protocolViolation(
     _ slot: Int32, _ what: String, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -160,9 +160,13 @@ extension ClientCore {
     }
   }
 
-  /// Handles a group's refusal of this client's session. This attempt had no effect, but the group
-  /// can no longer tell whether an earlier attempt did. If no earlier attempt is uncertain and the
-  /// group named an acceptable creation time, the call is retried under a new client ID.
+  /// Handles a Raft group's refusal of this client's session, for example because the session has
+  /// expired. This attempt had no effect, but the group can no longer tell whether an earlier
+  /// attempt did.
+  ///
+  /// The call is retried under a new client ID if all earlier attempts are known to have had no
+  /// effect. A client ID contains a timestamp, so the refusal must also supply one that the group
+  /// accepts (`renewAt`).
   private mutating func sessionRefused(
     _ slot: Int32, _ failure: Failure, isCurrent: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -177,8 +181,8 @@ extension ClientCore {
     calls[slot].ticket = sessions.renewed(ticket, createdAt: failure.renewAt)
     calls[slot].renewals += 1
     calls[slot].round.begin()
-    // One renewal normally suffices, so retry immediately. Further renewals happen when many
-    // clients arrive at once, so back off.
+    // One new client ID normally suffices, so retry immediately the first time. Repeated refusals
+    // mean that many clients are arriving at once, so back off.
     if calls[slot].renewals == 1 {
       calls.makeReady(slot)
     } else {
@@ -274,7 +278,8 @@ extension ClientCore {
     }
   }
 
-  /// Updates the presumed leader of the call's group from a refusal.
+  /// Updates the presumed leader of the call's Raft group after `peer` has refused the call. The
+  /// refusal may name the current leader.
   private mutating func followLeaderHint(_ slot: Int32, _ failure: Failure, by peer: Int) {
     guard case .group(let group) = calls[slot].route, calls[slot].mode == .cp else { return }
     switch failure.reason {

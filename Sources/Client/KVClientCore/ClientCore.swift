@@ -74,8 +74,8 @@ package struct ClientCore: Sendable {
   /// The newest cluster map that the client has received.
   package var map: ClusterView? { routes.view }
 
-  /// The number of unfinished calls, including internal calls and parts of composite calls. For
-  /// tests, which check that no call is leaked.
+  /// For tests, which check that no call is leaked: the number of unfinished calls. The count
+  /// includes the client's internal calls and the sub-calls of multi-gets and scans.
   package var callsInProgress: Int { calls.count }
 
   /// Returns the ID of the node behind `peer`, or `nil` if it is not known yet.
@@ -239,16 +239,16 @@ package struct ClientCore: Sendable {
 
   // MARK: Time
 
-  /// Describes a violated invariant of one of the links, or returns `nil` if all invariants hold.
-  /// Used by the simulator.
+  /// Checks the invariants of each connection's state machine (`Link`), for the simulator. Returns
+  /// a description of the first violation, or `nil` if there is none.
   package mutating func brokenLinkInvariant(now: Now, isAfterTick: Bool = false) -> String? {
     peers.brokenLinkInvariant(now: now.instant, isAfterTick: isAfterTick)
   }
 
   /// The time at which the driver must call `tick`, or `nil` if no timer is pending.
   package var nextDeadline: Instant? {
-    // The getter changes nothing. It is `mutating` because Swift would otherwise copy the core when
-    // the core is a property of a class.
+    // This getter modifies nothing. It is declared `mutating` to avoid a copy: if a class holds the
+    // `ClientCore`, Swift copies the whole struct to call a non-mutating getter.
     mutating get {
       guard let link = peers.nextDeadline else { return calls.nextDeadline }
       return calls.nextDeadline.map { min($0, link) } ?? link

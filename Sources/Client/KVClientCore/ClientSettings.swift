@@ -6,8 +6,8 @@ package struct ClientSettings: Sendable {
   package var endpoints: [Endpoint]
   package var software: String = ""
 
-  /// The connection settings. Their back-off bounds also limit how long a peer that leaves requests
-  /// unanswered stays suspected.
+  /// The connection settings. The reconnection back-off also determines how long the client avoids
+  /// a node that has left a request unanswered.
   package var link: LinkSettings = .toServer
   /// How long to wait for a response before trying another replica. The timeout doubles with each
   /// retry of the same call, up to 8 times this value.
@@ -17,8 +17,8 @@ package struct ClientSettings: Sendable {
   /// How long a call waits for a connection before trying another node. The connection attempt
   /// continues in the background.
   package var connectionWait: TimeAmount = .milliseconds(250)
-  /// The initial back-off between retry rounds. It doubles with each round up to `longestBackoff`,
-  /// with jitter.
+  /// The initial delay after a call has tried all replicas without success. The delay doubles with
+  /// each further pass, up to `longestBackoff`, with jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(5)
   package var longestBackoff: TimeAmount = .milliseconds(200)
   /// The minimum time from the start of a call until it may fail because its group has no quorum.

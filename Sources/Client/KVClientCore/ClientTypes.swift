@@ -54,19 +54,20 @@ package struct Endpoint: Hashable, Sendable {
 package enum ClientOperation: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case get(key: Bytes)
-  /// Reads keys from any partitions. Each partition is read from its own snapshot; there is no
-  /// snapshot across partitions.
+  /// Reads several keys, which may be in different partitions. The keys are not read from a single
+  /// snapshot; see `Client.multiGet`.
   case multiGet(keys: [Bytes])
   /// Reads one page of a scan across all partitions, in key order.
   case scan(ScanQuery)
-  /// `quorum` holds the settings that apply only to an ap keyspace.
+  /// Creates a keyspace. `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
   /// Sends a membership command to the meta group, such as adding, removing or replacing a node.
   case changeMembers(MetaCommand)
-  /// Ends the client session in every partition that has no mutation of this client in flight, so
-  /// that the partition evicts that session first. The client can continue under new client IDs.
+  /// Tells the partitions that this client has finished, so that they evict its retry deduplication
+  /// state first. Partitions with a mutation of this client in flight are skipped. The client
+  /// remains usable and continues under new client IDs.
   case endSessions
   /// Fetches the cluster map from a node.
   case map
@@ -76,8 +77,8 @@ package enum ClientOperation: Sendable {
   /// Requests the status report of whichever node listens at `endpoint`. This works without a
   /// cluster map.
   case statusAt(endpoint: String)
-  /// Runs the next step of comparing a partition's replicas of an ap keyspace. `after` is the
-  /// position at which the previous step ended.
+  /// Compares and repairs the next range of keys across the replicas of one partition, in an ap
+  /// keyspace. `after` is the key at which the previous range ended, or `nil` at the start.
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
 }
 
@@ -89,23 +90,24 @@ package struct CallOptions: Sendable {
   package var consistency: Consistency?
   /// For session reads, the log index that the replica must have applied.
   package var after: LogIndex?
-  /// The group to which `after` applies. Requests to other groups omit `after`. If `nil`, `after`
-  /// is sent to every group.
+  /// The Raft group whose log index `after` refers to. Requests to other groups do not carry that
+  /// index. If `nil`, the index is sent to every group.
   package var afterGroup: GroupID?
   /// For stale reads, the maximum time by which the replica may lag.
   package var maximumAge: TimeAmount?
-  /// Whether reads in cp keyspaces return values that sagas have written under a lock.
+  /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
+  /// written to the records that they have locked.
   package var includesPending = false
-  /// The session's earlier writes and reads in keyspaces of either mode. Session reads are at least
-  /// this up to date, and writes to ap keyspaces get later versions.
+  /// A summary of the session's earlier writes and reads. A read at level `session` returns data
+  /// that is at least as new. A write to an ap keyspace gets a later version than all of them.
   package var session: SessionMemory?
   /// For puts and deletes in ap keyspaces, the read context of the values to supersede.
   package var context: Bytes?
   /// For puts in ap keyspaces, the time until the value expires.
   package var timeToLive: TimeAmount?
-  /// Whether to retry a mutation after an attempt whose outcome is unknown. The client session
-  /// deduplicates such retries. If `false`, the call ends as `unknown` instead. Writes to ap
-  /// keyspaces are never retried in this case, because the retry would be a separate write.
+  /// Whether to retry a mutation after an attempt whose outcome is unknown. This is safe because
+  /// the cluster deduplicates retries. If `false`, the call ends as `unknown` instead. A write to
+  /// an ap keyspace always ends that way, because its retry would be a separate write.
   package var retriesUnknown = true
 
   package init(
@@ -133,11 +135,13 @@ package enum Outcome: Sendable {
   /// A put or delete in an ap keyspace was acknowledged by enough replicas for its consistency
   /// level.
   case stored(APReceipt)
-  /// This case and the next two are the results of `get`, `multiGet` and `scan` in an ap keyspace.
+  /// The result of `get` in an ap keyspace. The next two cases are the results of `multiGet` and
+  /// `scan`.
   case values(FoundValues, APReceipt)
   case valuesOfKeys([FoundValues], [APReceipt])
   case keyPage(ScanPage<FoundKey>)
-  /// Every partition asked to end the client's session has responded or was unreachable.
+  /// The result of `endSessions`. Each partition that was contacted has responded or was
+  /// unreachable.
   case sessionsEnded
   case map(ClusterView)
   case status(NodeReport)

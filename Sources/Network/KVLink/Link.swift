@@ -69,7 +69,7 @@ package struct Link: Sendable {
     self.init(side, settings, .idle, random)
   }
 
-  /// Creates a link for a transport that the other side has opened.
+  /// Creates a link for a connection that the other side has opened.
   package init(acceptedAt now: Instant, settings: LinkSettings = .accepted) {
     let greeting = Greeting(giveUpAt: now + settings.helloTimeout)
     // An accepted link never backs off, so the random seed is unused.
@@ -92,7 +92,7 @@ package struct Link: Sendable {
     if case .ready = state { true } else { false }
   }
 
-  /// Whether a transport is open or being opened.
+  /// Whether the underlying connection is open or being opened.
   package var hasTransport: Bool {
     switch state {
     case .idle, .backingOff: false
@@ -127,7 +127,7 @@ package struct Link: Sendable {
 
   // MARK: Dialing
 
-  /// Requests a connection. Opens none if a transport exists or the link is still backing off.
+  /// Requests a connection. Does not open one if one exists or the link is still backing off.
   package mutating func dial(now: Instant) -> LinkAction {
     precondition(side != .accepted, "dial called on an accepted link in state \(state)")
     isWanted = true
@@ -155,7 +155,7 @@ package struct Link: Sendable {
 
   // MARK: Transport events
 
-  /// Reports that the requested transport is open.
+  /// Reports that the connection requested by the `open` action is established.
   package mutating func opened(now: Instant) -> LinkAction {
     switch state {
     case .connecting:
@@ -216,7 +216,7 @@ package struct Link: Sendable {
     case .greeting(let greeting):
       let reception = Reception(greeting: type, payload, isFirst: greeting.peerRole == nil)
       return act(on: reception, now)
-    // The frame came from a transport that has already been closed.
+    // The frame came from a connection that has already been closed.
     case .idle, .connecting, .backingOff: return .none
     }
   }

@@ -5,7 +5,7 @@ package import KVWire
 /// one.
 package enum LinkAction: Hashable, Sendable {
   case none
-  /// Open a transport to the other side. Call `opened` on success and `closed` on failure.
+  /// Open a connection to the other side. Call `opened` on success and `closed` on failure.
   case open
   /// Send HELLO.
   case sendHello
@@ -53,10 +53,10 @@ package struct LinkEnd: Hashable, Sendable {
     case requested
   }
 
-  /// The cleanup that the transport needs. In every case, the owner passes no further events from
-  /// that transport to the link.
+  /// How the owner must close the underlying connection. In every case, the owner passes no further
+  /// events from that connection to the link.
   package enum Transport: Hashable, Sendable {
-    /// Nothing; the transport has already closed.
+    /// No action is needed, because the connection has already closed.
     case gone
     /// Close the transport, or cancel the attempt to open it.
     case close
@@ -68,7 +68,7 @@ package struct LinkEnd: Hashable, Sendable {
   package var transport: Transport
   /// Whether the handshake had completed. If so, requests in flight will get no response.
   package var wasReady: Bool
-  /// Whether the owner must open a new transport now, as for `LinkAction.open`.
+  /// Whether the owner must open a new connection now, as for `LinkAction.open`.
   package var reopens: Bool
 }
 

@@ -10,8 +10,8 @@ extension Link {
     brokenState(now: now) ?? (isAfterTick ? missedDeadline(now: now) : nil)
   }
 
-  /// Inspects the state directly instead of using `nextDeadline`, because `nextDeadline` itself may
-  /// be wrong.
+  /// Describes a deadline that has passed without effect, or returns `nil`. Inspects the state
+  /// directly instead of using `nextDeadline`, because a bug could be in `nextDeadline` itself.
   private func missedDeadline(now: Instant) -> String? {
     switch state {
     case .idle: return nil

@@ -2,9 +2,9 @@ package import KVBase
 
 /// The timeouts and reconnection settings of a `Link`.
 package struct LinkSettings: Hashable, Sendable {
-  /// Maximum time from the `open` action until the transport is open.
+  /// Maximum time to establish the connection.
   package var connectTimeout: TimeAmount = .seconds(1)
-  /// Maximum time from the opening of the transport until the other side's HELLO arrives.
+  /// Maximum time to wait for the other side's HELLO once the connection is open.
   package var helloTimeout: TimeAmount = Limits.helloTimeout
   /// The bounds of the delay after a failure. The delay doubles with each failure and has jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(20)
@@ -12,9 +12,10 @@ package struct LinkSettings: Hashable, Sendable {
   /// A link that has been ready for this long is stable. If a stable link is lost, it reconnects
   /// immediately and its back-off is reset.
   package var stableAfter: TimeAmount = .seconds(1)
-  /// A monitored link sends PING after this much silence. Zero disables pings.
+  /// While liveness is monitored, the link sends PING after receiving nothing for this long. Zero
+  /// disables pings.
   package var pingInterval: TimeAmount = Limits.peerPingInterval
-  /// A monitored link is closed after this much silence.
+  /// While liveness is monitored, the link is closed after receiving nothing for this long.
   package var silenceLimit: TimeAmount = Limits.peerSilenceLimit
   /// Maximum time from GOAWAY until the connection is closed, even if requests are still in flight.
   package var drainLimit: TimeAmount = .seconds(10)

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVWire
 
-/// Classifies a received frame that is not delivered to the owner, based on the link's state.
+/// The meaning of a received frame that the link handles itself instead of delivering it to its
+/// owner.
 enum Reception {
   case ignore
   case ping
@@ -22,7 +23,8 @@ enum Reception {
     }
   }
 
-  /// Classifies a frame on an established link that carries `traffic`.
+  /// Classifies a frame on an established link. `traffic` is this side's role, which determines the
+  /// frame types that are allowed.
   init(_ type: FrameType, _ payload: Bytes, on traffic: Traffic) {
     switch type {
     case .ping where payload.count > Limits.pingBytes:

@@ -31,7 +31,7 @@ final class ConnectAttempt {
 
 extension Connection {
   /// Connects to `target`, which is a host name or a numeric address. On success the handler gets
-  /// `connectionDidOpen`. On failure it gets `didClose` with `failed`, and the error kind is
+  /// `connectionDidOpen`. On failure it gets `didClose` with `failed` and an error kind such as
   /// `refused`, `timedOut`, `unreachable` or `nameNotFound`.
   package static func connect(
     loop: EventLoop, to target: HostPort, timeout: TimeAmount = Limits.connectTimeout,

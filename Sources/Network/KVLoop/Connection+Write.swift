@@ -7,8 +7,8 @@ extension Connection {
   package func setNeedsFlush() {
     loop.checkCurrent()
     if output.count >= Limits.flushBytes {
-      // Update now, so that a caller that produces many responses in one iteration learns midway
-      // that the peer is falling behind.
+      // Write or check for congestion now, so that a caller that produces many responses in one
+      // event loop iteration notices in time that the peer is falling behind.
       writing == 0 ? flush() : updateCongestion()
     }
     guard !flushScheduled else { return }

@@ -29,19 +29,21 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   package var context: AnyObject?
   /// The buffer of outgoing bytes.
   package var output = ByteWriter()
-  /// Whether to stop reading while the connection is congested. True for accepted connections. At
-  /// most one side may enable this, because two congested sides would otherwise deadlock.
+  /// Whether to stop reading while the peer is not consuming this connection's output. True for
+  /// accepted connections. At most one side may enable this, because two congested sides would
+  /// otherwise deadlock.
   package var pausesWhenCongested: Bool
   package var outputLimit = Limits.connectionOutputBytes
 
   package private(set) var isCongested = false
   package internal(set) var bytesRead: UInt64 = 0
   package internal(set) var bytesWritten: UInt64 = 0
-  /// The bytes acknowledged by the peer and the bytes outstanding at the last `hasDrained` call.
+  /// Byte counts at the last `hasDrained` call: acknowledged by the peer (`taken`), and not yet
+  /// acknowledged (`waiting`).
   private var drain = (taken: 0, waiting: 0)
 
   var state: State
-  /// Size of the write that libuv has in flight. There is at most one.
+  /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
   var writing = 0
   var flushScheduled = false
   /// Whether the write side has been shut down.
@@ -101,8 +103,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Reading
 
-  /// Stops reading until `resumeReading`, so that the peer's writes fill the socket buffers. For
-  /// tests: simulates a peer that does not read.
+  /// Stops reading until `resumeReading`, so that the peer's writes fill the socket buffers.
+  /// For tests: simulates a peer that does not read.
   package func pauseReading() {
     loop.checkCurrent()
     pausedByOwner = true
@@ -182,9 +184,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Congestion
 
-  /// Whether a large backlog was outstanding at the previous call and the peer's TCP stack has
-  /// acknowledged some of it since. A small backlog proves nothing, because the peer's kernel
-  /// accepts small amounts even if its process hangs.
+  /// Whether the peer has shown signs of life by consuming output since the previous call. True if
+  /// a large backlog was outstanding then and the peer's TCP stack has since acknowledged some of
+  /// it. A small backlog proves nothing, because the peer's kernel accepts small amounts even if
+  /// its process hangs.
   package func hasDrained() -> Bool {
     loop.checkCurrent()
     guard let stream = unsafe rawAs(uv_stream_t.self) else { return false }

@@ -43,7 +43,7 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
   deinit { unsafe buffer.deallocate() }
 
   /// Sends a datagram, or drops it if the socket's buffer is full. Returns false if `address` is
-  /// not numeric.
+  /// neither numeric nor `localhost`.
   package func send(_ payload: Bytes, to address: HostPort) -> Bool {
     loop.checkCurrent()
     let host = address.host == "localhost" ? "127.0.0.1" : address.host

@@ -1,6 +1,6 @@
 internal import CLibUV
 
-/// The base class for owners of a libuv handle: timers, signals, listeners and connections.
+/// The base class for owners of a libuv handle: timers, listeners, connections and UDP sockets.
 ///
 /// libuv owns the handle's memory from initialization until the close callback, which is the only
 /// place that frees it. During that time the handle retains its owner. All state is confined to the

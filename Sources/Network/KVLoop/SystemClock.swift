@@ -1,8 +1,8 @@
 internal import Glibc
 package import KVBase
 
-/// Reads the node's clocks. The cores never read a clock themselves; they receive these values as
-/// inputs.
+/// Reads the system clocks. The deterministic state machines never read a clock themselves; they
+/// receive these values as inputs.
 package enum SystemClock {
   /// Returns monotonic time that keeps advancing while the machine is suspended, so that leases
   /// expire during a long suspend.

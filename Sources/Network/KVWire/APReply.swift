@@ -8,8 +8,8 @@ package struct APReceipt: Hashable, Sendable {
   /// The node that coordinated the request.
   package var node: NodeID
   package var partition: PartitionID
-  /// For a write, the version assigned to it. For a read, the latest version found or, if the key
-  /// is absent, the replica's stable time.
+  /// For a write, the version assigned to it. For a read, the latest version found. If the key is
+  /// absent, this holds the replica's stable time (up to which all replicas agree).
   package var version: Version
   /// The coordinator's hybrid clock. A client sends the latest clock that it has seen with its next
   /// request.
@@ -82,7 +82,8 @@ package struct FoundValues: Hashable, Sendable {
     values.reduce(4 + context.count) { $0 + Version.encodedSize + 12 + ($1.value?.count ?? 0) }
   }
 
-  /// Encoding: u16 count; for each value: version, u64 expiry, sized value; then the short context.
+  /// Encoding: u16 count; for each value: version, u64 expiry, value (u32 length, bytes); then the
+  /// context (u16 length, bytes).
   package func encode(into writer: inout ByteWriter) {
     writer.append(UInt16(values.count))
     for value in values {

@@ -19,13 +19,15 @@ package struct APReport: Hashable, Sendable {
     }
   }
 
-  /// The largest stable time lag of any partition. 0 if all writes are stable.
+  /// The largest lag of any partition's stable time (the time up to which all replicas agree). 0 if
+  /// the replicas agree on all writes.
   package var stableLagMilliseconds: UInt64
   /// Number of tombstones, which are kept until all replicas have them.
   package var tombstones: UInt64
   /// Sorted by node ID.
   package var hints: [Hints]
-  /// Number of problems that need an operator: replicas that cannot converge on their own.
+  /// Number of alarms that the node's ap replicas have raised. An alarm reports a problem that
+  /// needs an operator, such as replicas that cannot converge on their own.
   package var alarms: UInt64
   /// The reason why this node does not coordinate writes, or empty if it does.
   package var quarantine: String
@@ -42,7 +44,7 @@ package struct APReport: Hashable, Sendable {
   }
 
   /// Encoding: u64 lag, u64 tombstones, u64 alarms, u32 count of hints (each u32 node, u64 keys,
-  /// u64 bytes, u64 age), short message.
+  /// u64 bytes, u64 age), `quarantine` (u16 length, bytes).
   package func encode(into writer: inout ByteWriter) {
     writer.append(stableLagMilliseconds)
     writer.append(tombstones)

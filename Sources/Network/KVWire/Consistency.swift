@@ -7,7 +7,8 @@ package enum Consistency: UInt8, Sendable, CaseIterable {
   case linearizable = 1
   /// Reads the latest value, always using ReadIndex.
   case quorum = 2
-  /// Reads from any replica, but returns nothing older than the session has already seen.
+  /// Reads from any replica, but never returns data older than the client's earlier reads and
+  /// writes.
   case session = 3
   /// Reads from any replica, however stale it is.
   case stale = 4

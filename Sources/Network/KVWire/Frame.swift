@@ -23,7 +23,8 @@ package enum FrameType: UInt8, Sendable, CaseIterable {
   /// A `GossipMessage` of the failure detector, sent over the connection if datagrams do not get
   /// through.
   case gossip = 12
-  /// A u64 with the position up to which the sender's log is durable. Sent only between nodes.
+  /// A u64 with the byte position up to which the sender's log is durable. Sent only between nodes,
+  /// which use it to detect a rolled-back data directory.
   case position = 13
 }
 

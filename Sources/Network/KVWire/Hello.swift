@@ -8,7 +8,8 @@ package struct Hello: Hashable, Sendable {
   package enum BootstrapState: UInt8, Sendable {
     /// The node's meta group replica has entered a term, or the node knows its cluster.
     case active = 0
-    /// The node has no durable replica and is asking to be admitted. It may have lost its disk.
+    /// The node has no durable replica and is asking to be admitted. It may be new, or may have
+    /// lost its disk.
     case empty = 1
     /// The node has a meta group replica that has not entered any term.
     case initialized = 2
@@ -16,7 +17,8 @@ package struct Hello: Hashable, Sendable {
 
   /// Feature bit: the sender is joining an existing cluster.
   package static let joins: UInt32 = 1
-  /// Feature bit: the HELLO includes `starts`, and the sender understands POSITION frames.
+  /// Feature bit: the sender takes part in detecting rolled-back data directories. Its HELLO
+  /// includes `starts`, and it understands POSITION frames.
   package static let comparesStarts: UInt32 = 1 << 8
 
   package static let protocolVersion: UInt16 = 7
@@ -28,9 +30,9 @@ package struct Hello: Hashable, Sendable {
   package var features: UInt32 = 0
   /// 0 if the sender does not know the cluster ID yet.
   package var clusterID: UInt64
-  // Clients send 0 in the following fields.
-  /// Digest of the settings that the cluster is created with: node IDs, partitions, replication and
-  /// mode. It is the same on all nodes of a cluster.
+  /// A hash of the settings that the cluster is created with: node IDs, zones, partition count,
+  /// replication factor and default keyspace mode. It is the same on all nodes of a cluster.
+  /// Clients send 0 here and in the next three fields.
   package var creationDigest: UInt64
   package var node: NodeID
   package var directoryID: UInt64
@@ -39,7 +41,8 @@ package struct Hello: Hashable, Sendable {
   package var software: String
   /// The `host:port` at which the sender serves. Empty for a client.
   package var address: String
-  /// The start history of the sender's data directory. Sent only with the feature `comparesStarts`.
+  /// The recent process starts on the sender's data directory, which let peers detect a rollback.
+  /// Sent only with the feature `comparesStarts`.
   package var starts = StartHistory()
 
   package var isEmptyNode: Bool { bootstrapState == .empty }
@@ -63,9 +66,9 @@ package struct Hello: Hashable, Sendable {
   }
 
   /// Encoding: u8 role, u16 lowest version, u16 highest version, u32 features, u64 cluster, u64
-  /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, short software,
-  /// short address, and the start history if `comparesStarts` is set. Trailing bytes are ignored,
-  /// so that later versions can add fields.
+  /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, software and
+  /// address (each u16 length, bytes), and `starts` if the feature `comparesStarts` is set.
+  /// Trailing bytes are ignored, so that later versions can add fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
@@ -161,8 +164,9 @@ package struct Goaway: Hashable, Sendable {
   package var code: StatusCode
   package var reason: Reason
   package var message: String
-  /// The sender's HELLO. A node attaches it to a final refusal unless a majority has accepted that
-  /// node, so that the receiver can validate the sender before it stops.
+  /// The sender's own HELLO. It is attached to a refusal that would stop the receiver, unless the
+  /// sender is serving and a majority has accepted it. The receiver does not stop if it finds that
+  /// the sender itself should be refused.
   package var unconfirmedSender: Hello?
 
   package init(_ reason: Reason, _ message: String) {
@@ -178,7 +182,8 @@ package struct Goaway: Hashable, Sendable {
     self.message = message
   }
 
-  /// Encoding: u8 status code, u8 reason, short message.
+  /// Encoding: u8 status code, u8 reason, message (u16 length, bytes), then `unconfirmedSender` if
+  /// there is one.
   package func encode(into writer: inout ByteWriter) {
     writer.append(code.rawValue)
     writer.append(reason.rawValue)
@@ -191,7 +196,8 @@ package struct Goaway: Hashable, Sendable {
     code = StatusCode(rawValue: try reader.read(UInt8.self)) ?? .unknown
     reason = Reason(rawValue: try reader.read(UInt8.self)) ?? .unspecified
     message = try reader.readMessage()
-    // Trailing bytes that are not a HELLO are ignored, so that later versions can add fields.
+    // Only a refusal that stops the receiver can be followed by the sender's HELLO. Any other
+    // trailing bytes are ignored, so that later versions can add fields.
     guard reason.isFinal else { return }
     unconfirmedSender = try? Hello(decoding: bytes[(bytes.count - reader.remaining)..<bytes.count])
   }

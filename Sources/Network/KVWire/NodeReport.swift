@@ -35,8 +35,8 @@ package struct NodeReport: Hashable, Sendable {
     package enum Link: UInt8, Sendable {
       case lost = 0
       case connected = 1
-      /// There is no link, because the peer last connected with a different data directory from the
-      /// one registered for it.
+      /// The peer was refused, because it last connected with a different data directory from the
+      /// one that the cluster map records for it.
       case refused = 2
     }
 
@@ -211,8 +211,8 @@ package struct HealthReport: Hashable, Sendable {
     self.waitsFor = waitsFor
   }
 
-  /// Requires at least one group, because a node that has not been admitted has none, not even the
-  /// meta group.
+  /// Whether every group on the node knows its leader and the node is not shutting down. A node
+  /// without groups is not ready: it has not been admitted to the cluster yet.
   package var isReady: Bool { groups > 0 && groupsWithLeader == groups && !isShuttingDown }
 
   package func encode(into writer: inout ByteWriter) {

@@ -34,9 +34,10 @@ package struct RepairCommand: Hashable, Sendable {
   }
 }
 
-/// A record that repair cannot resolve. Some replicas hold a value from before the stable time that
-/// the others lack, and no later write explains the difference. Either the other replicas lost the
-/// value, or it was deleted and the holders kept it.
+/// A record that repair cannot resolve. Some replicas hold a value that the others lack, although
+/// the value is older than the stable time, up to which all replicas should agree. No later write
+/// explains the difference. Either the other replicas lost the value, or it was deleted and the
+/// holders kept it.
 package struct UndecidedRecord: Hashable, Sendable {
   /// The record as stored on `holders`.
   package var held: FoundKey
@@ -85,9 +86,9 @@ package struct RepairStep: Hashable, Sendable {
   }
 
   /// Encoding: u64 each for compared, differing, repaired, undecided, bytes and clock;
-  /// participating nodes; absent nodes; optional next key; list of records, each with short key,
-  /// found values, holder nodes, other nodes. A list of nodes is a u8 count followed by a u32 per
-  /// node.
+  /// participating nodes; absent nodes; optional next key; u32 count of records, each with key (u16
+  /// length, bytes), `FoundValues`, holder nodes, other nodes. A list of nodes is a u8 count
+  /// followed by a u32 per node.
   func encode(into writer: inout ByteWriter) {
     for count in [compared, differing, repaired, undecided, bytes] { writer.append(count) }
     writer.append(clock.rawValue)

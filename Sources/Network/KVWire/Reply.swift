@@ -2,9 +2,11 @@ package import KVBase
 package import KVCommand
 
 /// The payload of a RESPONSE frame. It starts with u8 status code, u8 flags (bit 0: not started).
-/// For OK, a u8 kind and the result follow. For an error, the rest is u8 reason, u32 leader (0:
-/// unknown), u32 retry-after in milliseconds, u64 creation time to renew with (0: none), short
-/// message, u8 whether a `GroupRoute` follows, and the route.
+///
+/// - For OK, a u8 kind and the result follow.
+/// - For an error, the fields of `Failure` follow: u8 reason, u32 leader (0: unknown), u32
+///   retry-after in milliseconds, u64 `renewAt` (0: none), message (u16 length, bytes), u8 whether
+///   a `GroupRoute` follows, and the route.
 package enum Reply: Sendable {
   /// The command was applied, and the result describes its effect.
   case applied(CommandResult, Receipt)

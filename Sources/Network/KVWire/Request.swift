@@ -29,12 +29,12 @@ package struct Request: Sendable {
   }
 
   package var body: Body
-  /// The time remaining when the request was sent.
+  /// The time that remained until the client's deadline when the request was sent.
   package var deadline: TimeAmount?
   package var consistency: Consistency?
   /// The epoch of the replica set that the client used to route the request.
   package var epoch: Epoch?
-  /// For a session read, the index that the replica must have applied first.
+  /// For a read at level `session`, the log index that the replica must have applied first.
   package var after: LogIndex?
   /// For a stale read, the maximum acceptable staleness.
   package var maximumAge: TimeAmount?
@@ -212,9 +212,11 @@ extension ReadCommand {
     }
   }
 
-  /// Encoding of a get: u32 keyspace, short key. Multi-get: u32 keyspace, u32 count, short keys.
-  /// Scan: u32 keyspace, short from, u8 whether there is an end, short end, u8 descending, u8 keys
-  /// only, u32 limit.
+  /// Encoding, in which each key and bound is a u16 length followed by the bytes:
+  /// - get: u32 keyspace, key
+  /// - multi-get: u32 keyspace, u32 count, keys
+  /// - scan: u32 keyspace, lower bound, u8 whether there is an upper bound, upper bound, u8
+  ///   descending, u8 keys only, u32 limit
   func encode(into writer: inout ByteWriter) {
     switch self {
     case .pending(let read): read.encode(into: &writer)

@@ -1,32 +1,37 @@
 package import KVBase
 
-/// The most recent times that a node was started on a data directory. Two copies of a directory
-/// share the starts from before the copy was made, but no later ones.
+/// A record of the most recent times that a node process was started on a data directory. Peers use
+/// it to detect a directory that was restored from an old copy. Two copies of a directory share the
+/// entries from before the copy was made, but no later ones.
 package struct StartHistory: Hashable, Sendable {
   package struct Start: Hashable, Sendable {
-    /// A random number that identifies this start.
+    /// A random number that identifies this process start.
     package var nonce: UInt64
-    /// The end of the log when the process started.
+    /// The position at which the node's log ended when the process started.
     package var logEnd: LogPosition
   }
 
-  /// Total number of starts, which is also the number of the latest start.
+  /// How many times a process has been started on this directory. This is also the number of the
+  /// latest process start.
   package private(set) var count: UInt64 = 0
-  /// The most recent starts, oldest first. At most `Limits.rememberedStarts` are kept.
+  /// The most recent process starts, oldest first. At most `Limits.rememberedStarts` are kept.
   package private(set) var latest: [Start] = []
 
   package init() {}
 
-  /// Records a new start. It must be durable before any other node learns about it.
+  /// Records a new process start. The record must be durable before any other node learns about it.
   package mutating func recordStart(nonce: UInt64, logEnd: LogPosition) {
     if latest.count == Limits.rememberedStarts { latest.removeFirst() }
     latest.append(Start(nonce: nonce, logEnd: logEnd))
     count += 1
   }
 
-  /// Whether the directory is missing data that was durable at `position` during the start with
-  /// this number and nonce. Every later start must have found the log at least that long, so a
-  /// rolled-back copy cannot hide the loss by writing more.
+  /// Whether the directory has lost data that a peer knows it once had. The peer saw the process
+  /// with this start number and nonce report its log as durable up to `position`.
+  ///
+  /// That process must be in the history, unless it is too old to be remembered. Every later
+  /// process must have found the log at least that long at startup, so a rolled-back copy cannot
+  /// hide the loss by writing more.
   package func lacks(start number: UInt64, nonce: UInt64, position: LogPosition) -> Bool {
     guard number <= count else { return true }
     let later = Int(min(count - number, UInt64(latest.count)))
@@ -34,7 +39,8 @@ package struct StartHistory: Hashable, Sendable {
     return latest.suffix(later).contains { $0.logEnd < position }
   }
 
-  /// Encoding: u64 count; then for each of the latest starts, u64 nonce and u64 end of the log.
+  /// Encoding: u64 count; then for each of the latest process starts, u64 nonce and u64 end of the
+  /// log.
   package func encode(into writer: inout ByteWriter) {
     writer.append(count)
     for start in latest {

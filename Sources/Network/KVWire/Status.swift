@@ -48,12 +48,14 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   case malformed = 12
   /// The replica is staler than the maximum age of a `stale` read allows.
   case tooOld = 13
-  /// The node has not contacted a majority of its peers since it was created.
+  /// The node is not serving yet. For example, it is waiting for its peers or for the cluster map,
+  /// or is still checking its clock.
   case starting = 14
-  /// The client's creation time is more than `Limits.creationAheadMilliseconds` ahead of the
-  /// leader's clock. `renewAt` gives a creation time that is accepted.
+  /// The creation time in the client's ID is more than `Limits.creationAheadMilliseconds` ahead of
+  /// the leader's clock. The client must use a new ID with the creation time `Failure.renewAt`.
   case createdAhead = 15
-  /// The clock skew is too large for versions to be assigned or accepted.
+  /// A clock differs too much from the other nodes' clocks, so the timestamp of an ap write cannot
+  /// be assigned or accepted.
   case clock = 16
 }
 
@@ -83,7 +85,8 @@ package struct GroupRoute: Hashable, Sendable {
     self.replicas = replicas
   }
 
-  /// Encoding: u32 group, u64 epoch, u32 count; then for each replica u32 node, short address.
+  /// Encoding: u32 group, u64 epoch, u32 count; then for each replica u32 node and address (u16
+  /// length, bytes).
   func encode(into writer: inout ByteWriter) {
     writer.append(group.rawValue)
     writer.append(epoch.rawValue)

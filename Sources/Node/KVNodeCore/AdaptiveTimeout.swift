@@ -2,21 +2,21 @@ internal import KVBase
 
 /// An adaptive timeout for stalled work, after which a leader steps down.
 ///
-/// The timeout doubles each time it expires. Otherwise, if all nodes were that slow, they would do
-/// nothing but step down. It halves again, down to its initial value, after `steadyTime` in which
-/// no step took more than a quarter of the timeout. The halved timeout is then still twice as long
-/// as those steps need.
+/// The timeout doubles each time it expires. Otherwise, if all nodes were slow, every leader would
+/// step down in turn and none would make progress. The timeout is halved again, down to its initial
+/// value, once operations have been fast for `steadyTime`. Fast means at most a quarter of the
+/// timeout, so the halved timeout still leaves a margin of two.
 struct AdaptiveTimeout: Sendable {
-  /// How long steps must stay fast before the timeout is halved.
+  /// How long operations must keep completing quickly before the timeout is halved.
   private static let steadyTime = TimeAmount.milliseconds(500)
-  /// The minimum number of fast steps before the timeout is halved.
+  /// The minimum number of consecutive fast operations before the timeout is halved.
   private static let steadySteps = 4
 
   private let shortest: TimeAmount
   private let longest: TimeAmount
   /// The current timeout. Work that takes longer counts as stalled.
   private(set) var limit: TimeAmount
-  /// The start and the step count of the current series of fast steps.
+  /// The start time and the length of the current series of consecutive fast operations.
   private var steady: (since: Instant, steps: Int)?
 
   init(from shortest: TimeAmount, to longest: TimeAmount) {
@@ -30,7 +30,7 @@ struct AdaptiveTimeout: Sendable {
     steady = nil
   }
 
-  /// Records that a step of work completed and took `duration`.
+  /// Records that an operation completed and took `duration`.
   mutating func stepDone(after duration: TimeAmount, now: Instant) {
     guard limit > shortest else { return }
     guard duration * 4 <= limit else {

@@ -1,18 +1,18 @@
 package import KVBase
 package import KVWire
 
-/// The contents of the file `history`, which is used to detect rolled-back or duplicated data
-/// directories. It records this directory's own starts and the last known progress of other nodes'
-/// directories.
+/// The contents of the file `history`, which is used to detect data directories that were restored
+/// from an older copy or duplicated. It records each time a process was started on this directory,
+/// and how far the logs of other nodes are known to have grown.
 package struct DirectoryHistory: Hashable, Sendable {
   /// The last known state of another node's data directory.
   package struct Peer: Hashable, Sendable {
     package var node: NodeID
     package var directoryID: UInt64
-    /// The sequence number and the nonce of the directory's latest start.
+    /// Identifies one process start on that directory: its sequence number and its random nonce.
     package var start: UInt64
     package var nonce: UInt64
-    /// The position up to which the directory's log was durable.
+    /// The byte offset up to which that node reported its log as durable.
     package var position: LogPosition
   }
 
@@ -20,14 +20,14 @@ package struct DirectoryHistory: Hashable, Sendable {
 
   package var starts = StartHistory()
   package internal(set) var peers: [Peer] = []
-  /// The reason why this directory must never participate again, or `nil` if it is not fenced.
+  /// The reason why this directory is permanently banned from the cluster, or `nil` if it is not.
   package internal(set) var fencedBecause: String?
 
   package init() {}
 
-  /// Encoding: u8 format, the starts, u16 peer count, the peers, the fence reason (u16 length and
-  /// text), then a u64 XXH3-64 checksum of all preceding bytes. Each peer is a u32 node ID followed
-  /// by data directory ID, start, nonce and position as u64.
+  /// Encoding: u8 format, `starts`, u16 peer count, the peers, `fencedBecause` (u16 length and
+  /// text), then a u64 XXH3-64 checksum of all preceding bytes. Each peer is a u32 `node` followed
+  /// by `directoryID`, `start`, `nonce` and `position` as u64.
   package var encoded: [UInt8] {
     var writer = ByteWriter()
     writer.append(Self.format)

@@ -2,12 +2,13 @@ package import KVBase
 
 /// An ap replica's progress in a replica move, as reported to the leader of the meta group.
 package struct APMoveProgress: Hashable, Sendable {
-  /// The replica set epoch that the replica has joined. It ignores coordinators with an older
-  /// epoch.
+  /// The version (epoch) of the replica set that this replica has adopted. The replica ignores
+  /// coordinators that use an older version.
   package var joined: Epoch
-  /// An upper bound on the versions that the replica accepted from coordinators with an older
-  /// epoch.
+  /// An upper bound on the timestamps of the writes that this replica accepted from coordinators
+  /// that used an older replica set.
   package var since: HybridTime
+  /// The replica's stable time, up to which all replicas are known to agree.
   package var stable: HybridTime
 
   package init(joined: Epoch, since: HybridTime, stable: HybridTime) {
@@ -27,8 +28,8 @@ package struct MoveReport: Hashable, Sendable {
     case apProgress(APMoveProgress)
   }
 
-  /// The sender. For an ap replica this is its replica ID; otherwise only the node part is
-  /// meaningful.
+  /// The sender. If an ap replica sends the report, this is its replica ID. Otherwise only
+  /// `from.node` is meaningful.
   package var from: ReplicaID
   package var to: ReplicaID
   package var group: GroupID
@@ -46,7 +47,7 @@ package struct MoveReport: Hashable, Sendable {
   }
 
   /// Encoding: u8 kind (1: concluded, 2: ap progress), u32 group, u32 move number. Kind 2 continues
-  /// with u64 joined epoch, u64 `since` and u64 stable time.
+  /// with the three fields of `APMoveProgress` as u64.
   func encode(into writer: inout ByteWriter) {
     func head(_ kind: UInt8) {
       writer.append(kind)

@@ -52,13 +52,13 @@ package struct NodeConfiguration: Sendable {
   /// The highest gossip incarnation number that the node may have used. See
   /// `NodeOutputs.incarnation`.
   package var incarnation: UInt64 = 0
-  /// The data directory's history. It is already durable and includes the current start as its
-  /// latest.
+  /// The data that rollback detection keeps in the data directory. It already includes the start of
+  /// this process, and has been saved durably.
   package var history = DirectoryHistory()
   /// The address that this node advertises to other nodes.
   package var address: String
-  /// The creation digest recorded when the data directory was created, or `nil` for a new
-  /// directory.
+  /// The hash of the bootstrap settings (`creationDigest`) that was stored when the data directory
+  /// was created, or `nil` for a new directory.
   package var recordedDigest: UInt64?
   package var software: String = ""
   /// Addresses at which this node reaches specific peers. They override all other sources of

@@ -51,12 +51,13 @@ package struct NodeCore: Sendable {
   // MARK: Inputs
 
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
-    // Refresh the bootstrap state before this input can cause any message to a peer.
+    // Refresh the bootstrap state first, because this input may send a HELLO, which reports that
+    // state.
     if host.bootstrapState != .active { host.update(shard.bootstrapState) }
     switch input {
     case .tick(let gauges):
-      // Give the host the latest applied cluster map first. Replicas are created and removed based
-      // on the map, so it must be as fresh as `metaStatus` claims.
+      // Give the host the latest applied cluster map first. The host creates and removes replicas
+      // based on its map, and `metaStatus` tells it how recent the applied map is.
       updateMap(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
       #if PlantedFaults
@@ -105,8 +106,8 @@ package struct NodeCore: Sendable {
     switch host.receive(frame, on: connection, now: now.instant, &shardInputs, &outputs) {
     case .none, .report: return
     case .validate(let hello):
-      // The HELLO is validated against the host's cluster map, which must be as fresh as
-      // `metaStatus` claims.
+      // Give the host the latest applied cluster map first. The host validates the HELLO against
+      // its map, and `asOf` tells it how recent the applied map is.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
       host.validate(hello, on: connection, mapAsOf: asOf, now: now.instant, &shardInputs, &outputs)
@@ -169,7 +170,7 @@ package struct NodeCore: Sendable {
   package var isDrained: Bool { areReplicasDrained && host.haveClientsLeft }
   private var areReplicasDrained: Bool { host.isShuttingDown && shard.isDrained }
 
-  /// The directory history, which the driver must save when the process exits.
+  /// The rollback detection data, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
 
   /// Whether the node was removed from the cluster. If so, `NodeOutputs.fatal` is a normal exit and
@@ -221,8 +222,8 @@ package struct NodeCore: Sendable {
     shard.step(.propose(command), now: now, &outputs)
   }
 
-  /// Describes resources that are still attributed to ap operations, or `nil` if there are none.
-  /// Must be `nil` when no operation is in progress. For simulations.
+  /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
+  /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
   package var leftOver: String? { shard.leftOver }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop

@@ -21,8 +21,8 @@ package enum NodeInput: Sendable {
   /// A connection closed or could not be opened. `isRefused` is true if the TCP connection was
   /// refused. `because` is additional detail for the operator.
   case closed(ConnectionID, isRefused: Bool, because: String? = nil)
-  /// Response to `NodeOutputs.persists`: all writes up to and including this number are durable.
-  /// `end` is the end of the log after that write.
+  /// Response to `NodeOutputs.persists`: all log writes up to and including this sequence number
+  /// are durable. `end` is the byte offset at which the log ends after that write.
   case persisted(UInt64, end: LogPosition = LogPosition(0))
   /// Response to `NodeOutputs.applies`.
   case applied([ApplyResult])
@@ -42,7 +42,7 @@ package enum NodeInput: Sendable {
   case datagram(Bytes)
   /// Response to `NodeOutputs.incarnation`: the gossip incarnation number is durable.
   case gossipNumberSaved(UInt64)
-  /// Response to `NodeOutputs.history`: the history is durable.
+  /// Response to `NodeOutputs.history`: the rollback detection data is durable.
   case historySaved
   /// Starts a graceful shutdown. The node rejects new work, transfers its leaderships, and finishes
   /// work in progress until `NodeCore.isDrained` is true.

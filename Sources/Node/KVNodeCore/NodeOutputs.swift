@@ -27,7 +27,7 @@ package struct TransferID: Hashable, Comparable, Sendable {
 /// 2. Link frames, peer frames and replies (never reordered within a connection), then connection
 ///    actions.
 /// 3. Removals, creations and snapshots. A group that is removed and added again in one event loop
-///    iteration must start empty, and a generation must exist before it is applied to or read.
+///    iteration must start empty, and a group's state must exist before step 4 uses it.
 /// 4. Applies, then reads.
 /// 5. Everything else, in any order.
 package struct NodeOutputs: Sendable {
@@ -83,7 +83,7 @@ package struct NodeOutputs: Sendable {
     case closeWhenSent(ConnectionID)
   }
 
-  /// Create the empty state of a new replica with this generation and configuration. No response.
+  /// Create the empty state of a new replica. The driver sends no response.
   package struct Creation: Sendable {
     package var group: GroupID
     package var generation: Generation
@@ -141,9 +141,9 @@ package struct NodeOutputs: Sendable {
     case installChunk(TransferID, GroupID, Generation, Bytes)
     /// Verify that the snapshot is complete and make it durable. Response: `installed`.
     case finishInstall(TransferID, GroupID, Generation)
-    /// Serve the group from this generation from now on. No response.
+    /// Replace the group's state with the installed snapshot from now on. No response.
     case activate(GroupID, Generation)
-    /// Abort the installation and delete this generation's partial data. No response.
+    /// Abort the installation of a snapshot and delete its partial data. No response.
     case abandonInstall(GroupID, Generation)
   }
 
@@ -171,10 +171,11 @@ package struct NodeOutputs: Sendable {
   package var snapshots: [Snapshot] = []
   /// Compact each group's log through the given index.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
-  /// After the compactions, rewrite these groups' remaining entries at the end of the log, because
-  /// they block segment recycling. See `LogStore.rewrite`. No response.
+  /// These groups must keep old entries, which prevents reuse of the shared log's segments. After
+  /// the compactions, copy those entries to the end of the log (`LogStore.rewrite`). No response.
   package var rewrites: [GroupID] = []
-  /// Seal the log, unless more has been written in the meantime. No response.
+  /// Seal the log by appending empty batches that record the last write as durable. Skip this if
+  /// more has been written in the meantime. No response.
   package var sealsLog = false
   /// Flush the state store, then report `stateFlushed`.
   package var flushState = false
@@ -183,8 +184,8 @@ package struct NodeOutputs: Sendable {
   /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
   /// `NodeConfiguration.incarnation` at the next start.
   package var incarnation: UInt64?
-  /// Make this history durable, then report `historySaved`. It becomes `NodeConfiguration.history`
-  /// at the next start.
+  /// Save this rollback detection data durably, then report `historySaved`. It becomes
+  /// `NodeConfiguration.history` when the node next starts.
   package var history: DirectoryHistory?
   package var events: [NodeEvent] = []
   /// If set, the node must stop. The text gives the reason and the remedy.

@@ -39,7 +39,8 @@ package struct NodeRecovery: Sendable {
   package var groups: [Group]
   /// The ap replicas, after the whole log has been applied to them.
   package var partitions: [APStatus]
-  /// State left behind by replicas that are no longer on this node; see `StateMachines.removeOrphanedState`.
+  /// State that was found on disk for groups that the log does not know, and was deleted at
+  /// startup; see `StateMachines.removeOrphanedState`.
   package var left: [OrphanedState] = []
 
   package init(groups: [Group], partitions: [APStatus] = []) {
@@ -69,8 +70,8 @@ extension NodeRecovery.Group {
   /// log.
   ///
   /// The latest configuration alone is not enough. A new replica catches up through entries from
-  /// before it was added, and those may list an earlier replica on the same node. Meanwhile the
-  /// configuration at the log's base lists the new replica (see `LogRetention`).
+  /// before it was added, and those may list an earlier replica on the same node. During that time,
+  /// the configuration at the start of the log lists the new replica (see `LogRetention`).
   func identity(on node: NodeID) -> ReplicaID {
     log.configurations.flatMap(\.configuration.members).filter { $0.node == node }.max()
       ?? ReplicaID(node: node)

@@ -1,8 +1,8 @@
 package import KVBase
 package import KVRaft
 
-/// A message between replicas of one Raft group. In a PEER frame it follows its envelope and is
-/// encoded as u8 kind, u32 group, u64 term, then the fields of that kind.
+/// A message between replicas of one Raft group. It is encoded as u8 kind, u32 group, u64 term,
+/// then the fields of that kind. The sender and the recipient are in the preceding `PeerEnvelope`.
 package struct PeerMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case raft(RaftMessage.Body)
@@ -53,8 +53,9 @@ extension PeerMessage {
 
   private var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
-  /// Appends the encoded message. `last` is the envelope of the previous message in the frame, and
-  /// is updated to this message's envelope.
+  /// Appends the encoded message. `last` holds the header (service, sender, recipient) of the
+  /// previous message in the frame, which is not repeated if it is the same. `last` is then
+  /// updated.
   package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     envelope.encode(after: &last, into: &writer)
     writer.append(kind.rawValue)
@@ -194,7 +195,8 @@ extension PeerMessage {
     }
   }
 
-  /// Decodes a u64 follower stamp, in which 0 means none.
+  /// Decodes a follower's timestamp, which the leader echoes so that the follower can bound its
+  /// staleness. It is a u64 in which 0 means none.
   private static func stamp(from reader: inout ByteReader) throws(WireError) -> FollowerStamp? {
     let raw = try reader.read(UInt64.self)
     return raw == 0 ? nil : FollowerStamp(rawValue: raw)

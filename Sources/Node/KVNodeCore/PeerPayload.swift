@@ -12,7 +12,8 @@ package enum PeerService: UInt8, Sendable {
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8
 /// service, u64 sender, u64 recipient.
 package struct PeerEnvelope: Hashable, Sendable {
-  /// The byte that appears in place of a message kind to signal that an envelope follows.
+  /// The byte that introduces an envelope. No message has kind 0, so a decoder can tell the two
+  /// apart.
   static let marker: UInt8 = 0
 
   var service: PeerService
@@ -46,8 +47,9 @@ package struct PeerEnvelope: Hashable, Sendable {
   }
 }
 
-/// One message in a PEER frame. A frame holds any number of messages. A message is preceded by its
-/// envelope, introduced by kind 0, unless the previous message in the frame has the same envelope.
+/// One message between nodes. A PEER frame holds any number of them. Each is preceded by a zero
+/// byte and a `PeerEnvelope` (service, sender, recipient), unless that envelope equals the previous
+/// message's.
 package enum PeerPayload: Hashable, Sendable {
   case group(PeerMessage)
   case partition(APMessage)
@@ -66,8 +68,9 @@ package enum PeerPayload: Hashable, Sendable {
     }
   }
 
-  /// Appends the encoded message. `last` is the envelope of the previous message in the frame, and
-  /// is updated to this message's envelope.
+  /// Appends the encoded message. `last` holds the header (service, sender, recipient) of the
+  /// previous message in the frame, which is not repeated if it is the same. `last` is then
+  /// updated.
   package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
     switch self {
     case .group(let message):
@@ -91,8 +94,9 @@ package enum PeerPayload: Hashable, Sendable {
     }
   }
 
-  /// Decodes the next message of a frame. `envelope` is the previous message's envelope, or `nil`
-  /// at the start of a frame. It is updated to this message's envelope.
+  /// Decodes the next message of a frame. `envelope` holds the header (service, sender, recipient)
+  /// of the previous message, or `nil` at the start of a frame. It is updated if this message has
+  /// its own header.
   package init(
     from reader: inout ByteReader, after envelope: inout PeerEnvelope?
   ) throws(WireError) {
@@ -113,8 +117,9 @@ package enum PeerPayload: Hashable, Sendable {
   }
 }
 
-/// A query or response for a node's hybrid clock. Nodes query each other's clocks before they
-/// assign versions, and to measure the offsets between their physical clocks.
+/// A request for another node's hybrid clock, or the response. Nodes query each other's clocks
+/// before they assign timestamps to ap writes, and to measure the offsets between their physical
+/// clocks.
 package struct ClockMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case request(round: UInt64)

@@ -2,8 +2,9 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeCore
 
-/// Finds the bootstrap setting that differs between this start and an earlier start of which only
-/// the creation digest is known. It varies one setting at a time until the digests match.
+/// Finds which bootstrap flag has changed since the data directory was created, for an error
+/// message. The directory stores only a hash of the original flags, so this type varies one flag at
+/// a time until the hashes match.
 struct CreationDifference {
   private var present: NodeConfiguration
 
@@ -12,8 +13,8 @@ struct CreationDifference {
     self.present.recordedDigest = nil
   }
 
-  /// Returns a description such as `--partitions 4, but this start has 8`. Returns `nil` if more
-  /// than one setting differs or the original value is not among those tried.
+  /// Returns a description such as `--partitions 4, but the current value is 8`. Returns `nil` if
+  /// more than one setting differs or the original value is not among those tried.
   func sentence(of digest: UInt64) -> String? {
     for replication in 1...7 {
       var tried = present

@@ -16,12 +16,12 @@ struct DiskSpace: Sendable {
   var usage = DiskUsage()
   var isMeasuring = false
   var isReclaiming = false
-  /// The size of each partition at its last compaction. If the size has not changed since, the
-  /// partition is not compacted again.
+  /// The size of each partition when it was last compacted. An unchanged size means that the
+  /// compaction freed nothing, so it is not repeated.
   private var compactedAt: [PartitionID: UInt64] = [:]
 
-  /// Measures disk usage; may block on file I/O. `loaded` has, per partition, the bytes that are
-  /// still being loaded into the store.
+  /// Measures disk usage; may block on file I/O. `loaded` has, per partition, the bytes of an
+  /// incoming snapshot, which the store's own estimate does not include yet.
   static func measure(_ machines: StateMachines<RocksStore>, loaded: [Int], at path: String)
     -> DiskUsage
   {
@@ -34,10 +34,11 @@ struct DiskSpace: Sendable {
     return usage
   }
 
-  /// Returns a partition to compact: one that uses disk space although this node neither holds nor
-  /// is receiving a replica of it. Compaction deletes no live data, so an outdated cluster map is
-  /// harmless. It takes disk bandwidth from clients and moves for seconds, so it waits until the
-  /// node is idle, unless space is short. For `load`, see `NodeGauges`.
+  /// Returns a partition to compact: one that still uses disk space although this node has no
+  /// replica of it and is not receiving one. Compaction deletes no live data, so an outdated
+  /// cluster map is harmless. Compaction competes with clients and replica moves for the disk for
+  /// seconds, so it waits until the node is idle, unless space is short. `load` is the event loop
+  /// utilization, 0 to 1000.
   mutating func nextToReclaim(_ map: ClusterMap, own: NodeID, load: UInt16) -> PartitionID? {
     let isIdle = load < Self.idleLoad && !map.isChangingMembers
     guard !isReclaiming, isIdle || usage.freeBytes < usage.stateBytes else { return nil }

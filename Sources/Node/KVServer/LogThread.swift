@@ -17,7 +17,8 @@ final class LogThread: Sendable {
   private let queue = BlockingQueue<Work>()
   private let thread: NamedThread
 
-  /// The number of the last durable persist, and the end of the log after it.
+  /// The sequence number of the last durable log write, and the byte offset at which that write
+  /// ends.
   struct Durable: Sendable {
     var number: UInt64
     var end: LogPosition
@@ -35,7 +36,8 @@ final class LogThread: Sendable {
 
   func append(_ work: Work) { queue.append(work) }
 
-  /// Finishes the queued work, seals the log, and joins the thread.
+  /// Finishes the queued work, records the last write as durable (seals the log), and joins the
+  /// thread.
   func stop() {
     queue.close()
     thread.join()
@@ -57,7 +59,8 @@ final class LogThread: Sendable {
         return done(.failure(error))
       }
     }
-    // A failed seal loses no data. It only means that damage to the last batch would go undetected.
+    // The seal only records that the last batch is durable, so a failure here loses no data. Later
+    // damage to that batch would merely go undetected.
     _ = try? log.seal()
   }
 
@@ -74,8 +77,9 @@ final class LogThread: Sendable {
   static func execute(
     _ work: [Work], _ log: FileLog, durable: (Durable) -> Void
   ) throws(StorageError) {
-    // Compact before writing. A compaction refers to entries that were durable when it was
-    // requested, and a later record may recreate the group.
+    // Run compactions before writes. A compaction refers to entries that were already durable when
+    // it was requested. A queued write may recreate the same group, whose new entries must not be
+    // compacted.
     for item in work {
       guard case .compact(let group, let through) = item else { continue }
       try log.compact(group, through: through)
@@ -108,8 +112,8 @@ final class LogThread: Sendable {
       durable(Durable(number: last, end: end))
     }
     for case .rewrite(let group) in work { try log.rewrite(group) }
-    // Seal only if no write was queued after the request. A later write itself records which
-    // batches are durable.
+    // A seal records that earlier batches are durable. Skip it if a write was queued after the seal
+    // request, because that write records the same.
     let writes = work.last { item in
       switch item {
       case .persist, .seal: true

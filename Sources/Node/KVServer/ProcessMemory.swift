@@ -7,8 +7,8 @@ internal import CMalloc
 enum ProcessMemory {
   /// Free bytes at the top of an arena above which memory is returned to the kernel.
   private static let trimThreshold: Int32 = 64 << 20
-  /// Blocks of at least this many bytes are mapped and unmapped individually. This is the highest
-  /// value that glibc accepts, and RocksDB's memtable blocks are smaller.
+  /// Allocations of at least this many bytes get their own `mmap`. This is the highest value that
+  /// glibc accepts, and it exceeds the size of RocksDB's memtable allocations.
   private static let mapThreshold: Int32 = 32 << 20
   /// The minimum number of bytes by which the main arena grows.
   private static let growth: Int32 = 1 << 20

@@ -31,12 +31,13 @@ struct ReadQueue {
     }
   }
 
-  /// Limits the concurrent disk reads of one class. Single-record reads and larger reads are
-  /// separate classes, so that neither waits for the other.
+  /// Limits the number of concurrent disk reads. Single-record reads have one instance, and scans
+  /// and multi-gets have another, so that neither kind waits for the other.
   struct DiskReads {
     private let limit: Int
     private var running = 0
-    /// The queue cannot overflow, because its limit is the core's limit on open cp and ap reads.
+    /// Reads that wait to start. The queue cannot overflow, because its capacity equals the maximum
+    /// number of cp and ap reads that a node has in progress.
     private var waiting = RingQueue<Read>(limit: Limits.openReads + Limits.queries)
 
     init(limit: Int) { self.limit = limit }
@@ -53,8 +54,9 @@ struct ReadQueue {
 
     mutating func end() { running -= 1 }
 
-    /// Returns the next queued read if a slot is free. That read may no longer need the disk and so
-    /// may not take the slot. Call this repeatedly until it returns `nil`.
+    /// Returns the next queued read if fewer than `limit` reads are running. Call this repeatedly
+    /// until it returns `nil`, because a returned read may find its data in memory and not use the
+    /// disk.
     mutating func next() -> Read? {
       running < limit ? waiting.popFirst() : nil
     }
@@ -68,8 +70,8 @@ struct ReadQueue {
 
   var records = DiskReads(limit: Limits.recordReads)
   var pages = DiskReads(limit: Limits.pageReads)
-  /// Reads of ap keyspaces that wait because other ap reads already hold the maximum number of
-  /// bytes while they wait for replicas.
+  /// Reads of ap keyspaces that cannot start yet. Earlier ap reads are holding values while they
+  /// wait for other replicas, and have reached the memory limit for that (`Limits.apReadBytes`).
   var apReads = RingQueue<Read>(limit: Limits.queries)
   private var nextTurnReads: [Read] = []
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before

@@ -133,9 +133,9 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
-    // Sharing across threads is safe. The log allows one thread to read while another writes. The
-    // state machines are used by the event loop, and by other threads only through methods
-    // documented as callable from any thread.
+    // Wrapping the stores in `Unchecked` to share them across threads is safe. The log allows one
+    // thread to read while another writes. Threads other than the event loop call only those
+    // methods of the state machines that are documented as callable from any thread.
     var state = RocksOptions()
     if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
@@ -159,7 +159,8 @@ struct OpenedStores: Sendable {
     self.directory = directory
   }
 
-  /// Durably records this start in the directory history, before any other node can learn of it.
+  /// Saves a record of this process start in the data directory, for rollback detection. The record
+  /// must be durable before any other node can learn of it.
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
     var history = try directory.history()
     if let reason = history.fencedBecause {

@@ -22,8 +22,8 @@ struct StartNotices: Sendable {
         "creating a single-node cluster in \(directory) because --peers lists no other node. Data "
           + "is not replicated until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
-    // Warn only if no replica has ever moved. After a membership change, `--peers` is expected to
-    // differ from the cluster map.
+    // Warn that `--peers` differs from the cluster map only if no replica has ever moved. After a
+    // membership change, a difference is expected.
     if let map, map.isBootstrapped, map.lastMove == 0, given.count > 1,
       given.map(\.node) != map.members.map(\.node)
     {

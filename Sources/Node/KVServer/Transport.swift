@@ -41,8 +41,8 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
 
   func send(_ type: FrameType, stream: UInt32, _ payload: Bytes) {
     guard let connection, connection.isOpen else { return }
-    // A PING means that the peer has been silent. It may still be receiving a large backlog, which
-    // counts as progress.
+    // This node sends PING when the peer has been silent. The peer may just be busy receiving a
+    // large backlog, so count any data that it has consumed as a sign that it is alive.
     if type == .ping, connection.hasDrained() {
       worker.assumeIsolated { $0.step(.progressed(id)) }
     }
@@ -72,7 +72,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   /// The numeric address of the other side, or `nil` if not connected.
   var remote: HostPort? { connection?.remoteAddress.flatMap { HostPort(parsing: $0) } }
 
-  /// See `Connection.hasDrained`.
+  /// Whether the peer has consumed part of a large output backlog since the last check.
   var hasDrained: Bool { connection?.hasDrained() ?? false }
 
   /// Closes the connection and reports it to the core as if the other side had closed it.
@@ -176,9 +176,9 @@ extension Worker {
     guard core.makeRoom(now: SystemClock.now(), into: &outputs) else { return false }
     reportRefusal(
       "connection limit reached (\(limit)); closing connections that have not sent HELLO")
-    // Close the connection now instead of at the end of the event loop iteration, so that the new
-    // connection can take its slot. Earlier connection actions stay queued, because they must run
-    // after this iteration's frames.
+    // Close the old connection now instead of at the end of the event loop iteration, so that the
+    // new connection fits within the limit. Earlier connection actions stay queued, because they
+    // must run after this iteration's frames are sent.
     execute(Array(outputs.connections[before...]))
     outputs.connections.removeSubrange(before...)
     return true

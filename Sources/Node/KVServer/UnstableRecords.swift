@@ -6,9 +6,9 @@ internal import KVNodeCore
 internal import KVRocks
 internal import KVState
 
-/// Reads the records of an ap keyspace that are newer than the stable time from a stopped node's
-/// data directory. Older records are skipped, because all replicas had them and may have deleted
-/// them since.
+/// Reads, from a stopped node's data directory, the ap writes that other replicas may not have.
+/// These are the writes after the stable time, up to which all replicas are known to agree. Older
+/// records are skipped, because the other replicas had them and may have deleted them since.
 package struct UnstableRecords {
   private let stores: OpenedStores
   private let keyspace: KeyspaceID
@@ -25,8 +25,8 @@ package struct UnstableRecords {
       listen: "")
     stores = try OpenedStores(&configuration) { _ in }
     partitions = stores.recovery.partitions.map(\.partition)[...]
-    // After a crash the stored cluster map may be older than the records and lack the keyspace, so
-    // an ID is accepted too.
+    // After a crash, the stored cluster map may be too old to list the keyspace. The keyspace may
+    // therefore be given by ID as well as by name.
     let named = stores.recovery.groups.first { $0.group == .meta }?.status.meta?.keyspace(
       named: name)
     guard named?.mode != .cp else {

@@ -26,8 +26,8 @@ extension Worker {
     }
   }
 
-  /// Reads from disk the records that parked entries need, then resumes applying. The partition's
-  /// later entries wait until then.
+  /// Reads from disk the records that some entries need before they can be applied, then resumes
+  /// applying. The partition's later entries wait until then.
   private func lookUp(_ parked: ParkedAPApply) {
     let machines = machines
     inBackground(threads.lookups) { () throws(StorageError) in
@@ -51,7 +51,8 @@ extension Worker {
       inBackground(isRecord ? threads.reads : threads.scans) { () throws(StorageError) in
         try apStates.value.read(read.partition, read.query, tier: .all)
       } then: { worker, answer in
-        // A read with `tier: .all` can reach the whole state, so it always produces a result.
+        // The result is never `nil`, because a read with `tier: .all` may use the disk as well as
+        // memory.
         if let answer { worker.step(.apRead(read.number, answer)) }
         if isOfClient { worker.fileReadEnded(files) }
       }

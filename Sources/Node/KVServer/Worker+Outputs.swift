@@ -81,8 +81,8 @@ extension Worker {
     switch read {
     case .group(let read): self.read(read)
     case .partition(let requested):
-      // This limit applies only to reads that this node coordinates. Other nodes limit their own
-      // reads.
+      // Apply the memory limit only to reads that this node coordinates. A read on behalf of
+      // another node is limited by that node.
       guard requested.client?.isHeld != true || core.heldReadBytes < Limits.apReadBytes else {
         return reads.holdAPRead(read)
       }
@@ -120,7 +120,7 @@ extension Worker {
     }
   }
 
-  /// Frees the slot of a finished disk read and starts queued reads.
+  /// Records that a disk read has finished, and starts queued reads in its place.
   func fileReadEnded(_ files: any WritableKeyPath<ReadQueue, ReadQueue.DiskReads> & Sendable) {
     reads[keyPath: files].end()
     while let next = reads[keyPath: files].next() { begin(next) }
@@ -128,8 +128,8 @@ extension Worker {
 
   private func flushState() {
     let machines = machines
-    // Capture the ap log positions before the flush, as for the Raft groups. Entries applied during
-    // the flush may or may not be included in it.
+    // Before the flush, note how much of the log the ap replicas have applied. Only that part may
+    // be released afterward, because entries applied during the flush may not be included in it.
     let released = apStates.value.releasePositions()
     inBackground(threads.flushes) { () throws(StorageError) in
       try machines.value.flush()
@@ -200,9 +200,9 @@ extension Worker {
 
   // MARK: Identity and events
 
-  /// Writes the cluster ID to the identity file, after which the bootstrap flags are ignored. The
-  /// cluster map is flushed first. Otherwise the next start could have neither the flags nor the
-  /// map.
+  /// Writes the cluster ID to the identity file. From then on, a restart ignores the bootstrap
+  /// flags and relies on the stored cluster map. The map is therefore flushed first, so that it
+  /// cannot be missing after a crash.
   private func saveClusterID(_ id: UInt64) {
     let machines = machines
     let directory = directory

@@ -96,15 +96,16 @@ extension Worker {
       }
       let machines = machines
       let loader = Unchecked(machines.value.loader(of: group))
-      // Read the installed state back on the background thread, so that `activate` does not have
-      // to.
+      // Also load the installed state on the background thread, so that the event loop does not
+      // have to read from disk when it switches to the snapshot.
       inBackground(threads.snapshots) { () throws(StorageError) in
         try loader.value?.ingest()
         try machines.value.store.flush()
         return try machines.value.prepareActivation(group, generation: generation)
       } then: { worker, prepared in
         guard let prepared, machines.value.loader(of: group) === loader.value else {
-          // The replica was removed in the meantime, possibly before these rows were ingested.
+          // The replica was removed in the meantime. The snapshot's data may have reached the store
+          // after that removal, so delete it.
           return worker.orStop { () throws(StorageError) in
             try machines.value.abandonInstall(group, generation: generation)
           }

@@ -46,7 +46,8 @@ actor Worker {
   var prepared: [GroupID: PreparedGeneration] = [:]
 
   private var timer: LoopTimer?
-  /// Schedules the next event loop iteration if the previous one hit its time limit.
+  /// Triggers another event loop iteration for the remaining work if the previous one hit its time
+  /// limit.
   private var nextTurn: LoopTimer?
   private var shutdownDeadline: Instant?
   private var hasStopped = false
@@ -107,7 +108,7 @@ actor Worker {
     nextTurn = LoopTimer(loop: loop) { [weak self] in
       self?.assumeIsolated { $0.needsTurn = true }
     }
-    // Start any background work that the ap replicas need after log replay.
+    // Applying an empty list starts any background work that the ap replicas need after log replay.
     apply([APApplyRequest]())
   }
 
@@ -135,8 +136,8 @@ actor Worker {
     }
   }
 
-  /// Sends a datagram. A host name is replaced by the numeric address that the TCP connection to
-  /// the same host and port resolved.
+  /// Sends a datagram. If the destination is a host name, uses the IP address that the TCP
+  /// connection to the same destination resolved.
   func send(_ datagram: NodeOutputs.Datagram) {
     guard let address = HostPort(parsing: datagram.address), let datagrams,
       !datagrams.send(datagram.payload, to: address),
@@ -165,8 +166,8 @@ actor Worker {
       }
       for connection in stalled { transports[connection]?.disconnect() }
     }
-    // Other reads may have finished without producing an output that would resume the deferred
-    // reads.
+    // Retry deferred reads on every tick. The reads that blocked them may have ended without
+    // triggering a retry.
     beginHeldReads()
     let log = log.value.statistics
     step(

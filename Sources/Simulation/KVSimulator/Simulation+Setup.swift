@@ -24,8 +24,8 @@ extension Simulation {
     // Half of the runs use small Raft buffers, which forces entries to be read back from the log.
     let hasSmallBuffers = random.chance(1, in: 2)
     let late = lateNode(profile, &random)
-    // Half of the ap runs track only a few recent keys, which forces anti-entropy rounds to compare
-    // all records.
+    // In half of the ap runs, replicas remember only a few recently written keys. Anti-entropy
+    // rounds then have to compare all records.
     let remembersFewKeys = profile.apSettings != nil && random.chance(1, in: 2)
     return try (0..<profile.nodes).map { index in
       var configuration = NodeConfiguration(
@@ -94,8 +94,8 @@ extension Simulation {
   ) -> ClientRunner {
     let profile = world.options.profile
     let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
-    // Clients prefer a partition's first replica. Pinning each client to one node makes every node
-    // coordinate ap requests.
+    // By default a client sends ap requests to the partition's first replica. In some runs each
+    // client is pinned to one node instead, so that every node acts as a coordinator.
     let haveHomes =
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in

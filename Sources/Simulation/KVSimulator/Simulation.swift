@@ -174,8 +174,8 @@ package final class Simulation {
     return node.isRunning && node.life == life ? node : nil
   }
 
-  /// Checks that every node has bootstrapped. Runs a fixed time after the initial faults have
-  /// ended.
+  /// Reports a violation for each node that has not bootstrapped. Runs a fixed time after the
+  /// faults at the beginning of the run have ended.
   private func checkBootstrap() {
     for node in nodes where !node.knowsCluster {
       world.violate(

@@ -2,8 +2,8 @@ import KVBase
 import KVNodeCore
 import KVState
 
-/// An event in the scheduler's queue. An event that carries a `Life` is dropped if that process has
-/// ended.
+/// An event in the scheduler's queue. A `Life` identifies one process of a node, from startup until
+/// it stops. An event that carries a `Life` is dropped if that process has stopped.
 enum SimulationEvent: Sendable {
   case network(SimulatedNetwork.Event)
   case turn(SimulatedNode.Life)
@@ -29,14 +29,14 @@ enum SimulationEvent: Sendable {
 /// An input to one event loop iteration of a simulated node.
 enum LoopInput: Sendable {
   case core(NodeInput)
-  /// A timer tick. The node's gauges are measured when the tick is delivered, not when it is
-  /// queued.
+  /// A timer tick. The load measurements that a tick passes to the node's core are taken when the
+  /// tick is delivered, not when it is queued.
   case tick
   /// The read thread is ready to execute this read.
   indirect case read(NodeOutputs.Read)
-  /// The records that a parked apply request was waiting for have been read from disk.
+  /// A disk read has finished. It fetched the records that this apply request was waiting for.
   indirect case lookedUp(ApplyRequest)
-  /// The records that a parked apply request of an ap replica was waiting for have been read.
+  /// A disk read has finished. It fetched the records that this ap apply request was waiting for.
   indirect case apLookedUp(APApplyRequest)
   case apStep(PartitionID)
 }

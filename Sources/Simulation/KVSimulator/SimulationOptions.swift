@@ -11,11 +11,11 @@ package struct SimulationOptions: Sendable {
   package var variant: UInt64 = 0
   /// Whether the run stops at its first violation instead of continuing to its end.
   package var stopsAtViolation = true
-  /// Whether nodes of a bootstrapped cluster restart with a different peer list than they were
-  /// bootstrapped with. The different list must have no effect.
+  /// Whether nodes of a bootstrapped cluster restart with a different peer list in their
+  /// configuration. This tests that the peer list has no effect after bootstrap.
   package var changesPeersAtRestart = true
-  /// The node that applies the Nth entry loses power before its core learns the result. Entries are
-  /// counted from 1, across all nodes.
+  /// If set to N, the node that applies the Nth log entry of the run loses power before its core
+  /// learns the result. Applied entries are counted from 1, across all nodes.
   package var powerLossAtEntry: UInt64?
   /// Cuts the power of `node` at `time`, after all events scheduled for that time.
   var powerLoss: (node: Int, time: UInt64)?

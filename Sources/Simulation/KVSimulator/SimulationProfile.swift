@@ -8,9 +8,11 @@ package struct SimulationProfile: Sendable {
   /// Whether nodes join, leave and are replaced. The first three nodes bootstrap the cluster and
   /// the others join later.
   package var changesMembers = false
-  /// With `changesMembers`, a single membership change to make instead of random ones.
+  /// If set, the run makes only this membership change instead of random ones. Requires
+  /// `changesMembers`.
   var onlyChange: MoveScenario?
-  /// With `changesMembers`, whether `MoveInterference` aborts, pauses and limits replica moves.
+  /// Whether replica moves are aborted, paused and limited during the run (see `MoveInterference`).
+  /// Requires `changesMembers`.
   package var interferesWithMoves = false
   /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
@@ -21,21 +23,23 @@ package struct SimulationProfile: Sendable {
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000
-  /// The interval in which faults occur, in nanoseconds. `nil` means from the time the cluster
-  /// serves requests until the end of the load.
+  /// The interval of simulated time in which faults occur, in nanoseconds. If `nil`, faults last
+  /// from shortly after cluster startup until the end of the client load.
   package var faultSpan: Range<UInt64>?
   /// Time after `faultSpan` within which every node must have bootstrapped; `nil` for no deadline.
   package var bootstrapLimitNanoseconds: UInt64?
-  /// Maximum error of a clock's rate. The lease's drift margin allows 45,000 ppm on both sides.
+  /// Maximum error of a clock's rate. The leader lease is safe as long as both the leader's and the
+  /// followers' clocks stay within 45,000 ppm.
   package var clockBoundPartsPerMillion = 45_000
   package var reads = Reads.mixed
-  /// Log bytes written between two state flushes. This and `logKeepBytes` (the log kept for
-  /// followers) are small so that followers need snapshots.
+  /// Log bytes written between two flushes of the state store. This value and `logKeepBytes` (the
+  /// amount of log kept for lagging followers) are small so that followers need snapshots.
   package var flushBytes = 4 << 10
   package var logKeepBytes = 16 << 10
   package var hintKeepBytes = Limits.hintBytes
   package var segmentBytes = 8 << 10
-  /// Maximum apply backlog of a follower, in bytes. Beyond it the follower accepts no entries.
+  /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the
+  /// follower accepts no more entries.
   package var backlogBytes = Limits.backlogBytes
   package var snapshotChunkBytes = 512
 
@@ -47,10 +51,11 @@ package struct SimulationProfile: Sendable {
   package var sessionsPerGroup = Limits.sessionsPerGroup
   /// Whether clients occasionally end their sessions and then continue to send requests.
   package var clientsLeave = false
-  /// Whether clients also send different commands under reused sequence numbers. See `Misuse`.
+  /// Whether the run includes a misbehaving client that reuses sequence numbers for different
+  /// commands. See `Misuse`.
   package var clientsMisuse = false
-  /// Clock offsets of the clients' machines, in milliseconds ahead, assigned to clients
-  /// round-robin.
+  /// How far each client's wall clock is ahead, in milliseconds. The values are assigned to the
+  /// clients round-robin.
   package var clientClocksAhead: [Int64] = [0]
 
   /// Latency multiplier of every disk while no fault is active; 1 is a fast disk.
@@ -104,7 +109,7 @@ extension SimulationProfile {
     var profile = cp
     profile.name = "ap"
     profile.apSettings = APSettings()
-    // This fault triggers on a leader's commit, and ap clients write nothing to the Raft groups.
+    // This fault is triggered when a Raft leader commits an entry, and ap writes bypass Raft.
     profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 600_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
@@ -178,7 +183,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Clocks drift, and jump further than the skew at which a node may still assign versions.
+  /// An ap keyspace with drifting and jumping clocks. The jumps exceed the clock skew above which a
+  /// node must refuse to coordinate writes.
   package static var apClocks: SimulationProfile {
     var profile = SimulationProfile(
       name: "ap-clocks",
@@ -286,8 +292,9 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Responses are lost, so clients retry mutations that were already applied. Partitions keep
-  /// fewer sessions than there are clients, and the clients' clocks are wrong.
+  /// Tests retry deduplication. Responses are lost, so clients retry mutations that were already
+  /// applied. Partitions keep fewer sessions than there are clients, and the clients' clocks are
+  /// wrong.
   package static var sessions: SimulationProfile {
     var profile = SimulationProfile(
       name: "sessions",
@@ -333,7 +340,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// State stores fall behind for long enough that followers reach their apply backlog limit.
+  /// Tests backpressure. The state stores stop keeping up with writes for so long that followers
+  /// reach their limit of unapplied entries.
   package static var pressure: SimulationProfile {
     var profile = SimulationProfile(
       name: "pressure",
@@ -344,8 +352,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Leaders fail on slow disks. Tests the messages that a new leader sends before its first
-  /// commit.
+  /// Leaders fail while disks are slow. Tests the messages that a new leader sends before it has
+  /// committed its first entry.
   package static var succession: SimulationProfile {
     var profile = SimulationProfile(
       name: "succession", faults: [(.crashLeader, 8), (.isolateLeader, 4), (.pauseLeader, 2)])
@@ -356,9 +364,9 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Every sync takes longer than an election timeout. A candidate therefore waits that long for
-  /// its votes and must stay in its term meanwhile. No faults are needed, because the first
-  /// elections already test this.
+  /// Every log sync takes longer than an election timeout. A candidate therefore waits that long
+  /// for votes, and must not start a new term in the meantime. No faults are needed, because the
+  /// cluster's first elections already test this.
   package static var diskQueue: SimulationProfile {
     var profile = SimulationProfile(name: "disk-queue")
     profile.diskQueueNanoseconds = 650_000_000

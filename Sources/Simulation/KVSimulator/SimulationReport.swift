@@ -24,7 +24,7 @@ package struct SimulationCounts: Hashable, Sendable {
   /// Membership changes made during the load: joins, removals, disk replacements and address
   /// changes.
   package var memberChanges: UInt64 = 0
-  /// Runs in which a replica move of a partition was seen to be aborted.
+  /// Number of runs in which a partition's replica move was aborted.
   package var runsWithAborts: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
@@ -40,7 +40,8 @@ package struct SimulationCounts: Hashable, Sendable {
   /// Attempts and successes per kind of operation, indexed by `OperationKind.index`.
   package var kinds = [OperationCount](
     repeating: OperationCount(), count: OperationKind.allCases.count)
-  /// Finished sagas by outcome, counted on one replica of each coordinator partition.
+  /// Number of finished sagas, by outcome. Each saga is counted once, on one replica of its
+  /// coordinator partition.
   package var sagas: [String: Int] = [:]
   package var network = NetworkCounts()
   package var disk = DiskCounts()
@@ -57,7 +58,8 @@ package struct SimulationReport: Sendable {
   /// Keys for which the linearizability checker reached no verdict.
   package var undecided: [String]
   package var counts: SimulationCounts
-  /// The records that a scripted workload's sagas wrote, read from one node.
+  /// The keys and values that sagas wrote, as stored on one node. Used when the workload is a fixed
+  /// script of sagas.
   package var records: [String: String] = [:]
   /// Counts per kind of fault, indexed by `FaultKind.index`.
   package var faults: [FaultCount]

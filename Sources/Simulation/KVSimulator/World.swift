@@ -114,8 +114,8 @@ struct World {
     }
   }
 
-  /// Converts a network event into an input for a node or client. Returns `nil` if no endpoint
-  /// observes the event.
+  /// Converts a network event into an input for a node or client. Returns `nil` if the event is not
+  /// visible to any node or client.
   mutating func arrival(of event: SimulatedNetwork.Event) -> Arrival? {
     let arrival = transports.arrival(of: event, time: scheduler.time, &observer)
     drainNetwork()

@@ -6,13 +6,16 @@ package import KVBase
 package struct DataDirectory {
   package let path: String
   package var identity: Identity
-  /// Whether this start of the node created the data directory.
+  /// Whether the data directory was created by this process, rather than found on disk.
   package let isNew: Bool
   private let lock: Int32
 
-  /// Locks the directory for this process, creating it if necessary. If the directory has a
-  /// different creation digest, `difference` describes the settings that it was created with, or
-  /// returns `nil` if they are unknown.
+  /// Locks the directory for this process, creating it if necessary.
+  ///
+  /// - Parameters:
+  ///   - creationDigest: A hash of the cluster settings that the node was started with.
+  ///   - difference: Called for the error message if the directory was created with other settings.
+  ///     Returns a description of those settings, or `nil` if they are unknown.
   package static func open(
     _ path: String, node: NodeID, creationDigest: UInt64, directoryID: @autoclosure () -> UInt64,
     difference: (_ recordedDigest: UInt64) -> String? = { _ in nil }
@@ -33,7 +36,8 @@ package struct DataDirectory {
           "\(path) belongs to node \(identity.node.rawValue), but this is node \(node.rawValue): "
             + "\(DirectoryAdvice.otherNode)")
       }
-      // After bootstrap, the cluster map defines these settings and the flags are ignored.
+      // The cluster settings in the flags must match only until bootstrap. After that, the cluster
+      // map defines them and the flags are ignored.
       guard identity.clusterID != 0 || identity.creationDigest == creationDigest else {
         throw .foreign(
           "\(path) was created with "

@@ -8,8 +8,8 @@ package import KVLog
 package typealias FileLog = SegmentLog<PosixDirectory>
 
 extension SegmentLog where Directory == PosixDirectory {
-  /// Whether the directory contains a log. For tests: shows the state after an interrupted
-  /// `create`.
+  /// Whether the directory contains a log.
+  /// For tests: checks the directory's state after an interrupted `create`.
   package static func isPresent(directory: String) throws(StorageError) -> Bool {
     guard Files.exists(directory) else { return false }
     return try isPresent(in: PosixDirectory(directory))
@@ -38,7 +38,8 @@ extension SegmentLog where Directory == PosixDirectory {
 }
 
 extension LogOptions {
-  /// The production options: 16 MiB segments and unpredictable salts.
+  /// The production options: 16 MiB segments, and a random seed for the checksum salts so that
+  /// clients cannot predict them.
   package static var randomlySalted: LogOptions {
     LogOptions(saltSeed: UInt64.random(in: .min ... .max))
   }

@@ -6,8 +6,8 @@ package struct Identity: Hashable, Sendable {
   package var node: NodeID
   /// 0 until the node has learned the cluster ID.
   package var clusterID: UInt64
-  /// Digest of the settings that the cluster is created with: node IDs, partitions, replication and
-  /// mode.
+  /// A hash of the settings that the cluster is created with: node IDs, zones, partition count,
+  /// replication factor and default keyspace mode.
   package var creationDigest: UInt64
   /// The data directory ID, chosen at random when the directory is created.
   package var directoryID: UInt64

@@ -36,14 +36,14 @@ package import KVBase
 ///   A checkpoint records the position from which each replica needs its records, so a missing
 ///   record is also detected as damage.
 package enum LogFormat {
-  /// Version 4 supports membership changes. Version 3 has no replica moves, version 2 also has no
-  /// seals, and version 1 also has no positions and no data records.
+  /// The log format version. Version 2 added log positions and data records, version 3 added seal
+  /// batches, and version 4 added membership changes and replica moves.
   package static var version: UInt16 { 4 }
   package static var segmentHeaderSize: Int { 64 }
   package static var batchHeaderSize: Int { 32 }
   package static var alignment: Int { 8 }
-  /// The unit that a disk is assumed to lose as a whole, in bytes. It determines the layout of a
-  /// seal.
+  /// The size of a disk page, in bytes. A failure is assumed to destroy whole pages, so a seal
+  /// (`BatchKind.seal`) places its second batch in a new page.
   static var pageSize: Int { 4096 }
   /// "KVLOGSEG"
   static var magic: UInt64 { 0x4B56_4C4F_4753_4547 }
@@ -83,16 +83,16 @@ package struct LogIdentity: Hashable, Sendable {
 }
 
 /// The header of a segment: u64 magic, u16 version, u16 zero, u32 node, u64 creation digest, u64
-/// sequence, u64 salt, u64 position of the segment's first byte, u64 oldest segment needed, u64
+/// sequence, u64 salt, u64 log position of the segment's first byte, u64 oldest segment needed, u64
 /// XXH3-64 of all preceding bytes. Later versions must keep the magic, the version field and the
 /// location of the checksum.
 package struct SegmentHeader: Hashable, Sendable {
   package var identity: LogIdentity
   package var sequence: UInt64
   package var salt: UInt64
-  /// The position of the segment's first byte; 0 for the first segment.
+  /// The offset of the segment's first byte within the whole log; 0 for the first segment.
   package var begin: LogPosition
-  /// The oldest segment that held a needed record when this segment was started.
+  /// The sequence number of the oldest segment that was still needed when this segment was started.
   package var firstNeeded: UInt64
 
   package init(
@@ -149,8 +149,8 @@ package enum BatchKind: UInt8, Sendable {
   case checkpoint = 2
   /// Marks the end of the segment and shows that a next segment exists.
   case end = 3
-  /// One of the two batches of a seal. It has no records and only states how much of the segment
-  /// was durable before it.
+  /// An empty batch that only records how much of the segment was durable before it. An idle log is
+  /// sealed with two such batches, so that later corruption is not mistaken for a torn write.
   case seal = 4
 }
 

@@ -21,10 +21,11 @@ struct LogRecovery<Directory: SegmentDirectory> {
   private(set) var obsoleteSegments: [String] = []
   private(set) var spares: [String] = []
   private(set) var tornTailBytes = 0
-  /// The bytes of the last segment between the end of the part known to be durable and the end of
-  /// the log.
+  /// The final bytes of the log, which are not known to have been synced. Opening the log writes
+  /// them again to make them durable.
   private(set) var tail = Bytes()
-  /// Whether the last segment ends with a complete seal or contains only its checkpoint.
+  /// Whether the log needs no new seal (the two empty batches that record all earlier batches as
+  /// durable). True if the last segment ends with a complete seal or has only its checkpoint.
   private(set) var isSealed = true
   /// Whether the space after the end of the log must be zeroed, because it contains nonzero bytes
   /// or the file is too short.
@@ -258,9 +259,10 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  /// Checks that the first record that the checkpoint lists as needed for a replica is the first
-  /// record that recovery found. Earlier checkpoints may refer to segments that have since been
-  /// recycled, but the last checkpoint must not.
+  /// Checks that no needed records are missing. The checkpoint names the first record that the
+  /// replica needs (`neededFrom`), and recovery must have found exactly that record first. An
+  /// earlier checkpoint may refer to segments that have since been recycled, but the last
+  /// checkpoint must not.
   private func checkNeededFrom(
     _ replica: LogReplica, _ neededFrom: LogPosition?, _ header: SegmentHeader, isLast: Bool
   ) throws(CheckpointMismatch) {

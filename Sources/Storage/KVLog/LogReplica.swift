@@ -14,10 +14,10 @@ package enum LogReplica: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// The location of a batch in the log. The first record is at `start`, and the other records follow
-/// without gaps (`LogRecordCodec.encodedSize`). `end` lies between the end of the last record and
-/// the first record of the next batch, inclusive. A consumer that has processed the whole batch
-/// only needs the log from `end` on.
+/// The range of the log that one batch occupies. The first record is at `start`, and the other
+/// records follow without gaps (`LogRecordCodec.encodedSize`). `end` is at or after the end of the
+/// last record, and at or before the first record of the next batch. A consumer that has processed
+/// the whole batch only needs the log from `end` on.
 package struct LogSpan: Hashable, Sendable {
   package var start: LogPosition
   package var end: LogPosition
@@ -28,7 +28,7 @@ package struct LogSpan: Hashable, Sendable {
   }
 }
 
-/// A record read from the log, with its starting position.
+/// A record read from the log, with the byte position in the log at which it starts.
 package struct PositionedRecord: Hashable, Sendable {
   package var position: LogPosition
   package var record: LogRecord
@@ -41,9 +41,9 @@ package struct PositionedRecord: Hashable, Sendable {
 
 /// The result of one `LogStore.replay` call.
 package struct LogReplay: Hashable, Sendable {
-  /// `.entries` or `.data` records, in order of position.
+  /// The `.entries` or `.data` records that were read, in log order.
   package var records: [PositionedRecord]
-  /// The position for the next call, or `nil` if there are no more records.
+  /// The log position to pass to the next `replay` call, or `nil` if there are no more records.
   package var next: LogPosition?
 
   package init(records: [PositionedRecord], next: LogPosition?) {
@@ -55,8 +55,8 @@ package struct LogReplay: Hashable, Sendable {
 /// The state of one ap replica in the log when the log is opened.
 package struct RecoveredPartition: Hashable, Sendable {
   package var partition: PartitionID
-  /// The replica has released at least the data before this position. A replay must start at or
-  /// after it.
+  /// The replica no longer needs its records before this log position (`LogStore.release`), so a
+  /// replay must not start earlier. The replica may have released more before the restart.
   package var releasedBefore: LogPosition
   /// Position of the replica's first record at or after `releasedBefore`, or `nil` if there is
   /// none.

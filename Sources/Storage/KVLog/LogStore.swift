@@ -12,15 +12,15 @@ package enum LogRecord: Sendable, Hashable {
   /// conflict.
   case entries(GroupID, [LogEntry])
   /// Discards the group's entries and restarts its log after (`index`, `term`). Used for a new
-  /// replica (index 0) and after a snapshot has been installed into `generation`. The same record
-  /// atomically switches the group's data to `generation`. An existing group keeps its hard state.
+  /// replica (index 0) and after a snapshot has been installed. The same record atomically selects
+  /// `generation` as the live copy of the group's state. An existing group keeps its hard state.
   case reset(
     GroupID, generation: Generation, index: LogIndex, term: Term, configuration: GroupConfiguration)
   /// The group's replica was removed from this node.
   case removed(GroupID)
-  /// An opaque change to a replica that has no Raft log, at most `Limits.logDataBytes` long. A
-  /// partition needs no `reset`; its first record makes it known to the log. The plane must be
-  /// `ap`, because cp replicas store entries instead.
+  /// A change to an ap replica, which has no Raft log. The log does not interpret the bytes, which
+  /// are limited to `Limits.logDataBytes`. A partition needs no `reset`; its first record makes it
+  /// known to the log. The `Plane` must be `ap`, because cp replicas store Raft entries instead.
   case data(Plane, PartitionID, Bytes)
 }
 
@@ -65,13 +65,13 @@ package struct RecoveredLog: Sendable, Hashable {
   package var configurations: [IndexedConfiguration] { outline.configurations }
 }
 
-/// The node's write-ahead log. All cp and ap replicas on the node share one sequence of writes and
-/// positions.
+/// The node's write-ahead log, shared by all cp and ap replicas on the node. A record's position is
+/// its byte offset in the whole log.
 ///
-/// Only one thread at a time may call `append`, `sync` and `seal`. The other methods may be called
-/// from other threads and never wait for a sync. Appended records are durable only once `sync` has
-/// returned. Every error except `.compacted` is permanent: all later calls throw the same error,
-/// and the node stops.
+/// Only one thread at a time may call `append`, `sync`, `seal` and `rewrite`. The other methods may
+/// be called from other threads and never wait for a sync. Appended records are durable only once
+/// `sync` has returned. Every error except `.compacted` is fatal, and the node stops. A log that
+/// has failed throws the same error from all later calls.
 ///
 /// Each replica needs its records from some position on, initially from its first record. The
 /// replica's owner advances that position once the replica's durable state includes the earlier
@@ -86,8 +86,8 @@ package protocol LogStore: AnyObject {
   /// The state of each group when the log was opened, sorted by group ID.
   var recovered: [(group: GroupID, log: RecoveredLog)] { get }
 
-  /// The state, when the log was opened, of each ap replica that has ever had records. Sorted by
-  /// partition.
+  /// The state of the ap replicas when the log was opened, sorted by partition. Includes every ap
+  /// replica that has ever appended a record.
   var recoveredPartitions: [RecoveredPartition] { get }
 
   /// Writes the records as one atomic batch of at most `Limits.logBatchBytes` and returns their
@@ -130,17 +130,16 @@ package protocol LogStore: AnyObject {
   /// there is none. Used with `compact` to bound how much of the log one group retains.
   func firstIndex(of group: GroupID, at position: LogPosition) throws(StorageError) -> LogIndex?
 
-  /// Marks the entries of `group` up to and including `through` as no longer needed. The group then
-  /// needs the log only from its next entry on, if it has one. The space is recycled when the next
-  /// segment is started, provided that no replica needs other records in it. The entries may
-  /// reappear after a restart. Does not affect the hard states and configurations that `recovered`
-  /// would report.
+  /// Marks the entries of `group` up to and including `through` as no longer needed. Their space is
+  /// recycled when the next segment is started, unless a replica needs other records in the same
+  /// segment. The entries may reappear after a restart. Compaction does not change the hard state
+  /// or the configuration that is recovered.
   func compact(_ group: GroupID, through: LogIndex) throws(StorageError)
 
-  /// Appends the group's retained entries again, so that the segments that hold them can be
-  /// recycled. Does nothing if that would write much and free little. The logical contents of the
-  /// log do not change, even if the node crashes at any point. Follows the same threading rule as
-  /// `append`, and must not run concurrently with a `compact` of the group.
+  /// Appends a second copy of the group's retained entries, so that the old segments that hold them
+  /// can be recycled. Does nothing if that would write much and free little. The logical contents
+  /// of the log do not change, even if the node crashes at any point. Follows the same threading
+  /// rule as `append`, and must not run concurrently with a `compact` of the group.
   func rewrite(_ group: GroupID) throws(StorageError)
 
   /// Marks the ap replica's data before `position` as no longer needed, as `compact` does for a
@@ -150,8 +149,8 @@ package protocol LogStore: AnyObject {
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError)
 
-  /// The position of the next batch, unless that batch starts a new segment. It is greater than the
-  /// position of every record.
+  /// The current end of the log, which is after every record. The next batch is written here,
+  /// unless it starts a new segment.
   var end: LogPosition { get }
 
   /// Returns how much of the log a replica retains, or `nil` if the replica is unknown. The cost

@@ -53,10 +53,12 @@ extension SegmentLog where Directory == MemoryDirectory {
 
   package func inject(_ fault: MemoryLogFault) { directory.inject(fault) }
 
-  /// Corrupts one byte of the active segment. Damage to the last batch is indistinguishable from a
-  /// torn tail, so that batch is lost unless a seal follows it. Any other damage is detected by a
-  /// read or at the next start. `offset` is relative to the segment's first batch and is taken
-  /// modulo the total size of the batches, so that it always falls inside the log.
+  /// Corrupts one byte of the active segment. Damage to the last batch looks like a torn write, so
+  /// that batch is lost unless the log was sealed after it (`LogStore.seal`). Any other damage is
+  /// detected by a read or when the log is next opened.
+  ///
+  /// `offset` is relative to the segment's first batch. It is taken modulo the total size of the
+  /// batches, so that it always falls inside the log.
   package func damage(at offset: Int, mask: UInt8 = 0xFF) throws(StorageError) {
     precondition(offset >= 0 && mask != 0, "invalid damage: offset \(offset), mask \(mask)")
     let active = extent

@@ -8,12 +8,12 @@ package enum MemoryLogFault: Sendable, Hashable {
   /// The next sync fails. Its data never becomes durable unless it is written again, even if later
   /// syncs succeed. Linux behaves this way (fsync-gate, 2018).
   case failedSync
-  /// After this many more writes, syncs and directory changes, the power fails and every further
-  /// one throws. `crash` then returns the data that survived.
+  /// The power fails after this many more operations (writes, syncs and directory changes), and
+  /// every later operation throws. `MemoryLog.crash` then returns the data that survived.
   case powerCut(afterOperations: Int)
-  /// From now on, file syncs report success but do nothing. The next case does the same for
-  /// directory syncs.
+  /// From now on, file syncs report success but do nothing.
   case syncsDoNothing
+  /// From now on, directory syncs report success but do nothing.
   case directorySyncsDoNothing
 }
 
@@ -215,8 +215,8 @@ package final class MemoryFile: SegmentFile {
 /// An in-memory directory that can lose unsynced data and unsynced directory entries.
 package final class MemoryDirectory: SegmentDirectory {
   private struct State: Sendable {
-    /// The directory's entries at the last sync and after each change since. The last element is
-    /// the current state.
+    /// The history of the directory's entries: one element for the state at the last sync, and one
+    /// more for each change since. The last element is the current state.
     var steps: [[String: MemoryFile]] = [[:]]
     var now: [String: MemoryFile] { steps[steps.count - 1] }
   }

@@ -1,11 +1,11 @@
 internal import KVBase
 internal import Synchronization
 
-/// A segment that is in use.
+/// A log segment file that has not been recycled yet.
 struct Segment<File: SegmentFile>: Sendable {
   var sequence: UInt64
   var salt: UInt64
-  /// The log position of the segment's first byte.
+  /// The offset of the segment's first byte within the whole log.
   var begin: LogPosition
   var file: File
   /// Maximum size of the segment, in bytes.
@@ -28,12 +28,15 @@ package struct LogStatistics: Sendable, Hashable {
   package var retainedBytes = 0
 }
 
-/// The earlier records that each replica still needs, as stored in a checkpoint.
+/// Describes which older records each replica still needs when a new segment starts. It is stored
+/// in that segment's checkpoint.
 struct CheckpointRetention: Sendable {
-  /// The first position that each group needs. Groups that need no records are omitted.
+  /// The log position of the oldest record that each group needs. Groups that need no records are
+  /// omitted.
   var groups: [GroupID: LogPosition] = [:]
   var partitions: [RecoveredPartition] = []
-  /// Sequence number of the segment that contains the lowest needed position.
+  /// Sequence number of the oldest segment that holds a needed record, or `nil` if no record is
+  /// needed.
   var oldestSegment: UInt64?
 }
 
@@ -55,7 +58,7 @@ final class RecordIndex<File: SegmentFile>: Sendable {
     /// Compactions that the writer has not collected yet.
     var compactions: [(group: GroupID, through: LogIndex)] = []
     var statistics = LogStatistics()
-    /// Computed on demand, and invalidated whenever it may have changed.
+    /// Cached result of `findOldestNeeded`. It is reset whenever the result may have changed.
     private var oldestNeeded: OldestNeeded = .unknown
     #if PlantedFaults
       var plantedFault: PlantedFault?
@@ -93,7 +96,8 @@ extension RecordIndex.State {
   /// The log position of the next batch.
   var end: LogPosition { segments.last?.endPosition ?? .zero }
 
-  /// Returns the lowest position that any replica still needs.
+  /// Returns the log position of the oldest record that any replica still needs, or `nil` if no
+  /// record is needed.
   mutating func findOldestNeeded() -> LogPosition? {
     if case .known(let position) = oldestNeeded { return position }
     var oldest: LogPosition?
@@ -155,9 +159,9 @@ extension RecordIndex.State {
     return compactions
   }
 
-  /// Returns the needed positions for the next checkpoint. Must be called in the same critical
-  /// section as `collectCompactions`, so that the checkpoint never refers to records in segments
-  /// that it allows to be recycled.
+  /// Returns which records each replica needs, for the next checkpoint. Must be called in the same
+  /// critical section as `collectCompactions`. Otherwise the checkpoint could list entries whose
+  /// segments are about to be recycled.
   mutating func checkpointRetention() -> CheckpointRetention {
     CheckpointRetention(
       groups: groups.compactMapValues(\.neededFrom), partitions: sortedPartitions,

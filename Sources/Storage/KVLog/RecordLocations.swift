@@ -1,19 +1,19 @@
 internal import KVBase
 
-/// The location of a record that can be read without its batch.
+/// The place and size of one record in the log, which allow reading it without its batch.
 protocol RecordLocation: Sendable {
   var position: LogPosition { get }
   var length: UInt32 { get }
 }
 
-/// The location of an entries record.
+/// The location of a log record that holds Raft entries.
 struct EntriesLocation: RecordLocation, Hashable {
   var firstIndex: LogIndex
   var position: LogPosition
   var length: UInt32
 }
 
-/// The location of a data record.
+/// The location of a log record that holds an ap replica's data.
 struct DataLocation: RecordLocation, Hashable {
   var position: LogPosition
   var length: UInt32
@@ -22,8 +22,8 @@ struct DataLocation: RecordLocation, Hashable {
 /// Searches in a queue of locations sorted by position. Locations are appended at the back and
 /// released from the front.
 extension RingQueue where Element: RecordLocation {
-  /// Binary search: returns the slot of the first element for which `isBefore` is false. The queue
-  /// must be partitioned so that `isBefore` is true for a prefix.
+  /// Binary search: returns the queue index of the first element for which `isBefore` is false.
+  /// `isBefore` must be true for a prefix of the queue and false for the rest.
   fileprivate func slot(_ isBefore: (Element) -> Bool) -> Int {
     var low = 0
     var high = count
@@ -34,8 +34,9 @@ extension RingQueue where Element: RecordLocation {
     return low
   }
 
-  /// Returns the slots of the records at or after `position`, limited to `maxBytes` in total. The
-  /// first record is included even if it exceeds the limit.
+  /// Returns the queue indexes of the records at or after `position`. The range is limited to
+  /// `maxBytes` and to `Limits.logReadRecords` records, but the first record is included even if it
+  /// exceeds `maxBytes`.
   fileprivate func slots(at position: LogPosition, maxBytes: Int) -> Range<Int> {
     let first = slot { $0.position < position }
     var end = first
@@ -53,7 +54,7 @@ extension RingQueue where Element: RecordLocation {
   }
 }
 
-/// The locations of a group's entries records, sorted by index and by position. Later entries
+/// The locations of the log records that hold a group's Raft entries, in log order. Later entries
 /// replace earlier ones, so a record is valid only up to the first index of the next record. A
 /// location takes 24 bytes, less than the record itself, so memory use is bounded by the retained
 /// size of the log.
@@ -67,7 +68,7 @@ struct EntriesLocations: Sendable {
 
   private(set) var baseIndex: LogIndex
   private(set) var lastIndex: LogIndex
-  /// No record of the group before this position is retained.
+  /// The log position from which the group's records can still be read.
   private(set) var keptFrom: LogPosition
   /// Total size of the retained records.
   private(set) var bytes = 0
@@ -138,13 +139,13 @@ struct EntriesLocations: Sendable {
     return slot < locations.count ? found(at: slot).first : nil
   }
 
-  /// Whether the record at `position` still holds live entries.
+  /// Whether the record at `position` still holds entries that are neither replaced nor compacted.
   func contains(_ position: LogPosition) -> Bool {
     locations.position(at: locations.slot { $0.position < position }) == position
   }
 
-  /// Returns the records that hold the entries from `from` to `through`: enough records to fill
-  /// `maxBytes`, and at least one.
+  /// Returns the records that hold the entries from `from` to `through`. Returns enough records to
+  /// fill `maxBytes`: at least one, and at most `Limits.logReadRecords`.
   func find(from: LogIndex, through: LogIndex, maxBytes: Int) -> [Found] {
     var result: [Found] = []
     var bytes = 0
@@ -153,15 +154,16 @@ struct EntriesLocations: Sendable {
       result.isEmpty || bytes < maxBytes, result.count < Limits.logReadRecords
     {
       result.append(found(at: slot))
-      // The first record may start before `from`, so its length is not counted.
+      // Do not count the first record against `maxBytes`, because many of its entries may precede
+      // `from`.
       if result.count > 1 { bytes += Int(locations[slot].length) }
       slot += 1
     }
     return result
   }
 
-  /// Returns the records at or after `position`, and the position of the next record. The result is
-  /// limited to `maxBytes`, except that the first record is always included.
+  /// Returns the records at or after `position`, and the position at which to continue. The result
+  /// is limited to `maxBytes` (but has at least one record) and to `Limits.logReadRecords` records.
   func find(at position: LogPosition, maxBytes: Int) -> (found: [Found], next: LogPosition?) {
     let slots = locations.slots(at: position, maxBytes: maxBytes)
     return (slots.map(found), locations.position(at: slots.upperBound))
@@ -193,8 +195,8 @@ struct DataLocations: Sendable {
     }
   }
 
-  /// Returns the records at or after `position`, and the position of the next record. The result is
-  /// limited to `maxBytes`, except that the first record is always included.
+  /// Returns the records at or after `position`, and the position at which to continue. The result
+  /// is limited to `maxBytes` (but has at least one record) and to `Limits.logReadRecords` records.
   func find(
     at position: LogPosition, maxBytes: Int
   ) -> (found: [DataLocation], next: LogPosition?) {

@@ -15,7 +15,7 @@ extension SegmentLog {
     guard !names.contains(where: { LogFormat.sequence(ofSegment: $0) != nil }) else {
       throw .misuse("\(directory.path) already contains a log")
     }
-    // Remove spare files left by an interrupted `create`.
+    // Remove the preallocated files that an interrupted `create` left behind.
     for name in names where LogFormat.number(ofSpare: name) != nil { try directory.remove(name) }
     let header = SegmentHeader(
       identity: identity, sequence: 1, salt: options.salt(of: 1), begin: .zero, firstNeeded: 1)
@@ -59,7 +59,8 @@ extension SegmentLog {
     var leftovers = recovery.obsoleteSegments
     for name in recovery.spares {
       let file = try directory.open(name)
-      // A spare whose creation was interrupted is too short to use.
+      // Reuse only preallocated files of the full size. A file whose creation was interrupted is
+      // too short.
       if file.size == options.segmentBytes, spares.count < options.keptSpares {
         spares.append(SegmentWriter.Spare(name: name, file: file))
       } else {

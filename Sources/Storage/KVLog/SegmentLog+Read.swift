@@ -1,6 +1,6 @@
 package import KVBase
 
-/// Reading by index and by position.
+/// Reading records from the log, by Raft index or by byte position.
 extension SegmentLog {
   package func position(
     of group: GroupID, _ index: LogIndex
@@ -77,7 +77,8 @@ extension SegmentLog {
       return entries
     }
     let isCurrent = try index.withState { (state) throws(StorageError) in
-      // Rewritten entries are still retained even though their original position is not.
+      // `rewrite` may have copied the entries to a later position. They then still exist, so report
+      // `.compacted` only if their indexes were compacted too.
       guard let locations = state.groups[group],
         locations.keptFrom <= location.position || found.last > locations.baseIndex
       else {
@@ -117,7 +118,7 @@ extension SegmentLog {
     }
     var replay = LogReplay(records: [], next: next)
     for (found, segment) in found {
-      // Skip a replaced record. Its replacement is at a later position.
+      // Skip a record whose entries have been replaced. The replay reaches the replacement later.
       guard let entries = try readEntries(found, segment, of: group) else { continue }
       let valid = entries.filter { $0.index >= found.first && $0.index <= found.last }
       replay.records.append(

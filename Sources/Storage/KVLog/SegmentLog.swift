@@ -6,8 +6,8 @@ package struct LogOptions: Sendable {
   package var segmentBytes: Int
   /// Maximum number of free segment files to keep for reuse. Additional ones are deleted.
   package var keptSpares: Int
-  /// The seed from which segment salts are derived. It is random on a real node and fixed in runs
-  /// that must be reproducible.
+  /// The seed for the per-segment salts that are mixed into checksums. It is random on a real node
+  /// and fixed in tests and simulations, which must be reproducible.
   package var saltSeed: UInt64
   #if PlantedFaults
     package var plantedFault: PlantedFault?
@@ -136,15 +136,15 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     }
   }
 
-  /// The first rewritten record replaces all of the group's entries, so all records must go into
-  /// one batch. A crash between two batches would lose acknowledged entries. No sync is needed,
-  /// because starting a segment syncs the log (step 1) before it recycles segments (step 4).
+  /// All rewritten records go into one batch, because the first of them replaces all of the group's
+  /// entries. A crash between two batches would therefore lose acknowledged entries. No sync is
+  /// needed here: the writer always syncs before it recycles the old segments.
   package func rewrite(_ group: GroupID) throws(StorageError) {
     guard let held = retention(of: .cp(group)), held.heldBytes > options.segmentBytes,
       held.ownBytes <= Limits.logRewriteBytes
     else { return }
-    // This limit keeps the rewrites of all groups to at most half of the bytes written, so rewrites
-    // cannot keep triggering each other.
+    // Rewrite only if the group holds back at least twice its own size for every group on the node.
+    // Rewrites are then at most half of all bytes written and cannot keep triggering each other.
     guard 2 * held.ownBytes * index.inspect({ $0.groups.count }) <= held.heldBytes else { return }
     var records: [LogRecord] = []
     var next = held.neededFrom

@@ -16,7 +16,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   var active: Segment<Directory.File>
   /// Number of durable bytes in the active segment.
   var synced: Int
-  /// Whether nothing has been appended since the last seal or the segment's checkpoint.
+  /// Whether `seal` has nothing to do, because no records were appended since the last seal or
+  /// since the segment was started.
   private(set) var isSealed: Bool
   var spares: [Spare]
   var nextSpareNumber: UInt64
@@ -113,8 +114,9 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try index.withState { $0.statistics.syncs += 1 }
   }
 
-  /// Appends a seal, so that damage to the last batch can no longer be mistaken for a torn tail.
-  /// Writes nothing if the log already ends with a seal.
+  /// Appends a seal: two empty batches that record all earlier batches as durable. Damage to the
+  /// last batch can then no longer be mistaken for a torn write. Writes nothing if the log already
+  /// ends with a seal.
   mutating func seal() throws(StorageError) {
     // A seal records that the preceding batches are durable, so sync them first.
     try sync()
@@ -197,8 +199,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     return Spare(name: name, file: try directory.create(name, size: size))
   }
 
-  /// Writes a segment's header and checkpoint to a spare file and syncs it. Only then does it
-  /// rename the file to its segment name.
+  /// Turns a preallocated file into a segment. Writes the header and checkpoint (`begin`) and syncs
+  /// them before it renames the file, so that a named segment is never half initialized.
   static func prepare(
     _ header: SegmentHeader, _ begin: [UInt8], capacity: Int, from spare: Spare,
     in directory: Directory
@@ -224,9 +226,9 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     try active.file.sync()
   }
 
-  /// Turns the segments before `firstNeeded` into spares, or deletes them. The renames must be
-  /// durable before a spare is written again. Otherwise a crash could leave a file with its old
-  /// segment name and new contents.
+  /// Renames the segments before `firstNeeded` for reuse as spare files, or deletes them. The
+  /// renames must be durable before such a file is written again. Otherwise a crash could leave a
+  /// file with its old segment name and new contents.
   private mutating func recycle(before firstNeeded: UInt64) throws(StorageError) {
     let freed = try index.withState { state in
       let freed = state.segments.prefix { $0.sequence < firstNeeded }

@@ -3,17 +3,17 @@ internal import Glibc
 package import KVBase
 internal import KVState
 
-/// Writes rows to an SST file that RocksDB then ingests. The rows bypass the memtables, and also
-/// bypass compaction if their key range is empty.
+/// Bulk-loads key-value pairs by writing them to an SST file that RocksDB then ingests. They bypass
+/// the memtables, and also bypass compaction if the store has no other data in their key range.
 ///
-/// All rows go into a single file. If the key range is not empty, ingested files land in level 0,
-/// and too many level 0 files would stall writes to the store.
+/// Everything goes into a single file. If the store does have data in the range, ingested files
+/// land in level 0, and too many level 0 files would stall writes.
 package final class RocksLoader: StateLoader {
   private static let namePrefix = "loading-"
 
   private let store: RocksStore
   private let path: String
-  /// `nil` if no file is open.
+  /// The writer of the SST file, or `nil` if no file is open.
   private var writer: TableWriterHandle?
 
   init(_ store: RocksStore, directory: String, number: UInt64) {

@@ -19,8 +19,10 @@ extension DatabaseHandle {
     chosen.set(options, compresses: compresses)
     chosen.setTables(options)
     // Disable retries of failed background writes. The C API has no setter for this option, so it
-    // is set from a string. Do not add `memtable_insert_with_hint_prefix_extractor`: RocksDB would
-    // use the insert hint for records also for range deletions, which are in a different table.
+    // is set from a string.
+    //
+    // Do not add `memtable_insert_with_hint_prefix_extractor` here. RocksDB would apply the insert
+    // hints of ordinary keys to range deletions too, although it stores those in a separate table.
     let complete = OptionsHandle()
     try unsafe RocksError.check("options") { message in
       unsafe rocksdb_get_options_from_string(

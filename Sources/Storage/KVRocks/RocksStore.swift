@@ -30,8 +30,8 @@ package final class RocksStore: StateStore, Sendable {
     case .all: try database.get(key, database.readAll)
     case .memory:
       switch try database.get(key, database.readMemory) {
-      // If the key may be in a file that is not open, RocksDB 7 reports success with an empty
-      // value.
+      // RocksDB 7 reports success with an empty value if the key may be in a file that is not open.
+      // Treat that as a read that needs the disk.
       case .value(let value) where value.isEmpty: .incomplete
       case let found: found
       }

@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Maps each group to a value in a dense array, so that a caller can look up a slot once and then
-/// mutate the value in place. A slot is valid until the next removal.
+/// Maps each group to a value in a dense array. A caller looks up the group's array index (its
+/// slot) once and can then mutate the value in place. A slot is valid until the next removal.
 struct GroupSlots<Value> {
   private var slotOf: [GroupID: Int] = [:]
   private(set) var groups: [GroupID] = []
@@ -26,7 +26,7 @@ struct GroupSlots<Value> {
     values.append(value)
   }
 
-  /// Removes the group and moves the last element into its slot.
+  /// Removes the group. The last element of the array moves into the gap, so its slot changes.
   mutating func remove(_ group: GroupID) {
     guard let slot = slotOf.removeValue(forKey: group) else { return }
     let last = values.count - 1

@@ -1,10 +1,11 @@
 internal import KVBase
 internal import KVCommand
 
-/// The in-memory state of one group: the contents of its meta rows and session rows, but not its
-/// records.
+/// The part of one group's state that is kept in memory: its applied index, Raft configuration,
+/// client sessions, sagas and other metadata. The user's records are only in the store.
 struct GroupState {
-  /// A set of the rows of kind `meta`, excluding the progress row.
+  /// Selects the metadata rows (key-value pairs in the store) that are written only when they
+  /// change. The row with the applied index is not included, because every batch writes it.
   struct Rows: OptionSet {
     let rawValue: UInt8
     static let configuration = Rows(rawValue: 1)
@@ -18,7 +19,7 @@ struct GroupState {
   var dropped = KeyspaceIDSet()
   var meta: ClusterMap?
   var sessions: SessionTable
-  /// A one-element array that serves as a box, because the table is large and the state is copied
+  /// The saga table, boxed in a one-element array. The table is large, and `GroupState` is copied
   /// with every batch.
   private var sagaTable: [SagaTable]
   var sagas: SagaTable {
@@ -26,7 +27,7 @@ struct GroupState {
     _modify { yield &sagaTable[0] }
   }
 
-  /// The meta rows that must be rewritten at the end of the current batch.
+  /// The metadata that the current batch changed, and that must be written to the store at its end.
   var changed: Rows = []
   /// Whether the current batch contains an entry of this group.
   private var isTouched = false
@@ -69,7 +70,7 @@ struct GroupState {
       droppedKeyspaces: dropped, meta: meta)
   }
 
-  /// Marks every meta row as not yet written.
+  /// Marks all of the group's metadata as changed, so that the next `writeRows` stores it.
   mutating func markAllChanged() {
     changed.insert(.configuration)
     if !dropped.isEmpty { changed.insert(.dropped) }
@@ -84,8 +85,8 @@ struct GroupState {
     return true
   }
 
-  /// Ends a batch by adding each changed row once. The rows go into the same batch as the data that
-  /// they describe.
+  /// Ends a batch by adding the group's changed metadata and sessions to it, each row once. They
+  /// are thus written atomically with the records that they describe.
   mutating func writeRows<Batch: StateBatch>(
     into batch: inout Batch, scratch: inout RowScratch
   ) {
@@ -124,8 +125,9 @@ struct GroupState {
 }
 
 extension GroupState {
-  /// Loads a generation's state from a view of the store. Returns `nil` if there is no progress
-  /// row, which is always written together with the other rows or after them.
+  /// Loads one copy (generation) of a group's state from a view of the store. Returns `nil` if the
+  /// store has no applied index for it. The applied index is never written before the other rows,
+  /// so its presence means that the state is complete.
   static func load<View: StateView>(
     _ group: GroupID, _ generation: Generation, from view: View, sessionLimit: Int
   ) throws(StorageError) -> GroupState? {

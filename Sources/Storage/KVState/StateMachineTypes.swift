@@ -7,8 +7,8 @@ package struct ApplyRequest: Sendable {
   package var group: GroupID
   package var generation: Generation
   package var entries: [LogEntry]
-  /// Records that were read from disk for the first entries, if the request was parked
-  /// (`ParkedApply`).
+  /// The current records of the keys that the first entries depend on. Filled only if the request
+  /// had to wait for them to be read from disk (`ParkedApply`).
   package var records = LookedUpRecords()
 
   package init(group: GroupID, generation: Generation, entries: [LogEntry]) {
@@ -35,7 +35,7 @@ package struct ApplyResult: Sendable {
   /// False if some of the request's entries were not applied yet. Their results come in a later
   /// `ApplyResult`.
   package var isComplete: Bool
-  /// The group's log time after these entries.
+  /// The group's log time (the latest leader timestamp in its log) after these entries.
   package var logTimeMilliseconds: UInt64
   /// The saga changes that these entries caused, or `nil` if there are none.
   package var sagas: SagaUpdates?
@@ -70,7 +70,8 @@ package struct GroupStatus: Sendable, Hashable {
   /// Equal on all replicas at equal indexes.
   package var digest: UInt64
   package var logTimeMilliseconds: UInt64
-  /// Unknown clients that were created at or before this time are rejected as expired.
+  /// A client without a session that was created at or before this time is rejected as expired,
+  /// because its session may have been evicted.
   package var sessionFloorMilliseconds: UInt64
   package var sessionCount: Int
   package var droppedKeyspaces: KeyspaceIDSet

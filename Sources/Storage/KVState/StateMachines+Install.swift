@@ -19,14 +19,15 @@ struct Installation<Loader: StateLoader> {
   var isComplete = false
 }
 
-/// The rows of an accepted chunk that still have to be passed to the installation's loader.
+/// The key-value pairs of an accepted snapshot chunk that still have to be written to the bulk
+/// loader.
 package struct PendingRows<Loader: StateLoader> {
   fileprivate let loader: Loader
   fileprivate let prefix: [UInt8]
   fileprivate let records: [(suffix: Bytes, value: Bytes)]
 
-  /// Passes the rows to the loader, which may block on file I/O. May be called on any thread, but
-  /// must finish before the next chunk is accepted.
+  /// Writes the key-value pairs to the bulk loader, which may block on file I/O. May be called on
+  /// any thread, but must finish before the next chunk is accepted.
   package func write() throws(StorageError) {
     for record in records {
       try loader.append(key: Bytes(prefix + record.suffix.array), value: record.value)
@@ -34,7 +35,8 @@ package struct PendingRows<Loader: StateLoader> {
   }
 }
 
-/// An installed generation that has been loaded from the store and is ready to be activated.
+/// The state of an installed snapshot, loaded from the store and ready to replace the group's
+/// current state (`StateMachines.activate`).
 package struct PreparedGeneration: Sendable {
   let state: GroupState
   package var group: GroupID { state.group }
@@ -42,15 +44,16 @@ package struct PreparedGeneration: Sendable {
 }
 
 extension StateMachines {
-  /// Starts installing a snapshot into an empty `generation`, alongside the group's current one.
-  /// Deletes anything that an earlier, unfinished installation left behind.
+  /// Starts installing a snapshot into a new, empty copy of the group's state, numbered
+  /// `generation`. The current copy stays in use. Deletes anything that an earlier, unfinished
+  /// installation left behind.
   package func beginInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard groups[group]?.generation != generation else {
       throw .misuse("cannot install a snapshot of \(group) into its live generation \(generation)")
     }
-    // For an open group, the only extra rows are those of its tracked installation. A precautionary
-    // range delete would keep the loader's file out of the store's last level, so the file would
-    // need compacting.
+    // If the group is open, leftovers can only come from the installation in `installs`. Avoid an
+    // unnecessary range delete: it would keep the bulk-loaded file out of the store's last level,
+    // so the file would need compacting.
     if let earlier = installs[group] { try abandonInstall(group, generation: earlier.generation) }
     if groups[group] == nil {
       let range = StateKey(group, generation).range
@@ -59,18 +62,18 @@ extension StateMachines {
     installs[group] = Installation(generation: generation, loader: store.makeLoader())
   }
 
-  /// Returns the loader of the group's installation, if there is one. The caller must call its
-  /// `ingest` between `sealInstall` and the flush, or `discard` if the installation ends in any
-  /// other way.
+  /// Returns the bulk loader of the group's snapshot installation, if there is one. The caller must
+  /// call its `ingest` between `sealInstall` and the flush, or `discard` if the installation ends
+  /// in any other way.
   package func loader(of group: GroupID) -> Store.Loader? { installs[group]?.loader }
 
-  /// Bytes of the group's incoming snapshot that went to the loader. The store's size estimates do
-  /// not include them.
+  /// Bytes of the group's incoming snapshot that went to the bulk loader. The store's size
+  /// estimates do not include them yet.
   package func loadedBytes(of group: GroupID) -> Int {
     max(0, (installs[group]?.bytes ?? 0) - batchedSnapshotBytes)
   }
 
-  /// Calls `acceptChunk` and immediately writes any pending rows.
+  /// Accepts a snapshot chunk and writes it immediately, which may block on file I/O.
   package func installChunk(_ group: GroupID, generation: Generation, chunk: Bytes)
     throws(StorageError)
   {
@@ -121,9 +124,9 @@ extension StateMachines {
     return status
   }
 
-  /// Finishes the installation and checks that the snapshot is complete. The generation is durable
-  /// once the loader has ingested its rows and the store has been flushed. The group keeps serving
-  /// from its current generation until `activate`.
+  /// Finishes a snapshot installation and checks that the snapshot is complete. The new state is
+  /// durable once its bulk loader has ingested and the store has been flushed. The group keeps
+  /// serving from its old state until `activate`.
   package func sealInstall(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
@@ -141,7 +144,8 @@ extension StateMachines {
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
-    // Write the progress row last, because a generation can be opened as soon as it has one.
+    // The applied index is written only now, after the snapshot's data. Its presence marks the new
+    // state as complete, so that it can be opened.
     state.writeRows(into: &batch)
     try store.write(&batch)
     var status = state.status
@@ -149,19 +153,20 @@ extension StateMachines {
     return status
   }
 
-  /// Abandons an installation, complete or not, and deletes its rows. This costs one range delete
-  /// regardless of size; the store's background threads free the space.
+  /// Abandons a snapshot installation, complete or not, and deletes its data. This costs one range
+  /// delete regardless of size; the store's background threads free the space.
   package func abandonInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
-    // The group may have been removed and recreated since the installation started.
+    // Never delete the live state. It can have the same generation number if the group was removed
+    // and recreated since the installation started.
     guard groups[group]?.generation != generation else { return }
     if installs[group]?.generation == generation { installs[group] = nil }
     let range = StateKey(group, generation).range
     try deleteRange(from: range.from, to: range.to, lookingIn: .memory)
   }
 
-  /// Loads everything but the records of an installed generation, which is mostly its sessions.
-  /// That data does not change between `sealInstall` and activation. May be called on any thread.
-  /// Returns `nil` if the generation has been deleted in the meantime.
+  /// Loads the in-memory part of an installed snapshot's state, mostly its client sessions. That
+  /// data does not change between `sealInstall` and `activate`, so any thread may call this.
+  /// Returns `nil` if the installed state has been deleted in the meantime.
   package func prepareActivation(
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> PreparedGeneration? {
@@ -176,13 +181,15 @@ extension StateMachines {
     try activate(prepared)
   }
 
-  /// Switches the group to the prepared generation and deletes all of its other generations.
+  /// Switches the group to the state of the installed snapshot, and deletes all other copies
+  /// (generations) of the group's state.
   package func activate(_ prepared: PreparedGeneration) throws(StorageError) {
     let state = prepared.state
     let group = state.group
     groups.set(group, to: state)
     installs[group] = nil
-    // Publish before deleting the old generation's rows; `beginRead` depends on this order.
+    // Publish the new state to readers before deleting the old state. `beginRead` relies on this
+    // order to detect a view that lacks data.
     publish(state)
     try deleteOtherGenerations(of: state.key, group, lookingIn: .memory)
   }

@@ -40,8 +40,8 @@ package struct PinnedRead<View: StateView> {
     return try read(plain, pending: pending)
   }
 
-  /// If `pending` is not `nil`, the read also sees values that sagas have written under their
-  /// locks.
+  /// If `pending` is not `nil`, the read also sees the uncommitted values that sagas have written
+  /// to keys that they have locked.
   private func read(
     _ command: ReadCommand, pending: PendingRecords<View>?
   ) throws(StorageError) -> ReadResult {
@@ -70,8 +70,8 @@ package struct PinnedRead<View: StateView> {
     }
   }
 
-  /// Reads one page of a scan. `pending` contains the records in the range that override the stored
-  /// ones, sorted in scan order.
+  /// Reads one page of a scan. `pending` contains the uncommitted saga writes in the range, in scan
+  /// order. They take precedence over the stored records.
   private func page(
     _ scan: ScanCommand, _ stateKey: StateKey, _ pending: [PendingRecord]
   ) throws(StorageError) -> ReadResult {
@@ -116,8 +116,8 @@ private struct RecordPage {
     self.keysOnly = keysOnly
   }
 
-  /// Adds a record, or returns false if it does not fit. A `nil` record is one that a saga has
-  /// deleted under its lock, and is skipped.
+  /// Adds a record, or returns false if it does not fit. A `nil` record is skipped: it stands for a
+  /// key that a running saga has deleted.
   mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
     if keysOnly { record.value = Bytes() }
@@ -159,8 +159,8 @@ extension StateMachines {
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> PinnedRead<Store.View>? {
-    // A generation switch or keyspace drop is published before its rows are deleted. If one was
-    // published while the view was being created, the view may lack rows, so retry.
+    // Installing a snapshot or dropping a keyspace updates `published` first and then deletes data.
+    // If `published` changed while the view was being created, the view may lack data, so retry.
     while let state = published.withLock({ $0[group] }) {
       let view = try store.makeView()
       let after = published.withLock { $0[group] }
@@ -171,8 +171,9 @@ extension StateMachines {
     return nil
   }
 
-  /// Performs a complete read, for callers that need no applied index and may block on file I/O.
-  /// May be called on any thread.
+  /// Performs a whole read and returns the result without the applied index. With the `memory` tier
+  /// this is `readInMemory`. With any other tier it may block on file I/O, and any thread may call
+  /// it.
   package func read(
     _ group: GroupID, _ command: ReadCommand, tier: ReadTier
   ) throws(StorageError) -> ReadResult? {

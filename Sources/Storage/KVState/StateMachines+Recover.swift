@@ -4,14 +4,14 @@ internal import KVCommand
 /// State that a crash left in the store for a replica that is no longer on this node.
 package struct OrphanedState: Hashable, Sendable {
   package var group: GroupID
-  /// The highest generation found.
+  /// The highest generation number (copy of the group's state) found in the store.
   package var generation: Generation
 }
 
 extension StateMachines {
   /// At startup, deletes the state of all groups that the log does not know. The deletion is not
-  /// durable immediately, and another crash before then would restore the rows. A new replica must
-  /// therefore not start with one of the deleted generations.
+  /// durable immediately, so another crash could bring the data back. A new replica of such a group
+  /// must therefore use a higher generation number than the one returned.
   package func removeOrphanedState(besides known: [GroupID]) throws(StorageError) -> [OrphanedState]
   {
     let view = try store.makeView()

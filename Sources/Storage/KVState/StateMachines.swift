@@ -10,7 +10,8 @@ struct PublishedGroup: Sendable {
 }
 
 /// The state machines of all Raft groups on a node, backed by one store. The server and the
-/// simulator share this implementation of apply, reads and snapshots.
+/// simulator share this implementation of apply, reads and snapshots. A row is one key-value pair
+/// in the store. A generation is one installed copy of a group's state.
 ///
 /// **Callers.** One thread, the apply thread, calls every method that changes state. In the server
 /// this is the event loop thread. None of these methods waits for file I/O, except `open` at
@@ -24,11 +25,10 @@ struct PublishedGroup: Sendable {
 /// These methods access only the store and the lock-protected `published` state.
 ///
 /// **Atomicity.** All changes of one `apply` call, for all groups, go into one batch. The batch
-/// contains the records and, for each group that had entries, its progress row (including its part
-/// of the session journal) and its changed meta rows. Even after a crash, the store therefore holds
-/// each group as of a single entry: its records, sessions and applied index agree, and the log is
-/// replayed from that index. Entries see the writes of earlier entries in the same batch
-/// (`BatchWrites`).
+/// contains the records and, for each group that had entries, its applied index, its session
+/// changes and its changed metadata. Even after a crash, the store therefore holds each group as of
+/// a single entry: its records, sessions and applied index agree, and the log is replayed from that
+/// index. Entries see the writes of earlier entries in the same batch (`BatchWrites`).
 ///
 /// **Ordering.** `apply` returns when the batch is in the store's memory, before it is durable. The
 /// entries are already durable in the node's log, so clients get their responses after `apply`, and
@@ -54,15 +54,17 @@ package final class StateMachines<Store: StateStore> {
 
   var groups = GroupSlots<GroupState>()
   var installs: [GroupID: Installation<Store.Loader>] = [:]
-  /// The first this many bytes of a snapshot are written in batches and the rest through a loader,
-  /// so that a small snapshot does not create its own SST file.
+  /// How many bytes of an incoming snapshot are written with ordinary write batches. The rest is
+  /// bulk-loaded (`StateLoader`). The threshold keeps a small snapshot from creating its own SST
+  /// file.
   package var batchedSnapshotBytes = 1 << 20
-  /// The groups that may have had rows at startup. `nil` means that any group may have.
+  /// The groups that may have had data in the store at startup. `create` skips the cleanup of old
+  /// data for other groups. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
   private var applier = BatchApplier<Store>()
 
-  /// Simulations override `sessionLimit` so that sessions are evicted constantly.
+  /// Simulations pass a small `sessionLimit`, so that sessions are evicted constantly.
   package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
     self.store = store
     self.sessionLimit = sessionLimit
@@ -116,7 +118,8 @@ package final class StateMachines<Store: StateStore> {
   }
 
   #if PlantedFaults
-    /// Runs once after startup, because faults are planted only after the groups have been opened.
+    /// Planted fault: erases the last-use index of every session. Runs in the first apply after
+    /// startup, because faults are planted only after the groups have been opened.
     private func forgetLastUses() {
       for group in replayedThrough.keys.sorted() {
         guard let slot = groups.slot(of: group) else { continue }
@@ -126,9 +129,9 @@ package final class StateMachines<Store: StateStore> {
     }
   #endif
 
-  /// Opens a group's state in `generation`, or returns `nil` if the store has no such state.
-  /// Deletes the rows of the group's other generations, which an interrupted snapshot installation
-  /// may have left.
+  /// Opens the given copy (generation) of a group's state, or returns `nil` if the store does not
+  /// have it. Deletes the group's other generations, which an interrupted snapshot installation may
+  /// have left.
   package func open(_ group: GroupID, generation: Generation) throws(StorageError) -> GroupStatus? {
     guard let state = try load(group, generation, from: store.makeView()) else { return nil }
     groups.set(group, to: state)

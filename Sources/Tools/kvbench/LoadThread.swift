@@ -31,10 +31,10 @@ final class LoadThread: @unchecked Sendable {
   private var measureUntil = Instant.zero
   private var nextToLoad = 0
   private var running = 0
-  /// With `--rate`, the schedule of calls. `idle` then lists the clients that have no call in
-  /// flight.
+  /// With `--rate`, the schedule at which calls are started. Without it, `nil`.
   private var pace: Pace?
   private var paceTimer: LoopTimer?
+  /// With `--rate`, the clients that have no call in flight.
   private var idle: [Int] = []
   private var result = LoadResult()
 
@@ -127,8 +127,8 @@ final class LoadThread: @unchecked Sendable {
     while pace?.isPast(measureUntil) ?? false, idle.popLast() != nil { end() }
     while let client = idle.last, let since = pace?.next(now: now) {
       idle.removeLast()
-      // A call that was due before the end of the run is started even if it is late. Once a call
-      // has failed, no call is started after the end.
+      // A call that was due before the end of the run is normally started, however late it is. If
+      // any call has failed, the backlog is dropped at the end of the run instead.
       measureNext(client, at: result.failed == 0 ? since : now)
       startTimes[client] = since
     }

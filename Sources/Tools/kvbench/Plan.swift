@@ -33,7 +33,7 @@ struct Plan: Sendable {
   /// The settings of the ap keyspace, which is created if it does not exist. `nil` in cp mode,
   /// which uses an existing keyspace.
   var apSettings: APSettings?
-  /// The number of counters that each saga, or each sequence of plain writes, increments.
+  /// The number of counters that each operation increments with `--op saga` or `--op steps`.
   var steps: Int
   var locks: Bool
   var endpoints: [String]
@@ -102,7 +102,8 @@ struct Plan: Sendable {
       return "keyspace '\(keyspace.name)' exists with a different mode or durability; choose"
         + " another with -k"
     }
-    // The workload's puts carry no context, so every key would soon reach the sibling limit.
+    // The workload writes without reading first, so each put would add a sibling and every key
+    // would soon reach the sibling limit.
     guard keyspace.apSettings.conflict == .lastWriteWins else {
       return "keyspace '\(keyspace.name)' keeps siblings, so every put would add a sibling; choose"
         + " another with -k"

@@ -125,8 +125,8 @@ struct Context: Sendable {
     return bytes.text ?? "0x" + bytes.hexadecimal
   }
 
-  /// Returns the JSON members for `bytes`. Bytes that are not text are encoded in base64 and
-  /// flagged with a `NAME_base64` member.
+  /// Returns the JSON fields that represent `bytes` under `name`. Bytes that are not text are
+  /// encoded in base64, and a second field such as `key_base64` is set to `true`.
   func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
     if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
     if let text = bytes.text { return [.init(name, .text(text))] }
@@ -146,8 +146,8 @@ struct Context: Sendable {
     ]
   }
 
-  /// Prints the receipt to standard error if `--meta` is set. JSON output includes the receipt
-  /// instead.
+  /// If `--meta` is set, prints to standard error how the call was served. Prints nothing for JSON
+  /// output, which includes those details in the result.
   func printReceipt(_ receipt: KVWire.Receipt, version: LogIndex?) {
     guard showsMeta, form != .json else { return }
     let version = version.map { "version \($0), " } ?? ""

@@ -43,7 +43,8 @@ enum Kvctl {
   static let hexFlag = Flag("hex", "read and print keys and values in hexadecimal")
   static let metaFlag = Flag(
     "meta", "also print the version, the responding node and how the call was served")
-  /// The `--consistency` flags for commands that support both keyspace modes, only cp, and only ap.
+  /// The `--consistency` flag of write commands that support both keyspace modes. The next two are
+  /// for commands that support only cp or only ap keyspaces.
   static let writeLevelFlag = levelFlag(
     "in a cp keyspace, \(cpWrites); in an ap keyspace, \(apLevels)")
   static let cpWriteLevelFlag = levelFlag(cpWrites)
@@ -168,14 +169,14 @@ enum Kvctl {
       await context.client.close()
       throw error
     }
-    // Close the client to end its sessions in the partitions. Otherwise thousands of runs would
-    // leave as many sessions in use.
+    // Closing the client releases the retry deduplication state that the partitions keep for it.
+    // Otherwise every run of kvctl would leave such state behind.
     await context.client.close()
     return ending
   }
 
-  /// Returns the arguments without the words that name the command. A listing command that has
-  /// subcommands, such as `moves`, also accepts a trailing `ls` or `list`.
+  /// Returns the arguments without the words that name the command. For a command such as `moves`,
+  /// which prints a list and also has subcommands, a trailing `ls` or `list` is removed too.
   private static func arguments(of command: Subcommand, in all: [String]) throws(UsageError)
     -> [String]
   {
@@ -194,8 +195,8 @@ enum Kvctl {
     return own
   }
 
-  /// Lists the subcommands that start with `words[0]`. Returns `nil` if there are none or `words`
-  /// has more than one element.
+  /// Returns the help text for a command group such as `kvctl saga`, with one line per subcommand.
+  /// Returns `nil` unless `words` is a single word that names such a group.
   static func overview(of words: [String]) -> String? {
     let parts = commands.filter { $0.name.hasPrefix(words[0] + " ") }
     guard words.count == 1, !parts.isEmpty else { return nil }
@@ -233,8 +234,8 @@ enum Kvctl {
     return UsageError("unknown command '\(first)'\(hint) 'kvctl help' lists the commands")
   }
 
-  /// Returns the arguments that are neither flags nor values of common flags, along with the
-  /// unchanged argument list.
+  /// Extracts the words that may name a command, which are the arguments other than flags and the
+  /// values of common flags. `all` is the unchanged argument list.
   private static func split(_ arguments: [String]) -> (words: [String], all: [String]) {
     var words: [String] = []
     var all = arguments[...]

@@ -3,8 +3,8 @@ import KVCommandLine
 import KVLeaderless
 import KVServer
 
-/// `kvnode export`: prints the writes of an ap keyspace that may exist only in a fenced data
-/// directory.
+/// `kvnode export`: prints the writes of an ap keyspace that may exist only in one data directory,
+/// which the cluster has banned (fenced).
 enum ExportCommand {
   static let spec = CommandSpec(
     "kvnode export", "print the ap writes that may exist only on a stopped node",

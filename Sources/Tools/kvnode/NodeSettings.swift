@@ -183,9 +183,9 @@ enum NodeSettings {
     }
   }
 
-  /// Returns the number of replicas per partition. A value above the number of nodes is rejected
-  /// only if both `--replication` and `--peers` were specified, because a restart does not have to
-  /// list the nodes.
+  /// Returns the number of replicas per partition. A value above the number of nodes is an error
+  /// only if both `--replication` and `--peers` were specified. Without `--peers`, as on a restart,
+  /// the number of nodes is not known.
   private static func replication(
     _ settings: Settings, nodes: Int
   ) throws(UsageError) -> Int {

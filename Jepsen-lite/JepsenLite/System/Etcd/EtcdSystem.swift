@@ -53,8 +53,8 @@ package final class EtcdSystem: SystemUnderTest {
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
     state.withLock { $0.layout = layout }
     func peer(_ to: Int) -> String {
-      // All peers use the same proxy to reach a node, so any sender will do. A single node has no
-      // proxy.
+      // All peers reach a node through the same proxy, so look up the link from any other node. A
+      // single-node cluster has no proxy.
       let from = to == 1 ? min(2, layout.nodes) : 1
       let port = layout.nodes == 1 ? layout.peerPorts[0] : layout.links[from - 1][to - 1]
       return "http://127.0.0.1:\(port)"
@@ -95,8 +95,8 @@ package final class EtcdSystem: SystemUnderTest {
   }
 
   private func status(of endpoint: EtcdEndpoint) async -> Status? {
-    // Use a separate connection, because each handles one request at a time and several tasks may
-    // query at once.
+    // Use a separate connection, because a connection handles one request at a time and several
+    // tasks may query at once.
     let own = EtcdEndpoint(loop: loop, port: endpoint.port)
     defer { own.close() }
     guard

@@ -4,19 +4,20 @@ internal import KVBase
 ///
 /// At `deadline`, a voter that has not heard from a leader requests pre-votes. Before
 /// `voteWithheldUntil`, it neither grants nor requests votes (dissertation §4.2.3 and §6.4.1),
-/// because the last leader may be serving reads under a lease that this replica confirmed. Every
-/// message from the leader postpones both times.
+/// except in a leadership transfer. The reason is that the last leader may be serving reads under a
+/// lease that this replica confirmed. Every message from the leader postpones both times.
 ///
 /// If the leader is known to be down (its node refuses connections), the replica switches to fast
 /// elections for a while: the deadline comes early, and a failed election is retried soon. Fast
 /// elections do not shorten `voteWithheldUntil`.
 struct ElectionState: Sendable {
-  /// Maximum random delay before the first fast election, so that the followers do not all campaign
-  /// at once.
+  /// Maximum random delay before campaigning when the leader is known to be down. The delay keeps
+  /// the followers from all campaigning at once.
   static var fastFirstDelay: TimeAmount { .milliseconds(30) }
   static var fastRetryLow: TimeAmount { .milliseconds(30) }
   static var fastRetryHigh: TimeAmount { .milliseconds(50) }
-  /// Upper bound on the estimated time to write a vote to disk, in election timeouts.
+  /// Cap on a candidate's estimate of how long a voter needs to write its vote to disk, in election
+  /// timeouts.
   private static var longestVoteWait: UInt64 { 16 }
 
   private let timeout: TimeAmount
@@ -36,9 +37,10 @@ struct ElectionState: Sendable {
   private var termKeptUntil: Instant = .zero
   private var votes = VoteTally()
 
-  /// A replica with a stored term initially withholds its vote, because it may have confirmed a
-  /// lease just before it stopped. A replica without one has never confirmed a lease. The only
-  /// voter of a group campaigns without waiting for an election timeout.
+  /// Starts the election timer. A replica with a stored term initially withholds its vote, because
+  /// it may have confirmed a leader's lease just before it stopped. A replica with no stored term
+  /// has never confirmed a lease. The only voter of a group campaigns without waiting for an
+  /// election timeout.
   init(
     settings: RaftSettings, hasKnownATerm: Bool, isOnlyVoter: Bool, random: SeededRandom,
     now: Instant
@@ -63,7 +65,7 @@ struct ElectionState: Sendable {
     rearm(now: now)
   }
 
-  /// Records, when this replica steps down as leader, that it last heard from a majority at `time`.
+  /// Records when a majority was last heard from. Called when this replica steps down as leader.
   mutating func recordQuorumContact(at time: Instant) {
     lastQuorumContact = max(lastQuorumContact, time)
   }
@@ -76,7 +78,8 @@ struct ElectionState: Sendable {
     deadline = now + timeout + TimeAmount(nanoseconds: random.below(max(1, timeout.nanoseconds)))
   }
 
-  /// Schedules the next attempt after a failed election. During fast elections the delay is short.
+  /// Schedules the next attempt after a failed election. The delay is short if the group is known
+  /// to have no leader.
   mutating func rearmAfterFailure(now: Instant) {
     if isFast(now: now) {
       deadline = now + random.amount(from: Self.fastRetryLow, to: Self.fastRetryHigh)
@@ -98,9 +101,9 @@ struct ElectionState: Sendable {
     termKeptUntil = .zero
   }
 
-  /// Records that the candidate's own vote is durable, which releases its vote requests. The other
-  /// replicas' disks may be just as slow, so the candidate keeps its term for twice the time that
-  /// the write took.
+  /// Records that the candidate's own vote is durable, so that its vote requests are now sent. The
+  /// voters' disks may be just as slow. The candidate therefore waits in this term for twice as
+  /// long as its own write took.
   mutating func ownVoteIsDurable(now: Instant) {
     guard let since = ownVoteSince else { return }
     ownVoteSince = nil
@@ -118,12 +121,13 @@ struct ElectionState: Sendable {
     rearmAfterFailure(now: now)
   }
 
-  /// Schedules the next attempt for shortly after the time until which votes are withheld.
+  /// Schedules the next election attempt for shortly after the last leader's lease has expired.
   mutating func rearmAfterLeaderLease() {
     deadline = voteWithheldUntil + random.amount(from: .zero, to: Self.fastFirstDelay)
   }
 
-  /// Switches to fast elections, because the leader is known to be down or the group never had one.
+  /// Campaigns early and shortens the retry delay for a while. Called if the leader is known to be
+  /// down or the group never had one.
   mutating func startFastElection(now: Instant, delayUpTo: TimeAmount) {
     fastUntil = now + timeout * 2
     let soon = max(now, voteWithheldUntil) + random.amount(from: .zero, to: delayUpTo)

@@ -73,8 +73,8 @@ struct Leadership: Sendable {
 
   // MARK: Proposals
 
-  /// Returns whether a proposal of `bytes` fits within `limit`. If no proposals are unapplied, an
-  /// entry of any size is admitted.
+  /// Returns whether a proposal of `bytes`, added to the unapplied proposals, fits within `limit`.
+  /// If all proposals have been applied, an entry of any size is admitted.
   func admits(bytes: Int, limit: Int) -> Bool {
     unappliedBytes == 0 || unappliedBytes + bytes <= limit
   }

@@ -21,7 +21,8 @@ package struct Successor: Sendable {
   private let isHealthy: Bool
   private let match: LogIndex
 
-  /// `needed` is the match index from which the peer counts as nearly caught up.
+  /// Returns `nil` if the peer cannot take over. The peer counts as nearly caught up if its match
+  /// index is at least `needed`.
   fileprivate init?(_ peer: borrowing Progress, needed: LogIndex) {
     guard peer.isIncomingVoter, peer.state != .snapshot else { return nil }
     replica = peer.replica

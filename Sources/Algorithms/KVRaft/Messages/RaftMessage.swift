@@ -62,7 +62,8 @@ package struct RaftMessage: Hashable, Sendable {
     package var previousIndex: LogIndex
     package var previousTerm: Term
     package var commit: LogIndex
-    /// The leader's current heartbeat round. The response echoes it, for leases and reads.
+    /// The number of the leader's current heartbeat round. The response echoes it, which confirms
+    /// leadership for linearizable reads and the lease.
     package var round: UInt64
     package var entries: [LogEntry]
 
@@ -106,9 +107,12 @@ package struct RaftMessage: Hashable, Sendable {
     /// compute the freshness of the receiver's state, and never allows the receiver to apply
     /// entries.
     package var leaderCommit: LogIndex
-    /// The latest stamp from the receiver after which a majority confirmed the leader. No replica
-    /// had committed beyond `leaderCommit` when the receiver created this stamp. `nil` if there is
-    /// no such stamp, or if earlier leaders may have committed more than this leader knows.
+    /// A timestamp from one of the receiver's heartbeat responses, echoed so that the receiver can
+    /// bound its staleness. At that time, the group's commit index was at most `leaderCommit`.
+    ///
+    /// The leader echoes the latest timestamp after which a majority confirmed its leadership. The
+    /// value is `nil` if there is no such timestamp, or if earlier leaders may have committed more
+    /// than this leader knows.
     package var echo: FollowerStamp?
 
     package init(
@@ -125,7 +129,7 @@ package struct RaftMessage: Hashable, Sendable {
     package var round: UInt64
     package var condition: FollowerCondition
     /// The time of this response on the follower's clock. The leader echoes it in a later
-    /// heartbeat.
+    /// heartbeat, which lets the follower bound its staleness.
     package var stamp: FollowerStamp?
 
     package init(round: UInt64, condition: FollowerCondition = [], stamp: FollowerStamp? = nil) {

@@ -31,7 +31,8 @@ package struct RaftOutputs: Sendable {
     }
   }
 
-  /// A persist request. The caller writes these to the log in order, then calls `persisted(token)`.
+  /// A request to write state to disk. The caller writes the requests to the log in order, and
+  /// calls `persisted` with the token once a request is durable.
   package struct Persist: Sendable {
     package var token: PersistToken
     package var hardState: HardState?

@@ -5,7 +5,7 @@ extension RaftCore {
   /// Bytes that the leader has proposed but not yet applied.
   package var unappliedBytes: Int { leadership.unappliedBytes }
 
-  /// Whether any committed and locally durable entries have not been dispatched for applying yet.
+  /// Whether `nextToApply` has more entries to return.
   package var hasMoreToApply: Bool {
     volatile.readyToApply(stable: persistent.stableIndex) != nil
   }
@@ -19,8 +19,8 @@ extension RaftCore {
 
   package enum ProposeRefusal: Error, Sendable {
     case notLeader, transferring, tooMuchUncommitted
-    /// Too many followers are refusing entries for a majority to store a new one, so it could not
-    /// be committed.
+    /// Too many followers have a full apply backlog and refuse entries. A new entry could not reach
+    /// a majority.
     case followersAreFull
   }
 
@@ -51,7 +51,7 @@ extension RaftCore {
     package var match: LogIndex
     package var state: State
     package var isLearner: Bool
-    /// Whether the peer is a voter in the `replicate` state and reports no problems.
+    /// Whether the peer is a voter, is replicating normally, and reports no overload or disk stall.
     package var isReadyToLead: Bool
     /// The time of the peer's last response.
     package var lastContact: Instant?

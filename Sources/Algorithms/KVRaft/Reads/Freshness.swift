@@ -24,8 +24,9 @@ struct Freshness: Sendable {
   private let offset: UInt64
   private let startedAt: Instant
   private var reached: Instant?
-  /// A commit index and its time, pending until the index is applied. Only then does a newer pair
-  /// replace it, so that a follower that always lags slightly still has a known age.
+  /// A commit index that is waiting to be applied, and the time at which it was current. A newer
+  /// pair replaces it only after it has been applied. Otherwise a follower that always lags
+  /// slightly would never learn how fresh its state is.
   private var next: (commit: LogIndex, at: Instant)?
 
   init(random: SeededRandom, now: Instant) {
@@ -38,8 +39,9 @@ struct Freshness: Sendable {
     FollowerStamp(rawValue: now.nanoseconds &+ offset)
   }
 
-  /// Records that the leader had not committed beyond `leaderCommit` when this replica created
-  /// `stamp`. Ignores a stamp that this replica cannot have created since it started.
+  /// Records that the leader's commit index was at most `leaderCommit` when this replica created
+  /// the timestamp `stamp`. Ignores a timestamp from before this replica started or from the
+  /// future.
   mutating func note(
     leaderCommit: LogIndex, asOf stamp: FollowerStamp, applied: LogIndex, now: Instant
   ) {
@@ -48,7 +50,7 @@ struct Freshness: Sendable {
     note(commit: leaderCommit, at: time, applied: applied)
   }
 
-  /// Records that no replica had committed beyond `commit` at `time` on the local clock.
+  /// Records that the group's commit index was at most `commit` at `time` on the local clock.
   mutating func note(commit: LogIndex, at time: Instant, applied: LogIndex) {
     if let waiting = next {
       guard waiting.commit <= applied else { return }

@@ -16,7 +16,8 @@ struct ReadRounds: Sendable {
   private struct Round: Sendable {
     var number: UInt64
     var startedAt: Instant
-    /// This round serves the reads up to and including `ticket`, with read index `index`.
+    /// The last read that this round serves, or `nil` if it serves none. The reads may run once
+    /// `index` is applied.
     var ticket: ReadTicket?
     var index: LogIndex
   }
@@ -28,7 +29,7 @@ struct ReadRounds: Sendable {
   private(set) var confirmed: UInt64 = 0
   private var open = RingQueue<Round>(limit: Limits.openReadRounds)
   private(set) var lastTicket = ReadTicket(0)
-  /// Tickets up to and including this one are assigned to a round or already resolved.
+  /// The last read that has been assigned to a heartbeat round or has already finished.
   private var assigned = ReadTicket(0)
   private var resolved = ReadTicket(0)
   /// Reads may be served without a heartbeat round until this time.
@@ -47,7 +48,8 @@ struct ReadRounds: Sendable {
   var hasUnassignedTickets: Bool { assigned < lastTicket }
   var hasRoom: Bool { !open.isFull }
 
-  /// Starts a round. If `index` is not `nil`, the round serves all unassigned reads at that index.
+  /// Starts a heartbeat round. If `index` is not `nil`, all reads that are waiting for a round are
+  /// assigned to this one, with `index` as their read index.
   mutating func start(at now: Instant, serving index: LogIndex?) {
     guard hasRoom else { return }
     current += 1
@@ -80,8 +82,8 @@ struct ReadRounds: Sendable {
     return startedAt
   }
 
-  /// Discards the open rounds, fails the pending reads and clears the lease. Called when leadership
-  /// starts or ends.
+  /// Discards the unconfirmed heartbeat rounds, fails the pending reads and clears the lease.
+  /// Called when leadership starts or ends.
   mutating func abort(into outputs: inout RaftOutputs) {
     open.removeAll()
     if resolved < lastTicket { outputs.reads.append(.aborted) }

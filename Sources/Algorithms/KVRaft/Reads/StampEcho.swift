@@ -1,8 +1,9 @@
-/// The stamps that a leader has received from one follower and will echo back.
+/// The timestamps ("stamps") that a leader has received from one follower. The leader echoes them
+/// in heartbeats, so that the follower can bound the staleness of its state.
 ///
 /// A stamp may be echoed once a majority has confirmed a heartbeat round that started after the
 /// stamp arrived. That proves that no newer leader had committed anything when the stamp was
-/// created, and this leader's commit index covers the commits of earlier leaders.
+/// created. This leader's commit index covers the commits of earlier leaders.
 ///
 /// Two unconfirmed stamps are kept, the oldest and the newest. If only the newest were kept,
 /// responses that arrive faster than rounds are confirmed would keep replacing it, and no stamp
@@ -10,13 +11,14 @@
 struct StampEcho: Sendable {
   private struct Received: Sendable {
     var stamp: FollowerStamp
-    /// The latest round that had started when the stamp arrived. A later round must be confirmed.
+    /// The latest heartbeat round that had started when the timestamp arrived. The timestamp may be
+    /// echoed only after a majority has confirmed a later round.
     var round: UInt64
   }
 
   private var older: Received?
   private var newest: Received?
-  /// The latest stamp that may be echoed.
+  /// The latest follower timestamp that the leader may echo.
   private(set) var confirmed: FollowerStamp?
 
   mutating func received(_ stamp: FollowerStamp, during round: UInt64) {

@@ -31,15 +31,15 @@ struct Durability: Sendable {
   /// The token that the next persist request will have.
   var nextToken: PersistToken { PersistToken(lastEmitted.rawValue + 1) }
 
-  /// The token that a message must wait for if it depends on the whole persistent state; `nil` if
-  /// everything is durable.
+  /// The disk write that must complete before the term, the vote and the whole log are durable;
+  /// `nil` if they already are. Messages that depend on this state wait for the write.
   var outstanding: PersistToken? {
     if isDirty { return nextToken }
     return lastEmitted > completed ? lastEmitted : nil
   }
 
-  /// The token that a message must wait for if it depends only on the term or the vote; `nil` if
-  /// both are durable.
+  /// The disk write that must complete before the term and the vote are durable; `nil` if they
+  /// already are. Messages that depend on nothing else wait only for this write.
   var outstandingHardState: PersistToken? {
     if isHardStateDirty { return nextToken }
     return hardStateToken > completed ? hardStateToken : nil
@@ -70,8 +70,8 @@ struct Durability: Sendable {
     stableIndex = index
   }
 
-  /// Records that a persist request was emitted while the log ends at `lastIndex`. Returns its
-  /// token.
+  /// Records a new persist request, which makes the log durable through `lastIndex`. Returns the
+  /// request's token.
   mutating func emitted(lastIndex: LogIndex) -> PersistToken {
     let token = nextToken
     lastEmitted = token
@@ -85,8 +85,8 @@ struct Durability: Sendable {
     return token
   }
 
-  /// Marks all persist requests up to and including `token` as durable. Returns true if the stable
-  /// index advanced.
+  /// Marks all persist requests up to and including `token` as durable. Returns true if more log
+  /// entries are durable as a result.
   mutating func complete(_ token: PersistToken) -> Bool {
     precondition(token <= lastEmitted, "persisted token \(token) > last emitted \(lastEmitted)")
     guard token > completed else { return false }

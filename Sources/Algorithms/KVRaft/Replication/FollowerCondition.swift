@@ -26,8 +26,8 @@ package struct FollowerCondition: OptionSet, Hashable, Sendable {
   package static var all: Self { [.refusesEntries, .unhealthy] }
 }
 
-/// Tracks the size of the entries received from a leader but not yet applied, as runs of
-/// consecutive indexes.
+/// Tracks the size of the entries received from a leader but not yet applied. Sizes are stored per
+/// range of consecutive indexes (`Run`).
 struct ApplyBacklog: Sendable {
   private struct Run: Sendable {
     var through: LogIndex
@@ -38,7 +38,7 @@ struct ApplyBacklog: Sendable {
   private(set) var bytes = 0
 
   /// Adds the entries of one append request, which are already in the log. `logEnd` is the log's
-  /// last index. Runs beyond `logEnd` were truncated after a conflict and are no longer counted.
+  /// last index. Entries beyond `logEnd` were truncated after a conflict and are no longer counted.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
     while let newest = runs.last, newest.through > logEnd {
       bytes -= newest.bytes
@@ -52,7 +52,7 @@ struct ApplyBacklog: Sendable {
     }
     bytes += sum
     // The queue fills only if nothing is applied for a long time. In that case merge the two oldest
-    // runs, so that the accounting becomes coarser at the committed end.
+    // index ranges, so that precision is lost at the committed end of the backlog.
     if runs.isFull, let oldest = runs.popFirst() { runs[0].bytes += oldest.bytes }
     runs.append(Run(through: last, bytes: sum))
   }
@@ -75,7 +75,7 @@ struct ApplyBacklog: Sendable {
 }
 
 extension RaftCore {
-  /// Sets the condition that this replica reports to the leader from now on.
+  /// Sets the backpressure and health flags that this replica reports to the leader from now on.
   package mutating func report(as condition: FollowerCondition) {
     volatile.condition = condition
   }

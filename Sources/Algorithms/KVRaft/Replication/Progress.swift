@@ -32,19 +32,19 @@ struct Progress: Sendable {
   /// Index of the next entry to send.
   private(set) var next: LogIndex
   private(set) var state: State = .probe
-  /// Whether a probe is outstanding. No appends are sent until the peer responds to the probe or to
-  /// a later heartbeat.
+  /// Whether the leader is waiting for the response to its single append in the `probe` state. No
+  /// more appends are sent until the peer responds to that append or to a later heartbeat.
   private(set) var isPaused = false
   /// The time of the peer's last response; `nil` if it has not responded in this term.
   private(set) var lastContact: Instant?
-  /// The time at which this leader made the peer a voter; `nil` if it has been a voter since the
-  /// start of the term.
+  /// The time at which this leader promoted the peer to voter; `nil` if it has not done so.
   private var voterSince: Instant?
-  /// The condition that the peer last reported.
+  /// The backpressure and health flags that the peer last reported.
   private(set) var condition: FollowerCondition = []
   /// The latest heartbeat round of this term to which the peer responded.
   private(set) var confirmedRound: UInt64 = 0
-  /// The peer's stamps, which the leader echoes to support reads with a maximum age.
+  /// Timestamps from the peer's heartbeat responses. The leader echoes them, so that the peer can
+  /// serve reads with a staleness bound.
   var echo = StampEcho()
   private var inflight = RingQueue<Inflight>(limit: Limits.inflightAppends)
   private(set) var inflightBytes = 0
@@ -62,8 +62,9 @@ struct Progress: Sendable {
 
   var isVoter: Bool { isIncomingVoter || isOutgoingVoter }
 
-  /// The contact time that check-quorum uses. A newly promoted voter gets one election timeout to
-  /// respond. Any other peer that has never responded counts as out of contact.
+  /// The time at which check-quorum considers the peer last heard from. Promotion to voter counts
+  /// as contact, which gives a new voter one election timeout to respond. Any other peer that has
+  /// never responded counts as out of contact.
   var contactForQuorum: Instant { max(lastContact ?? .zero, voterSince ?? .zero) }
 
   mutating func setVoter(incoming: Bool, outgoing: Bool, since: Instant?) {
@@ -80,8 +81,8 @@ struct Progress: Sendable {
     return true
   }
 
-  /// Records the condition that the peer reported. If the peer refuses entries, the in-flight
-  /// appends count as lost. Replication resumes after `match` once the peer accepts entries again.
+  /// Records the flags that the peer reported. If the peer refuses entries, the in-flight appends
+  /// count as lost. Replication resumes after the match index once the peer accepts entries again.
   mutating func noteCondition(_ condition: FollowerCondition) {
     self.condition = condition
     guard condition.contains(.refusesEntries), state == .replicate else { return }
@@ -172,7 +173,7 @@ struct Progress: Sendable {
     }
   }
 
-  /// Whether the peer is a voter in the `replicate` state and reports no problems.
+  /// Whether the peer is a voter, is replicating normally, and reports no overload or disk stall.
   var isReadyToLead: Bool { isIncomingVoter && state == .replicate && condition.isEmpty }
 
   /// Stops probing until the peer responds again.

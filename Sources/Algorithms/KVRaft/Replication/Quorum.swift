@@ -6,7 +6,8 @@ enum Quorum {
   static func size(of count: Int) -> Int { count / 2 + 1 }
 
   /// Returns the highest value that a majority of the voters has reached, or `nil` if there are no
-  /// voters. `value` returns the value at a position, or `nil` if that position is not a voter.
+  /// voters. The replicas are numbered `0..<positions`. `value` returns a replica's value, or `nil`
+  /// if that replica is not a voter.
   ///
   /// The algorithm counts, for each value, how many voters have reached it. That is quadratic, but
   /// groups are small, and unlike sorting it allocates no memory.

@@ -9,14 +9,14 @@ internal import KVBase
 /// Invariant: the tail is a suffix of the log, and its terms agree with the outline.
 struct RaftLog: Sendable {
   private(set) var outline: LogOutline
-  /// The tail is `slots[head...]`. Slots before `head` are evicted entries, which are removed all
-  /// at once when they make up half of the array.
+  /// Storage for the in-memory entries, which are `slots[head...]`. The elements before `head` have
+  /// been evicted. They are removed all at once when they make up half of the array.
   private var slots: [LogEntry] = []
   private var head = 0
-  /// Encoded size of the tail, in bytes.
+  /// Encoded size of the entries in memory, in bytes.
   private(set) var tailBytes = 0
 
-  /// Creates a log with an empty tail: all entries are only in the log store.
+  /// Creates a log from its metadata, with no entries in memory: all are only in the log store.
   init(_ outline: LogOutline) { self.outline = outline }
 
   /// Index immediately before the first entry that the log retains.
@@ -89,9 +89,10 @@ struct RaftLog: Sendable {
     return Array(slots[start...end])
   }
 
-  /// Copies payloads that are small slices of a connection's read buffer into one new buffer.
-  /// `entries` are the tail's entries starting at `from`. Without the copy, the tail would retain
-  /// the whole read buffers, which may be a hundred times larger than the payloads.
+  /// Copies small payloads out of the network read buffers that they point into. Otherwise the
+  /// in-memory log would retain those buffers, which may be a hundred times larger than the
+  /// payloads. `entries` are the in-memory entries starting at index `from`. All copies share one
+  /// new buffer.
   mutating func detach(_ entries: inout [LogEntry], from: LogIndex) {
     var bytes = 0
     var count = 0
@@ -115,8 +116,8 @@ struct RaftLog: Sendable {
     }
   }
 
-  /// Total size of the buffers that the tail retains, counting each once. For tests of the memory
-  /// bound.
+  /// Total size of the buffers that the in-memory entries retain, counting each buffer once. For
+  /// tests of the memory bound.
   var retainedBytes: Int {
     var bytes = 0
     for position in head..<slots.count {
@@ -129,8 +130,8 @@ struct RaftLog: Sendable {
     return bytes
   }
 
-  /// Evicts the oldest entries until the tail has at most `maxBytes`. Entries after `through` are
-  /// never evicted.
+  /// Evicts the oldest entries from memory until at most `maxBytes` remain. Entries after `through`
+  /// are never evicted.
   mutating func evict(through: LogIndex, maxBytes: Int) {
     while tailBytes > maxBytes && tailCount > 0 && tailFirst <= through { evictFirst() }
   }

@@ -20,13 +20,14 @@ struct Replication: Sendable {
 
   private let settings: RaftSettings
   private(set) var peers: [Progress] = []
-  /// Whether this replica counts toward the majority of the incoming and the outgoing set of
-  /// voters.
+  /// Whether this replica is in the new (incoming) and the old (outgoing) set of voters, and so
+  /// counts toward that set's majority.
   private var isIncomingVoter = false
   private var isOutgoingVoter = false
   private var isJoint = false
-  /// First index of the pending log read, which fetches evicted entries for followers that lag far
-  /// behind. The read may have been requested in an earlier term.
+  /// First index of the pending read from the log store, or `nil` if there is none. Such a read
+  /// fetches entries that are no longer in memory for followers that lag far behind. It may have
+  /// been requested in an earlier term.
   private var openLogRead: LogIndex?
   /// Whether a majority accepts entries, so that proposals can be committed.
   private(set) var majorityAcceptsEntries = true
@@ -126,7 +127,7 @@ struct Replication: Sendable {
 
   // MARK: Flow control
 
-  /// Records the condition that the peer reported in a response.
+  /// Records the backpressure and health flags that the peer reported in a response.
   mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int) {
     let before = peers[position].condition
     guard condition != before || condition.contains(.refusesEntries) else { return }
@@ -141,8 +142,9 @@ struct Replication: Sendable {
 
   // MARK: Sending
 
-  /// Sends heartbeats that echo the peers' stamps. `confirmed` is the latest round that a majority
-  /// has confirmed, or `nil` if no stamps may be echoed.
+  /// Sends heartbeats. Each one echoes a timestamp from its receiver, which uses it to bound its
+  /// staleness. `confirmed` is the latest heartbeat round that a majority has confirmed, or `nil`
+  /// if no timestamps may be echoed.
   mutating func sendHeartbeats(
     toVotersOnly: Bool, _ heading: Header, echoing confirmed: UInt64?,
     into outputs: inout RaftOutputs
@@ -243,13 +245,14 @@ struct Replication: Sendable {
 
   // MARK: Responses
 
-  /// Records a response in this term, which shows that the peer followed this leader when it
-  /// received `round`. Returns true if the peer had not confirmed that round before.
+  /// Records a response in this term. It proves that the peer still followed this leader in
+  /// heartbeat round `round`. Returns true if the peer had not confirmed that round before.
   mutating func recordResponse(fromPeerAt position: Int, round: UInt64, now: Instant) -> Bool {
     peers[position].recordResponse(round: round, at: now)
   }
 
-  /// Stores a stamp from the peer to be echoed later. The stamp arrived during round `current`.
+  /// Stores a timestamp from the peer, to be echoed in a later heartbeat. The timestamp arrived
+  /// during heartbeat round `current`.
   mutating func received(
     _ stamp: FollowerStamp, fromPeerAt position: Int, during current: UInt64, confirmed: UInt64
   ) {
@@ -268,8 +271,8 @@ struct Replication: Sendable {
       guard match <= log.lastIndex else { return false }
       return peers[position].acknowledge(upTo: match, base: log.baseIndex, at: now)
     case .rejected(let previous, let hint, let hintTerm):
-      // Through `hint`, the follower has no entry with a term above `hintTerm`. The leader's
-      // entries with higher terms in that range therefore cannot match and are skipped.
+      // The follower's entries through `hint` all have a term of at most `hintTerm`. Skip the
+      // leader's entries with higher terms in that range, because they cannot match.
       let agree = log.highestIndex(upTo: hint, termAtMost: hintTerm)
       _ = peers[position].reject(previous: previous, retry: agree.next)
       return false
@@ -311,7 +314,8 @@ struct Replication: Sendable {
       }
       return
     }
-    // The log may have been truncated since the read. Index and term identify an entry uniquely.
+    // The log may have been truncated while the entries were being read. Comparing the term of the
+    // last entry detects that, because index and term identify an entry uniquely.
     guard entries.first?.index == from, log.term(at: last.index) == last.term else { return }
     var batch = EntryBatch(entries)
     for position in peers.indices {

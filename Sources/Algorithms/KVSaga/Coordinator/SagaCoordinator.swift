@@ -13,7 +13,7 @@ package struct SagaCoordinator: Sendable {
     case known(LogIndex)
     /// A different saga already has this ID.
     case differentPlan
-    /// The ID is no newer than a purged saga's, so it is unknown whether it has already run.
+    /// The ID is so old that a saga with this ID may already have run and been purged.
     case expired
     case tooMany
   }
@@ -42,10 +42,10 @@ package struct SagaCoordinator: Sendable {
     applied = index
   }
 
-  /// Starts a saga as the entry at `index`, unless its ID is known or expired or a limit is
-  /// reached.
+  /// Applies the log entry at `index`, which starts a saga. Nothing starts if the ID is known or
+  /// expired, or if a limit is reached.
   ///
-  /// - Parameter milliseconds: The entry's log time.
+  /// - Parameter milliseconds: The entry's timestamp.
   package mutating func start(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation],
     at index: LogIndex, milliseconds: UInt64
@@ -59,7 +59,8 @@ package struct SagaCoordinator: Sendable {
     }
     if ended.isExpired(id) { return .expired }
     let bytes = operations.reduce(0) { $0 + $1.bytes }
-    // Stuck sagas must not block new ones, so they count only toward a limit twice as high.
+    // Sagas that wait for an operator must not block new ones. They do not count toward the normal
+    // limit, but the total is capped at twice that limit.
     guard live.count < liveLimit || live.count(where: { !$0.isStuck }) < liveLimit,
       live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= Limits.liveSagaBytes
     else { return .tooMany }
@@ -70,10 +71,11 @@ package struct SagaCoordinator: Sendable {
     return .started
   }
 
-  /// Applies a response for `run`, or an operator command if `run` is `nil`, as the entry at
-  /// `index`. A response for an earlier run is ignored.
+  /// Applies the log entry at `index`, which holds a participant's response or an operator command.
+  /// For a response, `run` identifies the saga attempt; responses from before a restart of the saga
+  /// are ignored. For an operator command, `run` is `nil`.
   ///
-  /// - Parameter milliseconds: The entry's log time.
+  /// - Parameter milliseconds: The entry's timestamp.
   /// - Returns: The updated record, or `nil` if it did not change.
   @discardableResult
   package mutating func apply(
@@ -95,13 +97,14 @@ package struct SagaCoordinator: Sendable {
     return after == before ? nil : after
   }
 
-  /// Purges ended sagas as of log time `milliseconds`, and returns the IDs whose records can be
-  /// deleted. Must be called after each saga entry.
+  /// Purges old ended sagas, and returns the IDs whose records can be deleted. Must be called after
+  /// each saga entry, with that entry's timestamp.
   package mutating func purge(at milliseconds: UInt64) -> [SagaID] {
     ended.purge(at: milliseconds)
   }
 
-  /// Unknown IDs created at or before this time are rejected.
+  /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
+  /// at or before this time are rejected, because they may already have been used.
   package var floorMilliseconds: UInt64? { ended.floorMilliseconds }
 
   /// Restores the stored state. `ended` must be in the order in which the sagas ended.

@@ -23,13 +23,14 @@ package struct SagaEvent: Hashable, Sendable {
     case skipped = 10
     /// An operator ended the saga in its current state.
     case resolved = 11
-    /// A new run started.
+    /// The saga restarted from its first step after a conflict.
     case restarted = 12
   }
 
   package var kind: Kind
   package var step: Int
-  /// The coordinator's log time. 0 is a placeholder for the time of the entry being applied.
+  /// The timestamp of the coordinator's log entry that caused the event. It is 0 until that entry
+  /// has been applied completely.
   package var milliseconds: UInt64 = 0
 
   init(_ kind: Kind, step: Int) {

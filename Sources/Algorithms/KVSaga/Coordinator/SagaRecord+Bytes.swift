@@ -1,12 +1,12 @@
 package import KVBase
 internal import KVCommand
 
-/// The stored form of a saga record, in this order:
+/// The stored form of a saga record. A "run" is one attempt at all steps. The fields are, in order:
 ///
 /// - u8 format version (1), u8 outcome (0 if not ended), u64 end time, u64 index of the first run
 /// - the ID, u64 digest, the title (short string), u8 step count, the steps
-/// - the age, the run, u32 `runs`, u8 `reached`, u8 `isIncomplete`
-/// - the results, the cause, the state, u8 event count, the events
+/// - the age, the current run, u32 number of runs, u8 steps reached, u8 `isIncomplete`
+/// - the results, the compensation cause, the state, u8 event count, the events
 ///
 /// An absent result or cause is encoded as u8 0.
 extension SagaRecord {
@@ -71,7 +71,7 @@ extension SagaRecord {
 package struct EndedSaga: Hashable, Sendable {
   package var id: SagaID
   package var digest: UInt64
-  /// The log time at which the saga ended.
+  /// The timestamp of the log entry that ended the saga.
   package var milliseconds: UInt64
   /// Index of the log entry that started the saga.
   package var first: LogIndex

@@ -6,7 +6,8 @@ extension SagaRecord {
   package enum Outcome: UInt8, Sendable {
     case completed = 1
     case compensated = 2
-    /// An operator skipped or resolved a stuck step, so only some of the effects may remain.
+    /// An operator intervened by skipping a stuck step or ending the saga. The saga may have taken
+    /// effect only partly.
     case resolved = 3
   }
 
@@ -44,10 +45,10 @@ extension SagaRecord {
   }
 
   package struct Ending: Hashable, Sendable {
-    /// `nil` if another run follows.
+    /// The saga's outcome; `nil` if the saga restarts instead of ending.
     package var outcome: Outcome?
-    /// The keys that have not yet acknowledged the end, each identified by the first step that uses
-    /// it.
+    /// The keys whose release has not been acknowledged yet. Each is identified by the index of the
+    /// first step that uses it.
     package internal(set) var keys: [Int]
   }
 
@@ -60,7 +61,7 @@ extension SagaRecord {
     case ended(Outcome)
   }
 
-  /// The reason that a run is compensated.
+  /// The reason that a saga's steps are compensated.
   package enum Cause: Hashable, Sendable {
     case refused(step: Int, CommandResult)
     /// The step conflicted with another saga on its key.

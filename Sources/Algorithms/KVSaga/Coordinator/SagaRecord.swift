@@ -22,16 +22,17 @@ package struct SagaRecord: Hashable, Sendable {
   package internal(set) var run: SagaRun
   package internal(set) var runs = 1
   package internal(set) var state = State.running(Running())
-  /// The result of each step in the current run.
+  /// The result of each step since the saga last started or restarted.
   package internal(set) var results: [CommandResult?]
-  /// The reason for the most recent compensation of a run.
+  /// The reason that the saga was most recently compensated.
   package internal(set) var cause: Cause?
-  /// The events of the current run, and the conflict that ended the previous run. The oldest are
-  /// dropped beyond `Limits.sagaEvents`.
+  /// The events since the saga last started or restarted, and the conflict that caused the restart.
+  /// The oldest are dropped beyond `Limits.sagaEvents`.
   package internal(set) var events: [SagaEvent] = []
-  /// The coordinator's log time when the saga ended; 0 if it has not ended.
+  /// The timestamp of the log entry that ended the saga; 0 if it has not ended.
   package internal(set) var endedMilliseconds: UInt64 = 0
-  /// The number of steps that any run may have sent. Their keys may hold a reservation.
+  /// The number of steps that may have been sent, including before restarts. Their keys may be
+  /// reserved for this saga and must be released when it ends.
   var reached = 0
   /// Whether a step was skipped, or an effect remains that should have been compensated.
   var isIncomplete = false
@@ -77,7 +78,7 @@ package struct SagaRecord: Hashable, Sendable {
     guard case .running(let running) = state, number == running.step else { return }
     switch answer {
     case .applied(let result): advance(result)
-    // A busy step will be resent. No participant reports a run that is still active as ended.
+    // Nothing to do: after `busy` the step is resent, and `ended` never occurs for an active saga.
     case .busy, .ended: break
     // Ignore rejections of earlier attempts. A later attempt or a cancellation decides the outcome.
     case .refused(let result):
@@ -181,7 +182,8 @@ package struct SagaRecord: Hashable, Sendable {
     state = .running(running)
   }
 
-  /// Discards a version that no replica accepts any more and with which the step had no effect.
+  /// Discards the version reserved for an ap step, so that a new one is reserved. Called if the
+  /// write did not take effect and its version is now too old for any replica to accept.
   package mutating func handleOutdatedVersion(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step, running.version == version
     else { return }
@@ -239,8 +241,8 @@ package struct SagaRecord: Hashable, Sendable {
   // MARK: Ending
 
   private mutating func end(_ outcome: Outcome?) {
-    // Notify every key that any run has reached, once per key. Skip ap keyspaces, because ap
-    // replicas keep no saga state.
+    // Notify each key that the saga may have touched, even before a restart, and only once. Skip ap
+    // keyspaces, because ap replicas keep no saga state.
     let keys = operations.indices.prefix(reached).filter { at in
       !operations[at].isAP
         && !operations[..<at].contains { $0.isSameKey(as: operations[at]) }
@@ -248,27 +250,28 @@ package struct SagaRecord: Hashable, Sendable {
     state = .ending(Ending(outcome: outcome, keys: keys))
   }
 
-  /// Records that a step's key has acknowledged the end of the run. Once all keys have, the saga
-  /// ends or restarts. A non-final acknowledgement from before an abort does not count as final.
+  /// Records that the participant for a step's key has released the key. Once all keys are
+  /// released, the saga ends or restarts. If the saga was aborted while preparing to restart,
+  /// acknowledgements of the earlier, non-final release are ignored.
   package mutating func handleEndResponse(_ number: Int, isFinal: Bool) {
     guard case .ending(var ending) = state, isFinal == (ending.outcome != nil) else { return }
     ending.keys.removeAll { $0 == number }
     state = .ending(ending)
   }
 
-  /// Completes the changes made by an entry with log time `milliseconds`. If all keys have
-  /// acknowledged the end of the run, either ends the saga or restarts it as the run `next`.
+  /// Finishes applying a log entry with timestamp `milliseconds`. If all keys have been released,
+  /// either ends the saga or restarts it as the attempt `next`.
   mutating func finish(next: SagaRun, at milliseconds: UInt64) {
     if case .ending(let ending) = state, ending.keys.isEmpty {
       if let outcome = ending.outcome {
         state = .ended(outcome)
         endedMilliseconds = milliseconds
-        // An ended saga is kept only as history, so drop its values.
+        // An ended saga is kept only as history, so drop the values in its steps.
         operations = operations.map(\.withoutValues)
       } else {
         run = next
         runs += 1
-        // Keep only the last conflict from earlier runs, because there may be many runs.
+        // A saga may restart often, so discard all earlier events except the last conflict.
         events = events.filter { $0.kind == .died }.suffix(1)
         note(.restarted, 0)
         results = Array(repeating: nil, count: operations.count)

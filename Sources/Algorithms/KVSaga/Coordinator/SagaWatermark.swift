@@ -1,17 +1,22 @@
 package import KVBase
 
-/// Identifies the runs of one coordinator that have ended: all runs up to `through`, except those
-/// listed in `unfinished`. It is piggybacked on the coordinator's messages, so that participants
-/// can delete the step rows of ended runs. Because of the exception list, a stuck saga does not
-/// delay the cleanup of later sagas.
+/// Tells participants which of a coordinator's saga runs (attempts at a whole saga) have ended, so
+/// that they can delete their records of those steps. It is piggybacked on the coordinator's
+/// messages.
+///
+/// A run is identified by the log index at which it started. All runs up to `through` have ended,
+/// except those listed in `unfinished`. Because of this exception list, a stuck saga does not delay
+/// the cleanup of later sagas.
 package struct SagaWatermark: Hashable, Sendable {
   private let through: LogIndex
-  /// In ascending order.
+  /// The log indexes at which the unfinished saga attempts started, in ascending order.
   private let unfinished: [LogIndex]
 
+  /// Creates the watermark as of the coordinator's log entry `applied`.
+  ///
   /// - Parameters:
-  ///   - live: The runs that have not ended as of entry `applied`.
-  ///   - limit: Maximum number of runs to list. If there are more, the watermark ends at the last
+  ///   - live: The log indexes at which the unfinished saga attempts started.
+  ///   - limit: Maximum number of them to list. If there are more, the watermark ends at the last
   ///     one listed.
   package init(
     live: [LogIndex], applied: LogIndex, limit: Int = Limits.unfinishedSagasNamed
@@ -24,13 +29,14 @@ package struct SagaWatermark: Hashable, Sendable {
 
   func hasEnded(_ index: LogIndex) -> Bool { index <= through && !unfinished.contains(index) }
 
-  /// Returns whether this watermark covers every ended run of `other`, and more.
+  /// Returns whether this watermark is more recent than `other`, and so reports more sagas as
+  /// ended.
   func isNewer(_ other: SagaWatermark) -> Bool {
     through > other.through
       || through == other.through && unfinished.count < other.unfinished.count
   }
 
-  /// Encoding: u64 `through`, u16 count, then a u64 for each unfinished run.
+  /// Encoding: u64 `through`, u16 count, then each log index in `unfinished` as a u64.
   package func encode(into writer: inout ByteWriter) {
     writer.append(through.rawValue)
     writer.append(UInt16(unfinished.count))
@@ -47,7 +53,7 @@ package struct SagaWatermark: Hashable, Sendable {
   }
 }
 
-/// The latest watermark that a participant has received from each coordinator.
+/// A participant's knowledge of which sagas have ended: the latest watermark from each coordinator.
 package struct SagaWatermarks: Hashable, Sendable {
   private struct Entry: Hashable, Sendable {
     var coordinator: GroupID
@@ -59,8 +65,8 @@ package struct SagaWatermarks: Hashable, Sendable {
 
   package init() {}
 
-  /// Records a watermark. Returns true if it is newer than the known one, in which case the rows of
-  /// ended runs can be deleted.
+  /// Records a coordinator's report of which sagas have ended. Returns true if it is newer than the
+  /// previous report; the step records of the ended sagas can then be deleted.
   package mutating func note(_ watermark: SagaWatermark, of coordinator: GroupID) -> Bool {
     let at = all.firstIndex { $0.coordinator >= coordinator } ?? all.endIndex
     if at < all.endIndex, all[at].coordinator == coordinator {
@@ -73,8 +79,9 @@ package struct SagaWatermarks: Hashable, Sendable {
     return true
   }
 
-  /// Returns whether `run` is known to have ended. Messages for such a run are rejected without
-  /// storing anything. The step rows that would otherwise reject them have been deleted.
+  /// Returns whether this saga attempt is known to have ended. Its late messages must then be
+  /// rejected without storing anything, because the step records that would detect duplicates have
+  /// been deleted.
   package func hasEnded(_ run: SagaRun) -> Bool {
     all.first { $0.coordinator == run.coordinator }?.watermark.hasEnded(run.index) ?? false
   }

@@ -19,7 +19,7 @@ struct LocatedJSON {
     var value: LocatedJSON
   }
 
-  /// 1-based.
+  /// The line on which the value starts, counted from 1.
   var line: Int
   var value: Value
 

@@ -86,7 +86,7 @@ private struct SagaPlanner {
       takesLock: step.takesLock)
     operation.name = step.name
     operation.value = value
-    // These conversions cannot overflow, because `brokenRule` has checked the ranges.
+    // These conversions cannot overflow, because the ranges have already been validated.
     if let milliseconds = step.timeoutMilliseconds {
       operation.timeoutMilliseconds = UInt32(milliseconds)
     }

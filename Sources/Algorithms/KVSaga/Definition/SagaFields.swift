@@ -1,7 +1,8 @@
 /// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an
 /// error.
 struct SagaFields {
-  /// Valid field names in a definition. They are never reported as misspellings of each other.
+  /// Field names that are valid somewhere in a definition. They are never reported as a misspelling
+  /// of a missing field.
   private static let known = [
     "name", "inputs", "steps", "keyspace", "key", "value", "expected", "delta", "minimum",
     "maximum", "times", "pause_ms",

@@ -1,12 +1,12 @@
 package import KVBase
 internal import KVCommand
 
-/// Encoding: the name (short string), u32 keyspace, the key (short string), the mutation with its
-/// kind, u8 role, u8 flags, u32 timeout in milliseconds, and then the optional fields in flag
-/// order.
+/// The encoding of a saga step: the name (short string), u32 keyspace, the key (short string), the
+/// mutation with its kind, u8 role, u8 flags, u32 timeout in milliseconds, and then the optional
+/// fields in flag order. The flags are:
 ///
 /// - 1: the step takes a lock
-/// - 2: `isReplacedLater`
+/// - 2: a later step replaces the key's value
 /// - 4: the compensating mutation follows
 /// - 8: the computed `value` follows
 /// - 16: u8 retries and the u32 first retry delay in milliseconds follow
@@ -93,7 +93,7 @@ extension SagaID {
 }
 
 extension SagaAge {
-  /// Encoding: u64 milliseconds, then the first run.
+  /// Encoding: u64 milliseconds, then the `SagaRun` of the saga's first attempt.
   package func encode(into writer: inout ByteWriter) {
     writer.append(milliseconds)
     first.encode(into: &writer)

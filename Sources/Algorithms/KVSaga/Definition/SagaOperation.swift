@@ -34,8 +34,8 @@ package struct SagaOperation: Hashable, Sendable {
   package var takesLock: Bool
   package var compensation: Compensation
   /// Whether a later step of the saga replaces the key's value. If so, this step takes an exclusive
-  /// write intent from the start. Two sagas that shared an intent and both needed to upgrade it
-  /// would wait for each other.
+  /// write intent from the start. Otherwise two sagas could share the intent, both need it
+  /// exclusively later, and wait for each other.
   package var isReplacedLater: Bool
   /// How long to wait for a response before the step times out.
   package var timeoutMilliseconds: UInt32 = 10_000

@@ -2,7 +2,7 @@ internal import KVBase
 
 /// An error in a saga definition, with its location and possibly a suggested correction.
 package struct SagaProblem: Error, Hashable, Sendable, CustomStringConvertible {
-  /// 1-based.
+  /// The line of the definition that has the error, counted from 1.
   package var line: Int
   /// The JSON path, such as `steps[1].put.key`; empty for the definition as a whole.
   package var path: String

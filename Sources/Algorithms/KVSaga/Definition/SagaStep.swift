@@ -42,15 +42,17 @@ package struct SagaRow: Hashable, Sendable {
 
   package var state: State
   package var attempt: UInt32
-  /// Whether the step can no longer be compensated, because its run has ended or an operator chose
-  /// to keep its effect.
+  /// Whether the step can no longer be compensated, because the saga has ended or restarted, or an
+  /// operator chose to keep the step's effect.
   package internal(set) var isClosed = false
-  /// The record before the step, and the key's `origin` and `base` at that time.
+  /// The key's state before the step, which a compensation restores: the record, the log index of
+  /// its last write (origin), and that of its last write other than an addition (base).
   var before: Record?
   var originBefore = LogIndex.zero
   var baseBefore = LogIndex.zero
-  /// The key's `origin` (the step's own write) and `base` (the value that it added to) after the
-  /// step.
+  /// After the step: the log index of the key's last write (origin), and that of its last write
+  /// other than an addition (base). A compensation compares them with the current values to detect
+  /// later writes.
   var origin = LogIndex.zero
   var base = LogIndex.zero
 
@@ -76,7 +78,7 @@ package enum SagaStepResponse: Hashable, Sendable {
   /// The step cannot be executed yet, for example because other sagas hold write intents on the
   /// key. The coordinator must resend it.
   case busy
-  /// The run has already ended, so the request is stale.
+  /// The request is stale, because the saga has since ended or restarted.
   case ended
 }
 

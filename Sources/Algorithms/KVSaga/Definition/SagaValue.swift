@@ -121,11 +121,11 @@ extension SagaValue.Piece {
 }
 
 extension SagaValue {
-  /// Maximum number of pieces in one value.
+  /// Maximum number of parts (literal strings and step results) in one value.
   static let maximumPieces = 64
 
-  /// Encoding: u8 piece count, then for each piece a u8 kind followed by either a length-prefixed
-  /// value or a u8 step and a u8 field.
+  /// Encoding: u8 count of parts, then the parts. A literal is u8 1 and its length-prefixed bytes.
+  /// A step result is u8 2, the u8 step and the u8 field.
   func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(pieces.count))
     for piece in pieces {

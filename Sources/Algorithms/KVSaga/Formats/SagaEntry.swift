@@ -8,11 +8,13 @@ package struct SagaResponse: Hashable, Sendable {
     case undo(SagaUndoResponse)
     /// The response to a request to cancel the step.
     case fence(SagaUndoResponse)
-    /// Acknowledges the end of the run or, if `isFinal`, of the whole saga.
+    /// Acknowledges that the key was released. `isFinal` is true if the saga is ending, and false
+    /// if it is about to restart.
     case end(isFinal: Bool)
     /// The version reserved for a step in an ap keyspace.
     case version(Version)
-    /// No replica accepts this version any more, and the step had no effect with it.
+    /// The step's write did not take effect, and its version is now too old for any ap replica to
+    /// accept.
     case outdated(Version)
   }
 
@@ -38,9 +40,11 @@ package enum SagaEntry: Hashable, Sendable {
   case answer(SagaResponse)
   /// The coordinator's leader timed out waiting for the response to a step.
   case timedOut(SagaRun, SagaID, number: Int, attempt: UInt32)
-  /// Tells a coordinator that the given group still has step rows for its sagas.
+  /// Asks a coordinator which sagas have ended, because the given group still stores records of
+  /// their steps.
   case reminder(GroupID)
-  /// The response to a reminder: the watermark of the coordinator's ended sagas.
+  /// The response to a reminder. It tells a participant which of the coordinator's sagas have
+  /// ended.
   case ended(home: GroupID, SagaWatermark)
 }
 
@@ -59,7 +63,8 @@ extension SagaRecord {
 
 // MARK: Encoding
 
-/// Encoding: u8 kind, followed by:
+/// Encoding: u8 kind, followed by the fields below. "Run" is the `SagaRun`, and a watermark is the
+/// coordinator's summary of its ended sagas.
 ///
 /// - `message`: the coordinator's watermark, then the message
 /// - `answer`: run, saga ID, u8 step, u8 response kind, and the fields of that kind
@@ -129,9 +134,11 @@ extension ByteReader {
   }
 }
 
-/// Encoding: u8 kind, run, saga ID, u8 step, the operation, and then the fields of the kind. `step`
-/// has the age and a u32 attempt. `version` has a u32 attempt. `write` has a u32 attempt and the
-/// version.
+/// Encoding: u8 kind, the `SagaRun`, saga ID, u8 step, the operation, and then for some kinds:
+///
+/// - `step`: the saga's age, u32 attempt
+/// - `version`: u32 attempt
+/// - `write`: u32 attempt, the version
 extension SagaMessage {
   private var kind: UInt8 {
     switch body {

@@ -11,7 +11,8 @@ package struct SagaMessage: Hashable, Sendable {
     case close
     /// Cancel the step, unless it has already taken effect.
     case fence
-    /// The run has ended. This applies to all steps on the key; `number` is the first of them.
+    /// Release the key, because the saga is ending (`isFinal`) or about to restart. One message
+    /// covers all steps on the key; its step number is that of the first.
     case end(isFinal: Bool)
     /// Reserve a version for the step. This case and `write` are sent to an ap replica.
     case version(attempt: UInt32)
@@ -76,9 +77,9 @@ extension SagaRecord {
     return SagaMessage(run: run, saga: id, number: number, operation: operation, body: body)
   }
 
-  /// Returns the steps to compensate now: for each key, the last step that is not yet compensated,
-  /// unless that step is stuck. Steps on one key are compensated in reverse order, and different
-  /// keys do not wait for each other.
+  /// Returns the steps to compensate now. Steps on one key are compensated in reverse order, so
+  /// each key contributes only its last uncompensated step, and none if that step is stuck.
+  /// Different keys do not wait for each other.
   func compensations(_ undoing: Compensating) -> [Int] {
     var seen: [SagaOperation] = []
     var next: [Int] = []

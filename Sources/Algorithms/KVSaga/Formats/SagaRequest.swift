@@ -36,8 +36,8 @@ package enum SagaRequest: Hashable, Sendable {
       let title = try reader.readText(limit: Limits.metadataBytes, what: "saga title")
       var plan = SagaPlan(
         createdMilliseconds: created, title: title, steps: try reader.readSagaOperations())
-      // Recompute `isReplacedLater` instead of trusting the client. A wrong value could make
-      // another saga wait forever.
+      // Recompute which keys a later step overwrites, instead of trusting the client's flags. A
+      // wrong flag could make another saga wait forever.
       plan.noteReplacements()
       self = .start(plan)
     case 2:
@@ -85,8 +85,8 @@ package struct SagaPlan: Hashable, Sendable {
     return XXH3.hash(writer.take())
   }
 
-  /// The first invalid step and the reason, or `nil` if the plan is valid. This enforces the rules
-  /// of a definition on clients that encode a plan themselves.
+  /// The first invalid step and the reason, or `nil` if the plan is valid. A client can encode a
+  /// plan without a JSON definition, so the rules for definitions are checked here too.
   package var problem: (step: Int, text: String)? {
     let pivot = steps.firstIndex { $0.role == .pivot }
     for (at, step) in steps.enumerated() {

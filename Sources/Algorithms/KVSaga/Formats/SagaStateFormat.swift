@@ -43,7 +43,7 @@ enum SagaStateFormat {
   /// - 1, running: u8 step, u32 attempt, u8 flags (1: being cancelled, 2: aborted by an operator,
   ///   4: the version follows)
   /// - 2, compensating: u8 `restarts`, then for each step a u8 status and, if stuck, the rejection
-  /// - 3, ending: u8 outcome (0 if another run follows), u8 key count, the keys
+  /// - 3, ending: u8 outcome (0 if the saga restarts), u8 key count, the keys
   /// - 4, stuck: the same fields as for running, then the rejection
   /// - 5, ended: u8 outcome
   static func encode(_ state: SagaRecord.State, into writer: inout ByteWriter) {

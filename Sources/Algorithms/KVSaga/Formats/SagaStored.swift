@@ -3,10 +3,11 @@ internal import KVCommand
 
 /// The stored form of a key's saga state, in this order:
 ///
-/// - u64 origin, u64 base
-/// - u32 count of write intents, then for each the run, saga ID and u8 flags (1: shared, 2: lock)
-/// - u8 whether there is a reservation, and if so its age and saga ID
-/// - u8 whether a value is pending, and if so the record
+/// - u64 `origin`, u64 `base` (log indexes of the key's last write and last replacement)
+/// - u32 count of write intents, then for each its `SagaRun`, saga ID and u8 flags (1: shared, 2:
+///   lock)
+/// - u8 whether the key is reserved for a waiting saga, and if so that saga's age and ID
+/// - u8 whether a value is pending under a lock, and if so the record
 extension SagaKey {
   package func encode(into writer: inout ByteWriter) {
     writer.append(origin.rawValue)
@@ -74,8 +75,11 @@ extension Record? {
   }
 }
 
-/// The stored form of a step's row: u8 state, u32 attempt, u8 `isClosed`, the u64 origin and base
-/// before the step and after it, the previous record, and the result if the state has one.
+/// The stored form of a participant's record of one step, in this order:
+///
+/// - u8 state, u32 attempt, u8 `isClosed`
+/// - u64 `originBefore`, `baseBefore`, `origin` and `base`
+/// - the key's record before the step, and the step's result if the state has one
 extension SagaRow {
   package func encode(into writer: inout ByteWriter) {
     let result: CommandResult?

@@ -1,7 +1,7 @@
 package import KVBase
 package import KVCommand
 
-/// A saga's claim on a key, held from its first step on the key until its run ends.
+/// A saga's claim on a key, held from its first step on the key until the saga ends or restarts.
 package struct WriteIntent: Hashable, Sendable {
   package var run: SagaRun
   package var saga: SagaID
@@ -14,9 +14,9 @@ package struct WriteIntent: Hashable, Sendable {
 
 /// The saga state of one key. It exists only for keys that have a write intent or a reservation.
 ///
-/// **Conflicts.** Only sagas that add to the value can share the key. Any other step conflicts with
-/// an existing write intent, and its run is compensated and restarts. No saga waits for a
-/// conflicting intent while it holds its own, so there is no deadlock.
+/// **Conflicts.** Sagas can share a key only if they all just add to its value. Any other step
+/// conflicts with an existing write intent; its saga is then compensated and restarts. No saga
+/// waits for a conflicting intent while it holds its own, so there is no deadlock.
 ///
 /// **Fairness.** The oldest saga that conflicted on the key gets a *reservation*. Until it has used
 /// the key, younger sagas conflict too, even if the key is free. Every saga eventually becomes the
@@ -27,11 +27,11 @@ package struct SagaKey: Hashable, Sendable {
     package var saga: SagaID
   }
 
-  /// Sorted by run.
+  /// The write intents on the key, sorted by `WriteIntent.run`.
   package private(set) var intents: [WriteIntent] = []
   package private(set) var reservation: Reservation?
-  /// Index of the entry that wrote the current value. A compensation that restores the previous
-  /// value also restores its origin.
+  /// Index of the log entry that wrote the current value. A compensation that restores the previous
+  /// value also restores this index.
   package fileprivate(set) var origin: LogIndex
   /// Index of the last entry that replaced the value instead of adding to it.
   package fileprivate(set) var base: LogIndex
@@ -80,8 +80,8 @@ package struct SagaKey: Hashable, Sendable {
 
   // MARK: Steps
 
-  /// Returns whether the step may proceed, or false if it conflicts. A conflicting step may take
-  /// over the key's reservation.
+  /// Returns false if the step conflicts with another saga's claim on the key. If the step's saga
+  /// is older than all others that wait for the key, the key is then reserved for it.
   mutating func admits(_ step: SagaStep) -> Bool {
     let others = intents.filter { $0.run != step.run }
     let isOpen =
@@ -110,7 +110,7 @@ package struct SagaKey: Hashable, Sendable {
     intents.count > 1 && !step.operation.isAddition
   }
 
-  /// Records that the step took effect, as the entry at `index`.
+  /// Records that the step took effect in the log entry at `index`.
   mutating func stepApplied(_ step: SagaStep, at index: LogIndex) {
     if reservation?.saga == step.saga { reservation = nil }
     if step.operation.role == .compensatable {
@@ -125,8 +125,8 @@ package struct SagaKey: Hashable, Sendable {
     note(index, isAddition: step.operation.isAddition)
   }
 
-  /// Removes the write intent of a run that has ended. If `isFinal`, the whole saga has ended, and
-  /// its reservation is removed too.
+  /// Removes the write intent of a saga attempt that has ended. If `isFinal`, the saga will not
+  /// restart, so its reservation of the key is removed too.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     intents.removeAll {
       ($0.run == run || $0.saga == saga && SagaFault.markOfSaga.isPlanted)
@@ -137,18 +137,18 @@ package struct SagaKey: Hashable, Sendable {
 
   // MARK: Compensation
 
-  /// Records that the entry at `index` compensated the step with a new write. If there was no other
-  /// write since the step, restores `origin`, so that the saga's earlier steps recognize their own
-  /// writes when they are compensated.
+  /// Records that the log entry at `index` compensated the step with a new write. If no other
+  /// writer is involved, the write before the step counts as the key's latest again. The saga's
+  /// earlier steps then see no intervening write when they are compensated.
   mutating func stepCompensated(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
-    // If another saga has also added to the key, do not restore `origin`. That saga's compensation
-    // would restore its saved value and erase any net effect of this compensation.
+    // If another saga has also added to the key, record this compensation as a new write. Otherwise
+    // that saga's compensation would restore its saved value and erase any net effect of this one.
     guard origin != row.origin || intents.count > 1 else { return restored(row) }
     note(index, isAddition: isAddition)
   }
 
-  /// Records that the value from before the step was restored, and restores its `origin` and
-  /// `base`.
+  /// Records that the value from before the step was restored. The log indexes that identify the
+  /// key's last write and last replacement are restored with it.
   mutating func restored(_ row: SagaRow) {
     origin = row.originBefore
     base = row.baseBefore

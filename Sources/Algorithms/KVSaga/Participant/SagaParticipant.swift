@@ -3,8 +3,8 @@ package import KVCommand
 
 /// The rules by which a participant (the group that owns a key) executes and compensates saga
 /// steps. They are pure functions of the key's record, the key's saga state (`SagaKey`) and the
-/// step's row (`SagaRow`). The caller loads these three and writes them back in one batch, as the
-/// entry at `index`.
+/// stored outcome of the step (`SagaRow`). The caller loads these three and writes them back in one
+/// batch when it applies the log entry at `index`.
 ///
 /// Based on Garcia-Molina and Salem, "Sagas" (1987). The handling of lost and late messages and of
 /// conflicts between sagas is specific to this project.
@@ -112,7 +112,7 @@ package struct SagaParticipant: Sendable {
     guard var row else { return cancel() }
     switch row.state {
     case .refused, .died, .cancelled:
-      // Use the maximum attempt number, so that a late retry cannot reopen the step.
+      // Use the maximum attempt number, so that a delayed retry of the step is not executed.
       self.row?.attempt = .max
       return .never
     case .undone where !SagaFault.undoneTwice.isPlanted: return .undone
@@ -140,8 +140,8 @@ package struct SagaParticipant: Sendable {
       return nil
     }
     if key.origin == row.origin || SagaFault.undoOverwrites.isPlanted {
-      // Restore the value under a new version, unless readers still see the old record. A reader
-      // that saw the step's version must not see the old version again.
+      // Restore the old value under a new version, so that a reader that saw the step's write never
+      // sees the version go backwards. If readers still see the old record, keep its version.
       record =
         row.before == visibleRecord
         ? visibleRecord : row.before.map { Record(version: index, value: $0.value) }
@@ -175,8 +175,8 @@ package struct SagaParticipant: Sendable {
     return .closed
   }
 
-  /// Ends the run on this key. Removes its write intent and closes the step, so that a late
-  /// compensation has no effect.
+  /// Releases the key when the saga ends or restarts. Removes the write intent and marks the step
+  /// as final, so that a late compensation has no effect.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     key.end(run, of: saga, isFinal: isFinal)
     row?.close()

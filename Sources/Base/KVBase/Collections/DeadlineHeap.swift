@@ -1,6 +1,6 @@
-/// A binary min-heap of deadlines with at most one entry per slot. It tracks the position of each
-/// slot's entry, so that the entry can be updated or removed. Equal deadlines are ordered by
-/// insertion.
+/// A binary min-heap of deadlines. Each deadline belongs to a slot, a small integer key that the
+/// caller chooses. The heap tracks where each slot's deadline is stored, so that the deadline can
+/// be updated or removed. Equal deadlines are ordered by insertion.
 package struct DeadlineHeap: Sendable {
   private struct Item {
     var due: UInt64
@@ -13,7 +13,7 @@ package struct DeadlineHeap: Sendable {
   }
 
   private var items: [Item] = []
-  /// The index in `items` of each slot's entry, or -1 if the slot has no entry.
+  /// Maps each key (slot) to the index of its deadline in `items`, or to -1 if it has no deadline.
   private var positions: [Int32] = []
   private var nextOrder: UInt64 = 0
 
@@ -22,7 +22,7 @@ package struct DeadlineHeap: Sendable {
   package var first: Instant? { items.first.map { Instant(nanoseconds: $0.due) } }
   package var count: Int { items.count }
 
-  /// Sets the deadline of `slot`, replacing any previous deadline.
+  /// Sets the deadline for the key `slot`, replacing any previous deadline.
   package mutating func set(_ slot: Int32, due: Instant) {
     while positions.count <= Int(slot) { positions.append(-1) }
     nextOrder += 1
@@ -45,8 +45,7 @@ package struct DeadlineHeap: Sendable {
     if at < items.count { restore(at, last) }
   }
 
-  /// Removes and returns the slot with the earliest deadline, if that deadline is at or before
-  /// `now`.
+  /// Removes the earliest deadline and returns its key, if that deadline is at or before `now`.
   package mutating func popDue(_ now: Instant) -> Int32? {
     guard let first = items.first, first.due <= now.nanoseconds else { return nil }
     remove(first.slot)

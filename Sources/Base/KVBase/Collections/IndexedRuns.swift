@@ -1,5 +1,5 @@
-/// A run-length encoded mapping from log indexes to values. Each run extends from its first index
-/// to the start of the next run.
+/// A run-length encoded mapping from log indexes to values. A run is a range of consecutive indexes
+/// with the same value. It extends from its first index to the start of the next run.
 ///
 /// A log's terms and configurations are both stored this way. They follow the log through four
 /// operations: append, truncation of the end, compaction of the start, and snapshot installation
@@ -27,36 +27,37 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   package var first: Run { runs[0] }
   package var last: Run { runs[runs.count - 1] }
 
-  /// Returns the value at `index`, or `nil` before the first run. Searches backward because most
-  /// lookups are near the end.
+  /// Returns the value at `index`, or `nil` if `index` precedes all stored ranges. Searches
+  /// backward because most lookups are near the end.
   package func value(at index: LogIndex) -> Value? {
     var position = runs.count - 1
     while position >= 0 && runs[position].firstIndex > index { position -= 1 }
     return position >= 0 ? runs[position].value : nil
   }
 
-  /// Starts a new run with `value` at `index`.
+  /// Sets `value` for `index` and all later indexes.
   package mutating func append(_ value: Value, from index: LogIndex) {
     precondition(
       index > last.firstIndex, "run at \(index) does not follow the run at \(last.firstIndex)")
     runs.append(Run(firstIndex: index, value: value))
   }
 
-  /// Removes the runs whose first index is greater than `index`.
+  /// Removes the index ranges that start after `index`.
   package mutating func truncate(after index: LogIndex) {
     precondition(index >= first.firstIndex, "truncation to \(index) before \(first.firstIndex)")
     while last.firstIndex > index { runs.removeLast() }
   }
 
-  /// Removes the runs that end before `index`. The run that contains `index` becomes the first run
-  /// and keeps its original first index.
+  /// Removes the index ranges that end before `index`. The range that contains `index` keeps its
+  /// original first index.
   package mutating func compact(through index: LogIndex) {
     var keep = 0
     while keep + 1 < runs.count && runs[keep + 1].firstIndex <= index { keep += 1 }
     runs.removeFirst(keep)
   }
 
-  /// Like `compact`, but also moves the start of the first run to `index`.
+  /// Removes everything before `index`. Unlike `compact`, this also shortens the range that
+  /// contains `index` so that it starts there.
   package mutating func rebase(to index: LogIndex) {
     precondition(index >= first.firstIndex, "rebased to \(index) before \(first.firstIndex)")
     compact(through: index)
@@ -75,7 +76,7 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   }
 }
 
-/// A run of log entries that have the same `term`, from `firstIndex` up to the next run.
+/// A range of consecutive log entries that have the same `term`, starting at `firstIndex`.
 package typealias TermRun = IndexedRuns<Term>.Run
 
 extension IndexedRuns.Run where Value == Term {

@@ -62,7 +62,7 @@ package struct KeyspaceIDSet: Hashable, Sendable {
     return found
   }
 
-  /// Uses binary search.
+  /// Finds the range by binary search. Returns `ranges.count` if there is none.
   private func firstRange(endingAtOrAfter value: UInt32) -> Int {
     var low = 0
     var high = ranges.count

@@ -23,13 +23,14 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case lostData
   /// The cluster has a different data directory registered for this node.
   case lostDisk
-  /// The cluster is older than this node or its current disk, so the node has to join.
+  /// The node, or its current disk, is new to an existing cluster, so it must start with `--join`.
   case joins
   /// The directory has been replaced by another directory.
   case replaced
   /// The directory is an older copy, or another process is running on a copy of it.
   case rolledBack
-  /// The directory is fenced and may hold ap writes that no other node has.
+  /// The directory is fenced (banned from the cluster) and may hold ap writes that no other node
+  /// has.
   case setAside
   /// The cluster was bootstrapped without this node.
   case notAMember
@@ -101,7 +102,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Keeps the old directory, so that an operator who wrongly assumed it was empty can restore it.
+  /// Advice to start with an empty directory. The old directory is kept, in case the operator is
+  /// wrong in assuming that it holds no data.
   private static var startFresh: String {
     "move the directory away and start again; keep it until you have verified that no data is "
       + "missing, and put it back if the cluster rejects the node without it"

@@ -3,8 +3,8 @@ package enum RaftRole: UInt8, Sendable {
   case follower, preCandidate, candidate, leader, learner
 }
 
-/// An event inside a node. Events go to the node's log output and `--events` file, and the harness
-/// checks them.
+/// An event inside a node. Events go to the node's log output and `--events` file, where the fault
+/// injection harness checks them.
 package enum NodeEvent: Sendable {
   case role(group: GroupID, role: RaftRole, term: Term, leader: ReplicaID?)
   case committed(group: GroupID, index: LogIndex)

@@ -25,7 +25,8 @@ package struct JSONCursor {
   @usableFromInline package let bytes: [UInt8]
   @usableFromInline package var at: Int
   @usableFromInline package let end: Int
-  /// Maximum number of arrays and objects that may enclose another one. Prevents stack overflow.
+  /// Maximum nesting depth of arrays and objects, not counting the outermost. Prevents stack
+  /// overflow.
   @usableFromInline let maximumDepth: Int
   @usableFromInline var depth = 0
 
@@ -96,8 +97,8 @@ package struct JSONCursor {
     depth -= 1
   }
 
-  /// Reads an object, calling `member` for each member. `member` must read the name (with `name()`,
-  /// or by itself followed by `colon()`) and then the value.
+  /// Reads an object, calling `member` for each member. `member` must read the name and the colon,
+  /// usually with `name()`, and then the value.
   @inlinable
   package mutating func object(
     _ member: (inout JSONCursor) throws(JSONError) -> Void

@@ -10,12 +10,13 @@ package struct GroupConfiguration: Hashable, Sendable {
   package private(set) var learners: [ReplicaID]
   /// Outgoing voters that become learners when the group leaves the joint configuration.
   package private(set) var learnersNext: [ReplicaID]
-  /// The number of the latest replica move that the group has acted on. Earlier moves are finished,
-  /// even if some node still considers them active.
+  /// The sequence number of the latest replica move that this group has acted on. Moves with a
+  /// lower number are finished, even if some node still considers them active.
   package private(set) var move: UInt32
 
-  /// Creates a normalized configuration. A replica in `learners` that is also in `voters` is only a
-  /// voter. One that is also in `outgoing` goes to `learnersNext`.
+  /// Creates a configuration with sorted, duplicate-free lists. A replica that is in both
+  /// `learners` and `voters` becomes only a voter. A replica that is in both `learners` and
+  /// `outgoing` is stored in `learnersNext`.
   package init(
     voters: [ReplicaID], outgoing: [ReplicaID] = [], learners: [ReplicaID] = [], move: UInt32 = 0
   ) {

@@ -3,7 +3,7 @@ package enum Liveness: UInt8, Sendable {
   /// The observing node has heard nothing about the member since it started.
   case unknown = 0
   case up = 1
-  /// The member failed to answer a probe and has not yet refuted the suspicion.
+  /// The member failed to answer a SWIM probe and has not yet refuted the suspicion.
   case suspect = 2
   case down = 3
   /// The member announced that it is shutting down.

@@ -9,15 +9,15 @@ package enum EntryKind: UInt8, Sendable {
   case configuration = 2
 }
 
-/// One entry of a group's log. The header that the leader adds (term, log time) is followed by the
-/// payload, which is exactly the bytes that the client sent.
+/// One entry of a group's log. The leader adds a header with the term and a timestamp. The payload
+/// is exactly the bytes that the client sent.
 @usableFromInline
 package struct LogEntry: Hashable, Sendable {
   @usableFromInline package var index: LogIndex
   @usableFromInline package var term: Term
   @usableFromInline package var kind: EntryKind
-  /// The log time in milliseconds since 1970: the maximum of the previous entry's log time and the
-  /// leader's clock.
+  /// The entry's timestamp ("log time"), in milliseconds since 1970. It is the leader's clock or
+  /// the previous entry's timestamp, whichever is later, so it never decreases.
   @usableFromInline package var logTimeMilliseconds: UInt64
   @usableFromInline package var payload: Bytes
 

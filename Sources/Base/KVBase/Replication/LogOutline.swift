@@ -9,13 +9,14 @@
 package struct LogOutline: Hashable, Sendable {
   package private(set) var baseIndex: LogIndex
   package private(set) var lastIndex: LogIndex
-  /// The terms of the entries, in increasing order. The first run starts at the base.
+  /// The term of each entry, stored as index ranges with increasing terms. The first range starts
+  /// at `baseIndex`.
   private var terms: IndexedRuns<Term>
-  /// The configurations. The first run is the configuration in effect at the base. It starts before
-  /// the base if its entry was compacted away.
+  /// The configurations, each with the index at which it took effect. The first is the one in
+  /// effect at `baseIndex`; its own entry may have been compacted away.
   private var changes: IndexedRuns<GroupConfiguration>
 
-  /// Creates the outline of an empty log.
+  /// Creates the metadata of a log that has no entries after `baseIndex`.
   package init(baseIndex: LogIndex, baseTerm: Term, configuration: GroupConfiguration) {
     self.baseIndex = baseIndex
     lastIndex = baseIndex
@@ -23,11 +24,11 @@ package struct LogOutline: Hashable, Sendable {
     changes = IndexedRuns(configuration, from: baseIndex)
   }
 
-  /// Creates an outline from the metadata in a log store. Returns `nil` if the metadata is
+  /// Creates the metadata from values that were read from a log store. Returns `nil` if they are
   /// inconsistent: indexes or terms decrease, or lie beyond the end of the log.
   ///
-  /// Runs may start before the base; the base takes precedence over them. If `configurations` is
-  /// empty, the group has no members.
+  /// Elements of `termRuns` that start at or before `baseIndex` are ignored in favor of `baseTerm`.
+  /// If `configurations` is empty, the group has no members.
   package init?(
     baseIndex: LogIndex, baseTerm: Term, lastIndex: LogIndex, termRuns: [TermRun],
     configurations: [IndexedConfiguration]
@@ -58,10 +59,11 @@ package struct LogOutline: Hashable, Sendable {
   package var lastTerm: Term { terms.last.term }
   /// The current configuration: the latest one appended, whether or not it is committed.
   package var configuration: IndexedConfiguration { changes.last }
-  /// The configuration in effect at the base, followed by those in the log's entries.
+  /// The configuration in effect at `baseIndex` (the last compacted entry), followed by the
+  /// configurations in later entries.
   package var configurations: [IndexedConfiguration] { changes.runs }
 
-  /// The first index of each term among the entries after the base.
+  /// The first index of each term among the entries that have not been compacted.
   package var termRuns: [TermRun] {
     var runs = terms.runs
     let firstTermEnd = runs.count > 1 ? runs[1].firstIndex.previous : lastIndex
@@ -73,14 +75,15 @@ package struct LogOutline: Hashable, Sendable {
     return runs
   }
 
-  /// Returns the term of the entry at `index`, or `nil` before the base or after the last entry.
+  /// Returns the term of the entry at `index`, or `nil` if `index` is outside
+  /// `baseIndex...lastIndex`.
   package func term(at index: LogIndex) -> Term? {
     index >= baseIndex && index <= lastIndex ? terms.value(at: index) : nil
   }
 
-  /// Returns the highest index up to `index` whose term is at most `term`. This is the last index
-  /// at which this log can match a log that has `term` at `index`. The result is below the base if
-  /// no entry from the base on qualifies.
+  /// Returns the highest index up to `index` whose term is at most `term`. Another log that has
+  /// `term` at `index` cannot match this log beyond that point. The result is below `baseIndex` if
+  /// no known entry qualifies.
   package func highestIndex(upTo index: LogIndex, termAtMost term: Term) -> LogIndex {
     guard index >= baseIndex else { return index }
     var end = min(index, lastIndex)

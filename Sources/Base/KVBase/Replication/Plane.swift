@@ -1,5 +1,5 @@
-/// A replica's replication mode, which is its CAP trade-off. A node holds up to two replicas of a
-/// partition, one per plane. The raw values are the ASCII letters `c` and `a`.
+/// A replica's replication mode: cp or ap. A node holds up to two replicas of a partition, one for
+/// each mode. The raw values are the ASCII letters `c` and `a`.
 @frozen
 @usableFromInline
 package enum Plane: UInt8, Comparable, Sendable, CaseIterable {

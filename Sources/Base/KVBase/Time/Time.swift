@@ -1,4 +1,5 @@
-/// Time types. A core never reads a clock; it receives the current time with each input.
+/// Time types. The pure state machines (cores) never read a clock; they receive the current time
+/// with each input.
 
 /// A point in time on a node's monotonic clock. That clock keeps running while the machine is
 /// suspended.
@@ -64,14 +65,14 @@ package struct TimeAmount: Hashable, Comparable, Sendable, CustomStringConvertib
   }
 }
 
-/// The current time, which is passed to a core with every input.
+/// The current time, which is passed to a state machine with every input.
 @frozen
 @usableFromInline
 package struct Now: Sendable {
   /// Monotonic time, for measuring intervals such as timeouts, leases and latencies.
   @usableFromInline package let instant: Instant
-  /// Milliseconds since 1970 on the node's wall clock. Used for log time and hybrid timestamps, and
-  /// never assumed to be accurate.
+  /// Milliseconds since 1970 on the node's wall clock. Used for the timestamps of log entries and
+  /// for hybrid clocks, and never assumed to be accurate.
   @usableFromInline package let wallMilliseconds: UInt64
   @inlinable package init(instant: Instant, wallMilliseconds: UInt64) {
     self.instant = instant

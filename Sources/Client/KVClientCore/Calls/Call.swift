@@ -2,8 +2,9 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// A reference to a call in the `CallTable`. A reused slot has a new generation, so a reference to
-/// a finished call never matches a later call.
+/// A reference to a call in the `CallTable`. `slot` is the call's index in the table. `generation`
+/// increases each time that index is reused, so a reference to a finished call never matches a
+/// later call.
 struct CallRef: Hashable, Sendable {
   var slot: Int32
   var generation: UInt32
@@ -15,15 +16,16 @@ enum Work: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case meta(MetaCommand)
   case get(key: Bytes)
-  /// One part of a multi-get. `positions` holds the index of each key in the original key list.
+  /// The keys of a multi-get that are sent in one request. `positions` holds the index of each key
+  /// in the caller's key list.
   case gets(keys: [Bytes], positions: [Int32])
-  /// One part of a scan: a page from a single partition.
+  /// A request for one page of records from a single partition, on behalf of a scan.
   case page(ScanCommand, partition: Int)
-  /// This case and the next two are composite calls, which send nothing and wait for their parts.
+  /// This case and the next two send no request themselves. They start sub-calls and wait for them.
   case multiGet([Bytes])
   case scan(ScanQuery)
   case endSessions
-  /// One part of `endSessions`.
+  /// Ends the client's session in one Raft group, on behalf of `endSessions`.
   case endSession(ClientID, group: Int)
   case map
   case status(NodeID)
@@ -80,34 +82,38 @@ enum Route: Hashable, Sendable {
 /// The state of a call. `ClientCore` documents the transitions.
 enum CallState: Hashable, Sendable {
   case free
-  /// The call is in the `CallTable`'s ready queue and advances before the current input returns.
+  /// The call is queued to advance. `ClientCore` empties that queue before it returns to the
+  /// driver.
   case ready
   case waitingForMap
-  /// The mutation is queued because the session window of its group is full.
+  /// The mutation is queued because too many of this client's mutations to the same Raft group are
+  /// in flight.
   case waitingForSession
   case waitingForConnection(peer: Int)
   case sent(peer: Int, stream: UInt32)
   case backingOff
-  /// A composite call whose parts are in progress.
+  /// The call was split into sub-calls and is waiting for them to finish.
   case waitingForParts
 }
 
-/// One pass of a call over its candidate peers. Each bit mask has one bit per candidate, in route
-/// order.
+/// One pass of a call over its candidates, which are the nodes that could serve it. Bit masks
+/// record what happened at each node: bit i stands for the route's i-th candidate.
 struct RetryRound: Sendable {
   private(set) var number: UInt32 = 0
-  /// The `RouteTable.version` to which the bit masks refer.
+  /// The version of the routing table (`RouteTable.version`) for which the bit masks are valid.
   private(set) var routesVersion: UInt32 = 0
   private(set) var tried: UInt64 = 0
-  /// The candidates that were tried and were unreachable or had no quorum.
+  /// A bit mask of the nodes that could not serve the call, because they were unreachable or had no
+  /// quorum.
   var blocked: UInt64 = 0
-  /// The candidates that reported that they have no quorum.
+  /// A bit mask of the nodes that reported that they have no quorum.
   var withoutQuorum: UInt64 = 0
-  /// The number of leader hints in this round that led back to a candidate already tried.
+  /// The number of times in this round that a leader redirect led back to a node that was already
+  /// tried.
   private var hops: UInt8 = 0
 
-  /// Clears the bit masks if the routes have changed, because the bit positions are then
-  /// meaningless.
+  /// Clears the bit masks if the routing table has changed, because each bit may now stand for a
+  /// different node.
   mutating func adopt(routesVersion version: UInt32) {
     guard routesVersion != version else { return }
     routesVersion = version
@@ -126,9 +132,8 @@ struct RetryRound: Sendable {
 
   mutating func markTried(_ position: Int) { tried |= 1 << UInt64(position) }
 
-  /// Allows another attempt at a candidate that already responded in this round and has since been
-  /// named as the leader. At most three such redirects are followed, because two nodes may name
-  /// each other.
+  /// Allows the call to try a node again in this round, because another node has named it as the
+  /// leader. At most three such redirects are followed, because two nodes may name each other.
   mutating func retry(_ mask: UInt64) {
     guard tried & mask != 0, blocked & mask == 0, hops < 3 else { return }
     hops += 1
@@ -136,8 +141,8 @@ struct RetryRound: Sendable {
   }
 }
 
-/// Counts the attempts (requests sent) of a call. While any attempt is uncertain, a failure of the
-/// call has the outcome `unknown`.
+/// Counts the attempts (requests sent) of a call. If the call fails while the effect of any attempt
+/// is not known, its outcome is `unknown`.
 struct Attempts: Sendable {
   private(set) var count: UInt32 = 0
   /// The number of attempts that await a response on an open connection.
@@ -145,8 +150,8 @@ struct Attempts: Sendable {
   /// The number of attempts whose effect is not known.
   private(set) var uncertain: UInt32 = 0
   private(set) var lastSentAt: Instant = .zero
-  /// For a mutation, the stream of each outstanding attempt that has timed out, keyed by peer.
-  /// Never iterated, because dictionary order is not deterministic.
+  /// The attempts of a mutation that have timed out but may still get a response. Maps each peer to
+  /// the stream ID of its attempt. Never iterated, because dictionary order is not deterministic.
   var overdue: [Int: UInt32] = [:]
 
   mutating func begin(_ now: Instant) {
@@ -164,15 +169,16 @@ struct Attempts: Sendable {
     if isCertain { uncertain -= 1 }
   }
 
-  /// Makes an attempt uncertain again because its response turned out to be invalid.
+  /// Counts an attempt's effect as unknown again, because its response turned out to be invalid.
   mutating func distrustResponse() { uncertain += 1 }
 }
 
-/// The state of one call in progress: an application call, a part of one, or a map fetch.
+/// The state of one call in progress: an application call, one of its sub-calls, or a fetch of the
+/// cluster map.
 struct Call: Sendable {
   var generation: UInt32 = 0
   var state: CallState = .free
-  /// The application's ID for the call. `nil` for an internal call or a part of a composite call.
+  /// The application's ID for the call. `nil` for an internal call or a sub-call.
   var id: CallID?
   var parent: CallRef?
   var work: Work = .map
@@ -186,12 +192,14 @@ struct Call: Sendable {
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
-  /// For a mutation, its sequence number and slot in the session window.
+  /// For a mutation in a cp keyspace, the client ID and sequence number under which its retries are
+  /// deduplicated.
   var ticket: SessionTicket?
   var renewals: UInt8 = 0
   /// The most recent error that a node returned for this call.
   var lastFailure: Failure?
-  /// For a composite call, its slot in `Composites`; otherwise -1.
+  /// If the call was split into sub-calls, the index in `Composites` at which their results are
+  /// collected. Otherwise -1.
   var composite: Int32 = -1
 
   var preference: Preference {
@@ -202,14 +210,15 @@ struct Call: Sendable {
     }
   }
 
-  /// Whether a call that no node can serve has waited long enough to fail before its deadline. The
-  /// wait is at least 1/20 of the call's timeout, because a node may only be stalled and a caller
-  /// with a long timeout is willing to wait.
+  /// Whether the call has waited long enough to fail before its deadline when no node can serve it.
+  /// The call waits for `timeout` or for 1/20 of its own timeout, whichever is longer. A node may
+  /// only be stalled, and a caller that set a long timeout is willing to wait for it.
   func mayFailEarly(after timeout: TimeAmount, _ now: Instant) -> Bool {
     now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }
 
-  /// Whether the call may be resent while an earlier attempt is uncertain. An ap keyspace does not
-  /// deduplicate retries, so a resent write would be a separate write with a later version.
+  /// Whether the call may be resent if the effect of an earlier attempt is not known. An ap
+  /// keyspace does not deduplicate retries, so a resent write would be a separate write with a
+  /// later version.
   var mayResend: Bool { !work.isMutation || mode == .cp && options.retriesUnknown }
 }

@@ -1,9 +1,10 @@
 internal import KVBase
 
-/// Stores the calls in progress in reusable slots and schedules them.
+/// Stores the calls in progress and schedules them. A call is identified by its slot, which is its
+/// index in an array. Slots are reused.
 ///
 /// A call is either ready or waiting. Ready calls are in a queue that `ClientCore` drains before it
-/// returns from an input. A waiting call has a timer for the end of its wait or its deadline,
+/// returns to the driver. A waiting call has a timer for the end of its wait or its deadline,
 /// whichever is earlier.
 struct CallTable: Sendable {
   private var slots: [Call] = []
@@ -66,7 +67,8 @@ struct CallTable: Sendable {
     ready.append(ref(slot))
   }
 
-  /// Removes the next call from the ready queue and returns its slot, or `nil` if no call is ready.
+  /// Removes the next call from the ready queue and returns its index in the table, or `nil` if no
+  /// call is ready.
   mutating func popReady() -> Int32? {
     while nextReady < ready.count {
       let ref = ready[nextReady]
@@ -85,8 +87,8 @@ struct CallTable: Sendable {
     deadlines.set(slot, due: min(until, slots[Int(slot)].deadline))
   }
 
-  /// Makes a composite call wait without a timer. Its parts have the same deadline and produce more
-  /// specific errors when they expire.
+  /// Makes a call wait for its sub-calls, without a timer of its own. The sub-calls have the same
+  /// deadline and produce more specific errors when they time out.
   mutating func waitForParts(_ slot: Int32) {
     slots[Int(slot)].state = .waitingForParts
     deadlines.remove(slot)
@@ -96,6 +98,6 @@ struct CallTable: Sendable {
 
   var nextDeadline: Instant? { deadlines.first }
 
-  /// Returns the slot of a call whose timer has expired by `now`, and removes that timer.
+  /// Returns the table index of a call whose timer has expired by `now`, and removes that timer.
   mutating func popDue(_ now: Instant) -> Int32? { deadlines.popDue(now) }
 }

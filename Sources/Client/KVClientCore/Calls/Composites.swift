@@ -2,10 +2,11 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Collects the partial results of composite calls, in reusable slots. A composite call is split
-/// into parts, each of which is a request to one group.
+/// Collects the results of composite calls. A composite call is split into sub-calls, called parts,
+/// each of which is a request to one Raft group. Each composite call has a slot, which is a
+/// reusable index into an array.
 ///
-/// A multi-get has one part per group, or more if a response would be too large. It is complete
+/// A multi-get has at least one part for each group that holds some of its keys, and is complete
 /// when no part is left. A scan merges pages from all partitions and adds parts as it needs more
 /// records. Ending sessions has no results to collect.
 struct Composites: Sendable {
@@ -32,7 +33,7 @@ struct Composites: Sendable {
 
   private struct Composite: Sendable {
     var progress: Progress
-    /// The parts that are still in progress.
+    /// The sub-calls that are still in progress.
     var parts: [CallRef] = []
   }
 
@@ -79,8 +80,8 @@ struct Composites: Sendable {
     return Int32(slots.count - 1)
   }
 
-  /// Frees the slot of a finished composite call. Returns the parts that are still in progress,
-  /// which the caller discards.
+  /// Frees the state of a finished multi-get, scan or `endSessions` call. Returns its sub-calls
+  /// that are still in progress, which the caller discards.
   mutating func end(_ slot: Int32) -> [CallRef] {
     let parts = slots[Int(slot)].parts
     slots[Int(slot)] = Composite(progress: .free)
@@ -98,7 +99,7 @@ struct Composites: Sendable {
 
   // MARK: Results
 
-  /// Returns the outcome of the composite call, or `nil` if it is not complete yet.
+  /// Returns the combined outcome of a call's sub-calls, or `nil` if more results are needed.
   func outcome(_ slot: Int32) -> Outcome? {
     let composite = slots[Int(slot)]
     switch composite.progress {
@@ -112,16 +113,16 @@ struct Composites: Sendable {
     }
   }
 
-  /// Moves the progress out of its slot, so that mutating its arrays does not trigger
-  /// copy-on-write.
+  /// Moves the results collected so far out of `slots`, so that mutating their arrays does not
+  /// trigger copy-on-write. The caller must store them back.
   private mutating func take(_ slot: Int32) -> Progress {
     let progress = slots[Int(slot)].progress
     slots[Int(slot)].progress = .free
     return progress
   }
 
-  /// Records the results of one part of a multi-get. Returns `false` if `outcome` is not a
-  /// successful multi-get result.
+  /// Records the results of one request of a multi-get. `positions` holds the index of each result
+  /// in the caller's key list. Returns `false` if `outcome` is not a successful multi-get result.
   mutating func receive(_ outcome: Outcome, at positions: [Int32], for slot: Int32) -> Bool {
     switch (take(slot), outcome) {
     case (.gets(var all), .records(let answers, let receipts)):

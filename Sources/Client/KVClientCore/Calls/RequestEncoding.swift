@@ -7,7 +7,7 @@ extension Call {
   ///
   /// - Parameters:
   ///   - epoch: The epoch of the replica set that was used to route the call.
-  ///   - stamp: The session stamp, for a mutation in a cp keyspace.
+  ///   - stamp: The client ID and sequence numbers that deduplicate a mutation in a cp keyspace.
   ///   - clock: The latest hybrid timestamp that this client has received.
   func encodeRequest(
     epoch: Epoch?, stamp: SessionStamp?, clock: HybridTime, now: Instant,

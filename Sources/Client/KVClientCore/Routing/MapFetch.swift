@@ -21,7 +21,8 @@ struct MapFetch: Sendable {
     return earliestNext
   }
 
-  /// Ends the fetch if `call`, which has received a cluster map, is the fetch in progress.
+  /// Called when `call` has received a cluster map. If `call` is the fetch in progress, ends the
+  /// fetch and delays the next one by `interval`.
   mutating func arrived(by call: CallRef, _ now: Instant) {
     guard running == call else { return }
     earliestNext = now + interval

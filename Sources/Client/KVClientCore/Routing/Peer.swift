@@ -8,7 +8,8 @@ struct PeerAddresses: Sendable {
   /// configured endpoint differ.
   private var all: [String]
   private var index = 0
-  /// Whether the endpoint was configured with a node ID and therefore overrides the cluster map.
+  /// Whether the user configured the address as `id=host:port`. Such an address overrides the
+  /// node's address in the cluster map.
   let isOverride: Bool
   /// Whether the first address is a configured endpoint. That address is always kept, because the
   /// user expects it to work.
@@ -42,7 +43,8 @@ struct PeerAddresses: Sendable {
 struct Peer: Sendable {
   var node: NodeID?
   var addresses: PeerAddresses
-  /// Whether another peer represents the same node. An alias is never used.
+  /// Whether this entry is a duplicate, because another peer turned out to be the same node. No
+  /// calls are sent to a duplicate.
   var isAlias = false
   var link: Link
   /// The requests in flight on the current connection.
@@ -54,8 +56,7 @@ struct Peer: Sendable {
   var problem: PeerProblem?
   /// Whether a request has timed out and no frame has arrived from the peer since.
   var isSilent = false
-  /// The end of the current suspicion. Until then, calls go to other peers because this peer has
-  /// left a request unanswered.
+  /// The time until which calls avoid this peer because it has left a request unanswered.
   var suspectedUntil: Instant = .zero
   var suspicion: Backoff
   /// The time of the peer's last response or HELLO.
@@ -75,8 +76,8 @@ struct Peer: Sendable {
     suspicion.reset()
   }
 
-  /// Why the peer is unusable: the last recorded problem, or else the stage at which the current
-  /// connection is waiting.
+  /// Why the peer is unusable, for error messages. If no problem was recorded, the reason is
+  /// inferred from the state of the connection.
   var obstacle: PeerProblem.Kind? {
     if let problem { return problem.kind }
     return switch link.state {

@@ -16,13 +16,13 @@ internal import KVWire
 /// already represents that node, one of the two becomes an alias and is never used again.
 struct PeerTable: Sendable {
   enum Event {
-    /// A HELLO arrived. The owner must validate it and call `accept` or `refuse`.
+    /// A peer's HELLO arrived. `ClientCore` must validate it and call `accept` or `refuse`.
     case hello(peer: Int, Hello)
     /// The connection is ready for requests. `waiting` lists the calls that waited for it.
     case ready(peer: Int, waiting: [CallRef])
     /// The connection closed or could not be opened.
     case lost(peer: Int, unanswered: [(stream: UInt32, call: CallRef)], waiting: [CallRef])
-    /// Two peers turned out to be the same node, and `dropped` is now an alias of `kept`.
+    /// Two peers turned out to be the same node. From now on, only `kept` is used.
     case merged(kept: Int, dropped: Int)
   }
 
@@ -33,7 +33,8 @@ struct PeerTable: Sendable {
     case busy
     /// The connection is not established yet.
     case unconnected
-    /// The peer is backing off, suspected, draining its connection, or an alias.
+    /// The peer is backing off or draining its connection, has recently left a request unanswered,
+    /// or duplicates another peer.
     case unavailable
   }
 
@@ -55,13 +56,15 @@ struct PeerTable: Sendable {
 
   var count: Int { peers.count }
 
-  /// The peers that are not aliases. Limited to 64, the width of a retry round's bit masks.
+  /// The indexes of the peers, excluding duplicates of the same node. Limited to 64, because each
+  /// call tracks the peers that it has tried in a 64-bit mask.
   var usable: [Int32] {
     Array(peers.indices.lazy.filter { !peers[$0].isAlias }.prefix(64).map { Int32($0) })
   }
 
   func index(of node: NodeID) -> Int? { indexOfNode[node] }
-  /// Returns the peer for a configured endpoint address, following an alias.
+  /// Returns the index of the peer for a configured endpoint address. If that endpoint turned out
+  /// to be a known node, returns that node's peer.
   func index(ofEndpoint address: String) -> Int? {
     guard
       let index = peers.firstIndex(where: { $0.addresses.isConfigured && $0.addresses.has(address) }
@@ -151,7 +154,7 @@ struct PeerTable: Sendable {
   /// Allocates a stream for a request of `call`. The connection must be ready.
   mutating func openStream(_ peer: Int, for call: CallRef, _ now: Instant) -> UInt32 {
     if peers[peer].problem?.kind == .timedOut {
-      // This request probes the suspected peer. Other calls avoid the peer meanwhile.
+      // This request tests whether the peer responds again. Other calls avoid it meanwhile.
       peers[peer].suspectedUntil = now + settings.attemptTimeout
     }
     peers[peer].link.startMonitoring(now: now)
@@ -175,7 +178,8 @@ struct PeerTable: Sendable {
     execute(peers[peer].link.drained(now: now), peer, now, &outputs)
   }
 
-  /// Suspects `peer` after a request timeout, unless the peer has responded since `sentAt`.
+  /// Called when a request that was sent at `sentAt` has timed out. Makes calls avoid `peer` for a
+  /// while, unless the peer has responded to anything since then.
   mutating func responseOverdue(_ peer: Int, sentAt: Instant, _ now: Instant) {
     guard peers[peer].lastResponseAt < sentAt, peers[peer].link.isReady,
       now >= peers[peer].suspectedUntil
@@ -257,8 +261,8 @@ struct PeerTable: Sendable {
     execute(action, peer, now, &outputs, because.map { .address($0) })
   }
 
-  /// Binds an endpoint to the node ID from its HELLO. If another peer already represents that node,
-  /// that peer is kept only if it has a transport.
+  /// Records the node ID from an endpoint's HELLO. If another peer already represents that node,
+  /// the two are merged. The other peer is kept if it has a connection; otherwise this one is.
   private mutating func bind(
     _ peer: Int, to node: NodeID, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
@@ -358,7 +362,7 @@ struct PeerTable: Sendable {
     if end.reopens { outputs.steps.append(.connect(PeerID(peer))) }
   }
 
-  /// Describes a violated link invariant, or returns `nil` if all invariants hold.
+  /// Checks each connection's invariants. Describes the first violation, or returns `nil`.
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for index in peers.indices {
       if let broken = peers[index].link.brokenInvariant(now: now, isAfterTick: isAfterTick) {

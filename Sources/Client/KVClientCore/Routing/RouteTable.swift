@@ -35,9 +35,10 @@ struct RouteTable: Sendable {
   /// Never iterated, because dictionary order is not deterministic.
   private var keyspaces: [String: KeyspaceDescriptor] = [:]
   private var groups: [Group] = []
-  /// The candidates for requests that any node can serve.
+  /// The indexes of the peers to try for a request that any node can serve.
   private var anyone: [Int32] = []
-  /// Incremented when the candidates change. Retry round masks from an earlier version are invalid.
+  /// Incremented when the list of peers for any route may have changed. Calls track the peers that
+  /// they have tried by position in that list, so they must then start over.
   private(set) var version: UInt32 = 0
   /// A round-robin counter that spreads reads over the replicas if any replica may serve them.
   private var rotation: Int
@@ -89,7 +90,7 @@ struct RouteTable: Sendable {
     return true
   }
 
-  /// Recomputes the candidate peers of each group, preserving the leader hints.
+  /// Recomputes the list of peers for each Raft group, preserving the presumed leaders.
   mutating func rebuild(_ peers: PeerTable) {
     anyone = peers.usable
     version &+= 1
@@ -100,8 +101,8 @@ struct RouteTable: Sendable {
     var fresh = view.map.replicaSets.map { Group(peers: indexes($0.nodes), epoch: $0.epoch) }
     for group in fresh.indices where group < groups.count {
       if groups[group].epoch > fresh[group].epoch {
-        // Keep the newer replica set that was learned from a refusal. The cluster map came from a
-        // node that lags.
+        // Keep the known replica set, because it is newer than the one in the cluster map. It came
+        // from a node's refusal, and the map came from a node that lags.
         fresh[group] = Group(
           peers: indexes(groups[group].peers.compactMap { peers.node(of: Int($0)) }),
           epoch: groups[group].epoch)
@@ -121,8 +122,8 @@ struct RouteTable: Sendable {
     if case .group(let group) = route { groups[group].epoch } else { nil }
   }
 
-  /// Adopts a group's replica set from a node's refusal. Returns `false` if that replica set is not
-  /// newer than the known one.
+  /// Adopts the replica set that a node returned when it refused a misrouted request. Returns
+  /// `false` if that replica set is not newer than the known one.
   mutating func adopt(_ route: GroupRoute, _ peers: PeerTable) -> Bool {
     let at = Int(route.group.rawValue)
     guard at < groups.count, route.epoch > groups[at].epoch else { return false }
@@ -132,16 +133,16 @@ struct RouteTable: Sendable {
     return true
   }
 
-  /// Adds `peer` to the group's candidates even if it is not in the known replica set. This can be
-  /// necessary during a replica move.
+  /// Makes `peer` a target for the group's requests even if it is not in the known replica set.
+  /// This can be necessary during a replica move.
   private static func admit(_ peer: Int32, to group: inout Group) {
     if !group.peers.contains(peer), group.peers.count < 64 { group.peers.append(peer) }
   }
 
   // MARK: Leaders
 
-  /// Fills in missing leader hints from a cluster map response. Even a node with an old map may
-  /// know a leader.
+  /// Adopts the leaders listed in a cluster map response for the groups that have no presumed
+  /// leader. Even a node with an old map may know a leader.
   mutating func learnLeaders(_ leaders: [NodeID], _ peers: PeerTable) {
     for (group, leader) in leaders.enumerated() where leader.rawValue != 0 && group < groups.count {
       if groups[group].leaderHint < 0, let peer = peers.index(of: leader) {
@@ -155,7 +156,8 @@ struct RouteTable: Sendable {
     if case .group(let group) = route { groups[group].leaderHint = Int32(peer) }
   }
 
-  /// Clears the leader hint if it points to `peer`, which has reported that it is not the leader.
+  /// Forgets the group's presumed leader if it is `peer`, which has reported that it is not the
+  /// leader.
   mutating func denyLeader(_ peer: Int, of group: Int) {
     if groups[group].leaderHint == Int32(peer) { groups[group].leaderHint = -1 }
   }
@@ -177,15 +179,17 @@ struct RouteTable: Sendable {
     }
   }
 
-  /// Returns the bit for `peer` in the masks of `round`. Returns 0 if `peer` is not a candidate or
-  /// the routes have changed since the masks were built.
+  /// Returns the bit for `peer` in the bit masks with which `round` tracks the peers it has tried.
+  /// Returns 0 if `peer` does not serve `route`, or if the routes have changed since the masks were
+  /// built.
   func mask(of peer: Int, _ route: Route, _ round: RetryRound) -> UInt64 {
     guard round.routesVersion == version else { return 0 }
     guard let position = candidates(of: route).firstIndex(of: Int32(peer)) else { return 0 }
     return 1 << UInt64(position)
   }
 
-  /// Returns the position of the candidate to try next, or `nil` if all have been tried.
+  /// Returns the index in `candidates` of the peer to try next, or `nil` if all have been tried.
+  /// `tried` has one bit for each element of `candidates`.
   mutating func nextCandidate(
     of route: Route, _ candidates: [Int32], tried: UInt64, preference: Preference,
     _ peers: PeerTable,

@@ -8,8 +8,8 @@ protocol ScanElement: Sendable {
   var key: Bytes { get }
   /// The number of bytes that the element counts towards the page size limit.
   var size: Int { get }
-  /// Whether the element is returned to the caller. If `false`, the element only marks how far the
-  /// partition's page reached.
+  /// Whether the element is returned to the caller. `false` for a key that has no value. Such a key
+  /// only tells the scan where to continue in its partition.
   var isShown: Bool { get }
 }
 
@@ -47,8 +47,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private var heap: [Int] = []
   /// A stack of the partitions for which a request must be sent.
   private var needingRequest: [Int]
-  /// The number of partitions whose buffer is empty but that may have more records. Merging pauses
-  /// until this is 0, because one of them may hold the next key.
+  /// The number of partitions that have no buffered records but may hold more. Merging pauses until
+  /// this is 0, because any of them may hold the next key.
   private var drained: Int
   private let from: Bytes
   private let to: Bytes?
@@ -81,8 +81,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     }
   }
 
-  /// The number of records to request from one partition: twice its even share of the records still
-  /// missing, plus a small margin.
+  /// The number of records to request from one partition. The records that the page still needs are
+  /// divided evenly among the partitions. That share is doubled, and a small margin is added.
   private var requestLimit: Int {
     let missing = query.limit - records.count
     return max(1, min(missing, missing * 2 / cursors.count + 8))

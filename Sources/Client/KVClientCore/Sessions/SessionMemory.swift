@@ -19,8 +19,8 @@ package struct SessionMemory: Hashable, Sendable {
     var version: Version
   }
 
-  /// The latest hybrid timestamp that the session has seen. Writes that carry it get a later
-  /// version.
+  /// The latest hybrid timestamp that the session has seen. It is sent with each write to an ap
+  /// keyspace, so that the write gets a later version.
   private(set) var clock: HybridTime = .zero
   /// Sorted by group ID.
   private var groups: [Group] = []
@@ -44,8 +44,8 @@ package struct SessionMemory: Hashable, Sendable {
   /// Records a response about `key` from an ap keyspace.
   package mutating func add(_ receipt: APReceipt, keyspace: String, key: Bytes) {
     clock = max(clock, receipt.clock)
-    // For an absent key, the receipt holds the replica's stable time with replica ID 0. That is not
-    // the version of a write, so it is not recorded for the key.
+    // Replica ID 0 means that the key was absent. The receipt then holds the time up to which the
+    // replicas agree, not the version of a write, so nothing is recorded for the key.
     guard receipt.version.replica.rawValue != 0 else { return }
     add(receipt.version, keyspace: keyspace, key: key)
   }

@@ -14,10 +14,12 @@ struct SessionWindow: Sendable {
 
   /// The client ID used with this group.
   private(set) var client: ClientID
-  /// Whether a mutation has used `client` or is about to be retried under it.
+  /// Whether the group may hold a session for the current client ID. `true` once a mutation has
+  /// used the ID or is about to be retried under it.
   private(set) var isUsed = false
   private var entries = RingQueue<Entry>(limit: Limits.resultsPerSession)
-  /// The ordinal of the first entry. Ordinals identify entries and are never reused.
+  /// The ordinal of the first entry. Entries are numbered consecutively as they are added, so an
+  /// entry's ordinal stays valid when the window slides.
   private var firstOrdinal: UInt64 = 0
   /// The calls that are waiting for room in the window.
   var waiting = RingQueue<CallRef>(limit: Limits.clientWaitingMutations)

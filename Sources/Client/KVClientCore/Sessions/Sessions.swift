@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVCommand
 
-/// A mutation's client ID, sequence number and slot in its group's `SessionWindow`.
+/// Identifies an in-flight mutation for retry deduplication: its client ID, its sequence number,
+/// and its entry in the `SessionWindow` of its Raft group.
 struct SessionTicket: Hashable, Sendable {
   var client: ClientID
   var sequence: UInt64
@@ -9,17 +10,19 @@ struct SessionTicket: Hashable, Sendable {
   fileprivate var ordinal: UInt64
 }
 
-/// The client's side of retry deduplication: its client ID in each group and the mutations in
+/// The client's side of retry deduplication: its client ID in each Raft group and the mutations in
 /// flight to each group.
 ///
-/// A mutation gets the next sequence number when it is admitted to its group's window. If the
-/// window is full, the mutation is queued. If the queue is full too, the mutation is refused. The
-/// ticket is released when the call finishes.
+/// Each group has a window that limits the mutations in flight. A mutation gets a ticket with the
+/// next sequence number when it enters the window. If the window is full, the mutation is queued.
+/// If the queue is full too, the mutation is refused. The ticket is released when the call
+/// finishes.
 ///
-/// The client starts with one ID for all groups. A group that has evicted the session, or rejects
-/// the ID's creation time, responds with a creation time that it accepts. The client then creates a
-/// new ID for that group only (`renewed`) and keeps its sessions in the other groups. `endAll` ends
-/// the sessions that the groups may hold for this client.
+/// A client ID contains the time at which it was created. The client starts with one ID for all
+/// groups. If a group has evicted the session or rejects the ID's timestamp, it responds with a
+/// timestamp that it accepts. The client then creates a new ID for that group only (`renewed`) and
+/// keeps its sessions in the other groups. `endAll` ends the sessions that the groups may hold for
+/// this client.
 struct Sessions: Sendable {
   enum Admission {
     case admitted(SessionTicket)
@@ -30,7 +33,8 @@ struct Sessions: Sendable {
 
   private let first: ClientID
   private var nextSequence: UInt64 = 1
-  /// One window per group. Empty until the cluster map is known.
+  /// The in-flight mutations of each Raft group, indexed by group ID. Empty until the cluster map
+  /// is known.
   private var windows: [SessionWindow] = []
   private var random: SeededRandom
 
@@ -39,7 +43,8 @@ struct Sessions: Sendable {
     first = ClientID(createdMilliseconds: now.wallMilliseconds, random: self.random.next())
   }
 
-  /// Creates the windows when the first cluster map arrives. The number of groups never changes.
+  /// Creates one `SessionWindow` per Raft group when the first cluster map arrives. The number of
+  /// groups never changes.
   mutating func prepare(groups: Int) {
     if windows.isEmpty {
       windows = Array(repeating: SessionWindow(client: first), count: groups)
@@ -58,25 +63,27 @@ struct Sessions: Sendable {
     return windows[group].waiting.append(call) ? .waits : .refused
   }
 
-  /// Releases the window slot of a finished mutation. `nextWaiting` may then return queued calls.
+  /// Removes a finished mutation from its group's window of in-flight mutations. `nextWaiting` may
+  /// then return queued calls.
   mutating func release(_ ticket: SessionTicket) { windows[ticket.group].close(ticket.ordinal) }
 
-  /// Dequeues a call that is waiting for `group`, if the group's window has room.
+  /// Dequeues the next mutation that is waiting for `group`. Returns `nil` if none is waiting or
+  /// the group still has too many mutations in flight.
   mutating func nextWaiting(for group: Int) -> CallRef? {
     windows[group].isFull ? nil : windows[group].waiting.popFirst()
   }
 
-  /// Returns the stamp to send with a mutation: its client ID, its sequence number and the lowest
-  /// unacknowledged sequence number of its group.
+  /// Returns the deduplication header to send with a mutation: its client ID, its sequence number
+  /// and the lowest unacknowledged sequence number of its group.
   func stamp(_ ticket: SessionTicket) -> SessionStamp {
     SessionStamp(
       client: ticket.client, sequence: ticket.sequence,
       lowestUnacknowledged: windows[ticket.group].lowestUnacknowledged ?? ticket.sequence)
   }
 
-  /// Returns the ticket with which to retry a mutation after its group refused the client ID. If
-  /// the refused ID is still the group's current ID, this method first replaces it with a new ID
-  /// whose creation time is `time`.
+  /// Called after a Raft group has refused a mutation's client ID. Returns `ticket` with a new
+  /// client ID, for the retry. The new ID is created with the timestamp `time`, unless an earlier
+  /// refusal has already replaced the group's ID.
   mutating func renewed(_ ticket: SessionTicket, createdAt time: UInt64) -> SessionTicket {
     if ticket.client == windows[ticket.group].client {
       windows[ticket.group].renew(as: ClientID(createdMilliseconds: time, random: random.next()))
@@ -86,8 +93,9 @@ struct Sessions: Sendable {
     return renewed
   }
 
-  /// Returns the groups that may hold a session for this client and have no mutation in flight,
-  /// each with the client ID used for it. Each returned group is switched to a new client ID.
+  /// Returns the groups in which the client should end its session, each with the client ID used
+  /// there. These are the groups that the client has written to and that have no mutation in
+  /// flight. Later mutations to them use a new client ID.
   mutating func endAll(now: Now) -> [(group: Int, client: ClientID)] {
     var left: [(group: Int, client: ClientID)] = []
     for group in windows.indices where windows[group].isUsed && windows[group].count == 0 {

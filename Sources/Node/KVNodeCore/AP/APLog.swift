@@ -22,7 +22,8 @@ struct APLog: Sendable {
     case query(APQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
     /// Report that a page of the initial copy is stored, so that the next page can be requested.
     case copied
-    /// Confirm the write fence to the anti-entropy driver, which may be this replica.
+    /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence
+    /// is durable: updates at or below `through` are now rejected.
     case fenced(round: UInt64, through: HybridTime, to: ReplicaID)
   }
 
@@ -33,7 +34,8 @@ struct APLog: Sendable {
     var isAwaited = false
   }
 
-  /// Maximum number of bytes that may stay buffered until the next tick.
+  /// If more bytes than this are buffered, they are written to the log without waiting for the next
+  /// tick.
   private static let maxBufferedBytes = 64 << 10
 
   private let partition: PartitionID
@@ -41,7 +43,8 @@ struct APLog: Sendable {
   private var sequence: UInt64
   /// Sequence number of the last record that the state machine has applied.
   private var applied: UInt64
-  /// Sequence number of the last record with an entry that was acknowledged before it was durable.
+  /// Sequence number of the last log record that contains an early-acknowledged write (one
+  /// acknowledged before it was synced). Reads wait until this record is applied.
   private var acknowledgedEarly: UInt64 = 0
   private var buffer = EntryBuffer()
   /// Completed records of this event loop iteration that have not been added to the log batch yet.
@@ -52,14 +55,14 @@ struct APLog: Sendable {
   private var backlog: [(sequence: UInt64, bytes: Int)] = []
   /// Total size of the records in `backlog`, in bytes.
   private(set) var backlogBytes = 0
-  /// Clock ceilings that are not yet durable, in sequence order.
+  /// Appended upper bounds for the hybrid clock that are not yet durable, in sequence order.
   private var ceilings: [(sequence: UInt64, time: HybridTime)] = []
   /// Actions that wait for a record to be applied, in sequence order.
   private var deferred: [(sequence: UInt64, promise: DeferredAction)] = []
 
-  /// The replica's stable time and write fence as of the last appended entry. They are updated on
-  /// append, not on apply, so that every later entry is validated against them. Updates from
-  /// coordinators at or below `fence` are rejected.
+  /// All replicas agree up to `stable`, and updates from coordinators at or below `fence` are
+  /// rejected. Both change when their entry is appended, not when it is applied, so that every
+  /// later entry is validated against the new values.
   private(set) var stable: HybridTime
   private(set) var fence: HybridTime
 
@@ -177,9 +180,10 @@ struct APLog: Sendable {
     return undurable[..<count].map(\.entries)
   }
 
-  /// Returns the highest new clock ceiling in the durable records up to `sequence`, or `nil` if
-  /// there is none. A ceiling is usable as soon as it is durable, because startup finds it in the
-  /// log. It does not have to wait for apply, which can be delayed by disk reads.
+  /// Returns the highest new ceiling (upper bound for the hybrid clock) in the durable records up
+  /// to `sequence`, or `nil` if there is none. A ceiling is usable as soon as it is durable,
+  /// because startup finds it in the log. It need not wait to be applied, which disk reads can
+  /// delay.
   mutating func takeCeiling(through sequence: UInt64) -> HybridTime? {
     let durable = ceilings.prefix { $0.sequence <= sequence }
     defer { ceilings.removeFirst(durable.count) }
@@ -201,9 +205,10 @@ struct APLog: Sendable {
 }
 
 extension NodeOutputs {
-  /// Queues durable entries for apply, with a single request per partition. The log is released up
-  /// to `end` once a request is applied. With several requests for one sync, the first could be
-  /// applied, and release the log, long before the last.
+  /// Queues durable entries to be applied, combining them into one request per partition.
+  ///
+  /// Once a request is applied, the log up to `end` may be discarded. If one sync produced several
+  /// requests, the first could allow that long before the last was applied.
   mutating func apply(_ batches: [APEntries], of partition: PartitionID, end: LogPosition) {
     if let at = apApplies.firstIndex(where: { $0.partition == partition }) {
       apApplies[at].batches += batches

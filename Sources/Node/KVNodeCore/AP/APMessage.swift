@@ -7,12 +7,13 @@ package import KVLeaderless
 /// kind. The preceding `PeerEnvelope` identifies the sending and receiving replicas.
 package struct APMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// A write from a coordinator. `floor` is the stable time in the client's context. If
-    /// `isPeriodic` is set, the replica acknowledges the write before syncing it.
+    /// A write from a coordinator. The client's causal context covers all versions at or below
+    /// `floor`. If `isPeriodic` is set, the replica acknowledges the write before syncing it.
     case update(operation: UInt64, KeyedRecord, floor: HybridTime, isPeriodic: Bool)
     case updateAnswer(operation: UInt64, UpdateResult)
-    /// Requests the record of a key. `known` is the version that the coordinator has, or zero if a
-    /// version alone does not identify the coordinator's record.
+    /// Requests the record of a key. `known` is the version that the coordinator already has, so
+    /// that the replica can omit an identical record. It is zero if one version cannot identify the
+    /// coordinator's record.
     case read(operation: UInt64, KeyName, ConflictPolicy, known: Version)
     /// Returns the record, or `nil` if the replica has the same version as the coordinator.
     case readAnswer(operation: UInt64, APRecord?)
@@ -22,7 +23,8 @@ package struct APMessage: Hashable, Sendable {
     case merge(transfer: UInt64, [KeyedRecord])
     /// Confirms that the transferred records are merged and durable.
     case mergeAnswer(transfer: UInt64)
-    /// Requests digest sums over all records in a range. See `ScrubDriver`.
+    /// Requests checksums of all records in a key range, for a full comparison of replicas. See
+    /// `ScrubDriver`.
     case sum(scrub: UInt64, ScrubRange)
     case summed(scrub: UInt64, RangeSums)
     case round(AntiEntropyMessage)
@@ -31,8 +33,9 @@ package struct APMessage: Hashable, Sendable {
   package enum UpdateResult: UInt8, Hashable, Sendable {
     /// The update is durable and applied.
     case stored = 1
-    /// The update is at or below the replica's write fence, or too far ahead of its clock. The
-    /// replica will never accept it directly from the coordinator.
+    /// The update's timestamp is too old (at or below the write fence that anti-entropy has set) or
+    /// too far ahead of the replica's clock. The replica will never accept the update directly from
+    /// the coordinator.
     case refused = 2
     /// The replica cannot accept the update now. The coordinator retries while the client is
     /// waiting, and then stores a hint.
@@ -42,10 +45,10 @@ package struct APMessage: Hashable, Sendable {
   package var partition: PartitionID
   package var from: ReplicaID
   package var to: ReplicaID
-  /// The sender's epoch of the partition's replica set. See `QuorumSet`.
+  /// The version of the partition's replica set that the sender knows. See `QuorumSet`.
   package var epoch: Epoch
-  /// The sender's stable time. The sender treats every version at or below it as seen, even if that
-  /// version is not live on the sender.
+  /// The sender's stable time, up to which all replicas agree. A version at or below this time
+  /// counts as seen by the sender, even if the sender no longer stores it.
   package var stable: HybridTime
   /// The sender's hybrid clock.
   package var clock: HybridTime
@@ -65,29 +68,30 @@ package struct APMessage: Hashable, Sendable {
   }
 }
 
-/// The messages of an anti-entropy round, which raises the stable time. See `AntiEntropyDriver`.
+/// The messages of an anti-entropy round. One replica, the driver, reconciles the recent writes of
+/// all replicas and then raises the stable time, up to which they are known to agree. See
+/// `AntiEntropyDriver`.
 package enum AntiEntropyMessage: Hashable, Sendable {
-  /// From the driver: requests the replica's low-water mark.
+  /// Starts a round. Each replica responds with `mark`.
   case prepare(round: UInt64)
-  /// The replica's low-water mark: a time below every write that it coordinates and has not
-  /// finished replicating.
+  /// The response to `prepare`: the replica's low-water mark. Every unfinished write that the
+  /// replica coordinates has a later timestamp.
   case mark(round: UInt64, HybridTime)
-  /// From the driver: sets a write fence, so that the replica rejects updates from coordinators at
-  /// or below this time, and requests digest sums up to this time.
+  /// Sets a write fence: the replica must reject updates from coordinators at or below this time.
+  /// Also requests checksums of the replica's recent records up to this time.
   case fence(round: UInt64, through: HybridTime)
-  /// Confirms that the write fence is durable, and returns the digest sums. `nil` means that the
-  /// replica cannot compute sums for its recent keys.
+  /// Confirms that the write fence is durable, and returns one checksum per bucket of recently
+  /// written keys. `nil` means that the replica cannot compute these checksums.
   case fenced(round: UInt64, [SlotSum]?)
-  /// From the driver: requests the keys and digests in these slots.
+  /// Requests the keys in these buckets, each with a digest of its record.
   case list(round: UInt64, [RecentSlot])
   case listed(round: UInt64, [KeyDigest])
-  /// From the driver: requests the records of these keys.
+  /// Requests the records of these keys.
   case fetch(round: UInt64, [KeyName])
-  /// Returns records. `of` is the number of requested keys that the response covers, counted from
-  /// the first.
+  /// The response to `fetch`. It covers only the first `of` requested keys.
   case fetched(round: UInt64, [KeyedRecord], of: Int)
-  /// From the driver: all replicas have every version up to this time, so it is the new stable
-  /// time.
+  /// Ends the round. All replicas have every version up to this time, so each adopts it as its
+  /// stable time.
   case commit(through: HybridTime)
 }
 
@@ -281,7 +285,7 @@ extension AntiEntropyMessage {
 }
 
 extension APMessage.Body {
-  /// Whether the message is a request from a coordinator or driver, as opposed to a response.
+  /// Whether the message is a request, as opposed to a response.
   var isRequest: Bool {
     switch self {
     case .update, .read, .page, .merge, .sum: true

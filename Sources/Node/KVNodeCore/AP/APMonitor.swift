@@ -3,7 +3,8 @@ internal import KVLeaderless
 internal import KVState
 internal import KVWire
 
-/// Tracks how long a replica has had data above its stable time.
+/// Tracks how far anti-entropy is behind on a replica: the approximate age of the oldest write that
+/// no round has confirmed yet. The lag is zero if there is no such write.
 struct StableLag: Sendable {
   private var since: HybridTime?
 
@@ -22,11 +23,11 @@ struct StableLag: Sendable {
   }
 }
 
-/// Logs conditions of the node's ap replicas that an operator should know about: pending hints, a
-/// stalled stable time and clock quarantine. Each is logged once when it starts and once when it
-/// ends.
+/// Logs conditions of the node's ap replicas that an operator should know about: pending hints,
+/// stalled tombstone purging, and writes refused because of clock skew. Each is logged once when it
+/// starts and once when it ends.
 struct APMonitor: Sendable {
-  /// Describes the partition whose stable time lags the most.
+  /// Describes the partition whose anti-entropy is furthest behind.
   struct PartitionLag: Sendable {
     var partition: PartitionID
     var milliseconds: UInt64
@@ -76,8 +77,8 @@ struct APMonitor: Sendable {
   private mutating func observe(
     _ standing: PartitionLag?, now: Instant, _ events: inout [NodeEvent]
   ) {
-    // Do not warn just after startup. Lag from before the start needs time for an anti-entropy
-    // round.
+    // Do not warn just after startup. The lag may date from before the restart, and anti-entropy
+    // needs time to catch up.
     let isLate = standing.map { $0.milliseconds > Self.lagThreshold.milliseconds } ?? false
     let isNew = now - (startedAt ?? now) <= Self.lagThreshold
     guard isLate != isStalled, !isLate || !isNew else { return }

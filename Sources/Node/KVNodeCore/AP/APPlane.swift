@@ -7,14 +7,15 @@ internal import KVWire
 /// The ap side of a shard. It owns the shard's ap replicas and their shared state, including the
 /// node's hybrid clock, and routes each input to the replica of its partition.
 struct APPlane: Sendable {
-  /// Interval between clock queries while no write is waiting.
+  /// Interval between queries for the other nodes' clocks while no write is waiting for them.
   private static let clockQueryInterval = TimeAmount.seconds(1)
   /// Interval between clock queries while a write is waiting, in case a query was lost.
   private static let clockRetryInterval = TimeAmount.milliseconds(100)
 
   /// Indexed by partition. `nil` if this node has no replica of the partition.
   private var replicas: [APReplica?] = []
-  /// Stored status of each partition, used to open its replica once a cluster map assigns it here.
+  /// Each partition's status as read from disk. Used to open the partition's replica once a cluster
+  /// map assigns the partition to this node.
   private var recovered: [APStatus]
   private var node: APSharedState
   private var random: SeededRandom
@@ -64,7 +65,8 @@ struct APPlane: Sendable {
       let status =
         recovered.first { $0.partition == partition } ?? APStatus(partition: partition)
       replicas[at] = APReplica(status, set, since: node.clock.time, &random)
-      // Repeat a drop if the cluster map became durable but the replica's drop entry did not.
+      // Drop a keyspace's records again if the node crashed after it had stored the cluster map but
+      // before the replica's `dropKeyspace` entry was durable.
       for gone in status.keyspaces where map.dropped.contains(gone) {
         touch(at)
         replicas[at]?.drop(gone)
@@ -209,8 +211,8 @@ struct APPlane: Sendable {
     }
   }
 
-  /// Deletes the local data of partitions that have moved away. `map` must include every change
-  /// that was committed before this node started.
+  /// Deletes the local data of partitions that have moved to other nodes. `map` must include every
+  /// change that was committed before this node started.
   mutating func clearMovedPartitions(_ map: ClusterMap, own: NodeID) {
     for status in recovered where !status.isBlank {
       let at = Int(status.partition.rawValue)
@@ -224,7 +226,7 @@ struct APPlane: Sendable {
       let set = map.replicaSet(of: GroupID(partition: PartitionID(UInt16(at))))
       replicas[at]?.clear(asOf: set?.epochWithout(own) ?? map.epoch)
       guard let left = replicas[at], left.isCleared, left.isDrained else { continue }
-      // A future replica of this partition on this node resumes from this status.
+      // Keep the status, in case the partition later moves back to this node.
       recovered.removeAll { $0.partition == left.partition }
       recovered.append(left.status)
       left.releaseResources(&node)
@@ -237,7 +239,7 @@ struct APPlane: Sendable {
   /// Bytes of values that pending reads hold while they wait for other replicas.
   var heldReadBytes: Int { node.reads.heldBytes }
 
-  /// See `APSharedState.leakedResources`.
+  /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.
   var leakedResources: String? {
     guard let at = replicas.firstIndex(where: { $0?.hasLeakedSiblings ?? false }) else {
       return node.leakedResources

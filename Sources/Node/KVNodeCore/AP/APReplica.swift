@@ -24,7 +24,7 @@ struct APReplica: Sendable {
   private var lag: StableLag
   private var longRecords = OversizedRecords()
 
-  /// `since` is the node's current clock. The replica remembers no versions assigned before it.
+  /// `since` is the node's current clock. Versions assigned before that time are not tracked.
   init(
     _ status: APStatus, _ set: QuorumSet, since: HybridTime, _ random: inout SeededRandom
   ) {
@@ -54,8 +54,8 @@ struct APReplica: Sendable {
     rounds.driver.abandon()
   }
 
-  /// Deletes the data of a replica that has left, once it is drained. Joining `epoch` keeps the
-  /// replica from serving under an older cluster map, which the node may load after a crash.
+  /// Deletes the data after the partition has moved away and all operations have ended. Also stores
+  /// `epoch`, so that after a crash an older cluster map cannot put this replica back in service.
   mutating func clear(asOf epoch: Epoch) {
     guard !isCleared, isDrained else { return }
     log.append(.clear)
@@ -68,7 +68,7 @@ struct APReplica: Sendable {
   var isDrained: Bool { writes.isEmpty && reads.isEmpty && log.isEmpty && scrubs.isIdle }
 
   var stable: HybridTime { log.stable }
-  /// See `APSharedState.leakedResources`.
+  /// Whether a count of pending siblings has leaked. See `APSharedState.leakedResources`.
   var hasLeakedSiblings: Bool { writes.hasLeakedSiblings }
 
   /// Bytes of durable entries that are not yet applied.
@@ -82,12 +82,12 @@ struct APReplica: Sendable {
     node.reads.heldBytes -= reads.usage.heldBytes
   }
 
-  /// Returns how far the stable time lags behind `now`, in milliseconds.
+  /// Approximate age in milliseconds of the oldest write that anti-entropy has not confirmed.
   func lag(now: HybridTime) -> UInt64 { lag.milliseconds(now: now) }
 
   // MARK: Sending
 
-  /// Pass `stable` if `body` was read from a state with a stable time other than the current one.
+  /// Sends a message. If `body` holds data read earlier, pass the stable time of that read.
   private mutating func send(
     _ body: APMessage.Body, to replica: ReplicaID, stable: HybridTime? = nil, now: Now,
     _ node: inout APSharedState, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -302,7 +302,7 @@ struct APReplica: Sendable {
       }
       finishRead(operation, now: now, &node, &outputs)
     case .merge(let transfer, let records):
-      // The sender retries a dropped merge. Read repair is accepted under pressure: a client waits.
+      // Under storage pressure, drop the merge (it is retried) unless a client's read waits for it.
       guard !context.isLogFull, !context.isUnderPressure || Transfer.isAwaited(transfer) else {
         return
       }
@@ -504,8 +504,8 @@ struct APReplica: Sendable {
     status.hints.removeAll { $0.replica == replica }
   }
 
-  /// Advances pending requests and flushes writes that were acknowledged early. Runs even if the
-  /// node knows of no ap keyspace yet, or the last one was dropped.
+  /// Advances pending requests and flushes writes that were acknowledged before their sync. Runs
+  /// even if the node knows of no ap keyspace yet, or the last one was dropped.
   mutating func tickPending(
     now: Now, _ node: inout APSharedState, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -561,7 +561,7 @@ struct APReplica: Sendable {
 
   private func isRoundDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
     guard set.drivesAntiEntropy, set.canAdvanceStable else { return false }
-    // A move needs a stable time later than the moment at which each replica joined its epoch.
+    // A replica move waits for a round that covers all writes from before its joint phase.
     return set.stage == .joint
       || rounds.isDue(status.latest, stable: log.stable, peers, now: now)
   }
@@ -581,7 +581,7 @@ struct APReplica: Sendable {
     membership.moveProgress(status, clock: node.clock.read(physical: now.wallMilliseconds))
   }
 
-  /// Ends an event loop iteration: sends ready writes and any pending low-water mark.
+  /// Ends an event loop iteration: sends ready writes and any pending anti-entropy response.
   mutating func finishTurn(
     now: Now, _ node: inout APSharedState, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs

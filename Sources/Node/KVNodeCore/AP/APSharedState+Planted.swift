@@ -1,12 +1,12 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Hooks for planted faults. Each comment describes the correct behavior, which applies unless the
-/// corresponding fault is planted.
+/// Hooks for planted faults (deliberate bugs that test the simulator's checks). Each comment
+/// describes the correct behavior, which applies unless the corresponding fault is planted.
 extension APSharedState {
   // MARK: Writes
 
-  /// Always true: a write at `quorum` first queries the clocks of a majority.
+  /// True unless a fault is planted: a write at `quorum` first queries the clocks of a majority.
   var queriesClocks: Bool {
     #if PlantedFaults
       return plantedFault != .writeWithoutClocks
@@ -15,8 +15,8 @@ extension APSharedState {
     #endif
   }
 
-  /// Always false: `AssignedVersions` must be kept, so that an update marks as seen only the
-  /// interval since the key's previous version.
+  /// False unless a fault is planted. A replica must remember the last version that it assigned to
+  /// each key, or an update could supersede versions that its client never saw.
   var forgetsAssignedVersions: Bool {
     #if PlantedFaults
       return plantedFault == .claimCoversUnseen
@@ -25,7 +25,8 @@ extension APSharedState {
     #endif
   }
 
-  /// Always empty: a hint does not count as a copy of the write.
+  /// Returns the replicas whose hints count as copies of a write. There are none unless a fault is
+  /// planted.
   func countedAsCopies(_ hinted: [ReplicaID]) -> [ReplicaID] {
     #if PlantedFaults
       if plantedFault == .hintCountedAsCopy { return hinted }
@@ -41,7 +42,8 @@ extension APSharedState {
     acknowledged(bytes, by: node)
   }
 
-  /// Returns the context unchanged: a write supersedes only the versions that its client has seen.
+  /// Returns `context` unchanged unless a fault is planted. A write must supersede only the
+  /// versions that its client has seen.
   func claimed(_ context: VersionContext) -> VersionContext {
     #if PlantedFaults
       if plantedFault == .contextCoversUnseen {
@@ -53,7 +55,8 @@ extension APSharedState {
 
   // MARK: Write fences, low-water marks and stable times
 
-  /// Always true: a replica adopts a sender's higher stable time before it processes the message.
+  /// True unless a fault is planted: if a message carries a higher stable time, the replica adopts
+  /// that time before it processes the message.
   var adoptsStableTimeFirst: Bool {
     #if PlantedFaults
       return plantedFault != .commitNotTakenFirst
@@ -62,7 +65,8 @@ extension APSharedState {
     #endif
   }
 
-  /// Returns the write fence unchanged: updates from coordinators at or below it are rejected.
+  /// Returns the time at or below which updates from coordinators are rejected. This is `fence`
+  /// unless a fault is planted.
   func enforced(_ fence: HybridTime) -> HybridTime {
     #if PlantedFaults
       if plantedFault == .fenceIgnored { return .zero }
@@ -70,7 +74,8 @@ extension APSharedState {
     return fence
   }
 
-  /// Defers the confirmation of a write fence until the fence is durable and applied.
+  /// Defers an anti-entropy response until the log entries before it are durable and applied. The
+  /// response confirms a write fence, which must survive a crash.
   func deferUntilApplied(_ deferredAction: APLog.DeferredAction, _ log: inout APLog) -> APLog
     .DeferredAction?
   {
@@ -80,8 +85,8 @@ extension APSharedState {
     return log.whenApplied(deferredAction)
   }
 
-  /// Returns the timestamp of the earliest unfinished write unchanged: the replica's low-water mark
-  /// must be below it.
+  /// Returns the timestamp of the earliest unfinished write, or `nil` if a planted fault ignores
+  /// it. The low-water mark that the replica reports to anti-entropy must be below this timestamp.
   func markBound(_ earliestInFlight: HybridTime?) -> HybridTime? {
     #if PlantedFaults
       if plantedFault == .markAboveOpenWrite { return nil }
@@ -89,7 +94,8 @@ extension APSharedState {
     return earliestInFlight
   }
 
-  /// Returns the joined epoch unchanged: requests with an older epoch are ignored.
+  /// Returns the oldest replica set epoch from which requests are accepted. This is `joined` unless
+  /// a fault is planted.
   func enforced(_ joined: Epoch) -> Epoch {
     #if PlantedFaults
       if plantedFault == .epochIgnored { return Epoch(0) }
@@ -99,7 +105,8 @@ extension APSharedState {
 
   // MARK: Merges
 
-  /// Returns the entry that merges whole records from a replica whose stable time is `floor`.
+  /// Returns the log entry that merges records from another replica. `floor` is that replica's
+  /// stable time: it counts every version at or below `floor` as seen.
   func merge(_ records: [KeyedRecord], floor: HybridTime) -> APEntry {
     #if PlantedFaults
       if plantedFault == .floorNotSeen { return .merge(records, floor: .zero) }
@@ -115,8 +122,8 @@ extension APSharedState {
     return .merge(records, floor: floor)
   }
 
-  /// Returns the anti-entropy driver's actions unchanged: the commit is sent only after every
-  /// replica has durably stored the records that it was sent.
+  /// Returns the anti-entropy actions unchanged unless a fault is planted. A round must commit only
+  /// after every replica has durably stored the records that it was sent.
   func exchangeActions(
     _ actions: [AntiEntropyDriver.Action], through fence: HybridTime, _ set: QuorumSet
   ) -> [AntiEntropyDriver.Action] {
@@ -129,8 +136,9 @@ extension APSharedState {
     return actions
   }
 
-  /// Returns the stable time to send with an anti-entropy message. This is the last committed
-  /// stable time, not the new write fence, so that the exchange never deletes data.
+  /// Returns the stable time to send with an anti-entropy message: that of the last committed
+  /// round. With the current round's target time, the receiver would treat versions that the sender
+  /// merely lacks as deleted.
   func floor(_ body: APMessage.Body, _ log: borrowing APLog) -> HybridTime {
     #if PlantedFaults
       if plantedFault == .exchangeDeletes, case .merge = body { return log.fence }
@@ -140,7 +148,8 @@ extension APSharedState {
 
   // MARK: Reads
 
-  /// Returns the actions unchanged: read repair must complete before the client gets a response.
+  /// Returns the actions unchanged unless a fault is planted. Read repair must complete before the
+  /// client gets a response.
   func withReadRepair(
     _ actions: [ReplicaAction], of read: UInt64, _ reads: inout APReads, _ set: QuorumSet
   ) -> [ReplicaAction] {

@@ -7,7 +7,7 @@ enum QueryPurpose: Sendable {
   /// A read coordinated by this replica or by another one.
   case read(operation: UInt64, to: ReplicaID, known: Version)
   case page(operation: UInt64, to: ReplicaID)
-  /// Counts the existing siblings before a write that may add one.
+  /// Counts a key's existing siblings before a write that may add one.
   case siblings(operation: UInt64)
   case sums(round: UInt64, to: ReplicaID)
   case outlines(round: UInt64, to: ReplicaID)
@@ -49,8 +49,9 @@ struct APSharedState: Sendable {
   /// Bytes of unacknowledged updates in flight to each node. Above `Limits.outstandingUpdateBytes`,
   /// further updates for that node are stored as hints.
   private var outstanding: [(node: NodeID, bytes: Int)] = []
-  /// The partition that is being scrubbed. Only one partition is scrubbed at a time. The
-  /// reservation expires at `until`, in case its replica is removed during the scrub.
+  /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
+  /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
+  /// is removed during the scrub.
   private var scrub: (partition: PartitionID, until: Instant)?
   /// Bytes of durable entries that are not yet applied, summed over all local replicas.
   var backlogBytes = 0
@@ -105,7 +106,8 @@ struct APSharedState: Sendable {
 
   // MARK: Wall clock
 
-  /// Returns `now` with the wall clock corrected if it is too far ahead of the other nodes' clocks.
+  /// Returns `now`, with its wall clock reading corrected if the local clock is too far ahead of
+  /// the other nodes' clocks.
   mutating func corrected(_ now: Now) -> Now {
     rawNow = now
     let judgement = validator.correct(now, offsets, isAlone: isAlone)
@@ -117,7 +119,8 @@ struct APSharedState: Sendable {
 
   private static let scrubTimeout = TimeAmount.seconds(10)
 
-  /// Reserves the right to scrub. Returns false if another partition is being scrubbed.
+  /// Reserves this node's single scrub (full comparison of replicas) for `partition`. Returns false
+  /// if another partition holds the reservation.
   mutating func beginScrub(of partition: PartitionID, now: Instant) -> Bool {
     if let scrub, scrub.partition != partition, now < scrub.until { return false }
     scrub = (partition, now + Self.scrubTimeout)

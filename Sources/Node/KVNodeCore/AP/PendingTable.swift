@@ -2,10 +2,10 @@ internal import KVBase
 
 /// A table of pending operations, addressed by generated IDs.
 ///
-/// The low 16 bits of an ID are the slot index. The next 40 bits are a counter that starts at a
-/// random value and increases each time the slot is reused. As a result, a late response matches no
-/// entry, and neither does a response to a request from before a restart. The highest byte is left
-/// free for callers (see `Transfer`).
+/// The low 16 bits of an ID are an array index. The next 40 bits are a counter that starts at a
+/// random value and increases each time that index is reused. As a result, a late response matches
+/// no entry, and neither does a response to a request from before a restart. The highest byte is
+/// left free for callers (see `Transfer`).
 struct PendingTable<Element: Sendable>: Sendable {
   private struct Slot: Sendable {
     var uses: UInt64
@@ -73,7 +73,7 @@ struct PendingTable<Element: Sendable>: Sendable {
     return element
   }
 
-  /// The IDs in use, in slot order.
+  /// The IDs of all elements in the table, in storage order.
   var numbers: [UInt64] {
     guard !isEmpty else { return [] }
     return slots.indices.compactMap { slots[$0].element == nil ? nil : number(of: $0) }

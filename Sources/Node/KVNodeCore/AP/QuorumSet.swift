@@ -6,8 +6,8 @@ internal import KVWire
 ///
 /// A replica move has a joint phase, in which every read and write needs a quorum of the old
 /// replicas and a quorum of the new ones. A joint quorum intersects every old and every new quorum,
-/// so it can be in use at the same time as either. Quorums of only the old replicas are out of use
-/// before quorums of only the new replicas are allowed.
+/// so nodes can enter and leave the phase at different times. No node uses the new replicas alone
+/// until all nodes have stopped using the old replicas alone.
 struct QuorumSet: Sendable {
   /// The old or the new replica set. Replicas that were declared lost count toward `size`, but are
   /// not in `live` and never respond.
@@ -64,8 +64,9 @@ struct QuorumSet: Sendable {
   var drivesAntiEntropy: Bool { replicas.first == own }
   /// Whether this replica is new and must first copy the partition's data from the others.
   var isCopying: Bool { !replicas.contains(own) }
-  /// Whether the stable time may advance. It is frozen while new replicas copy the data, so that
-  /// pages read at different moments are all complete up to the same stable time.
+  /// Whether anti-entropy may raise the stable time, up to which all replicas agree. That time is
+  /// frozen while new replicas copy the data, so that every copied page is complete up to the same
+  /// time.
   var canAdvanceStable: Bool { stage != .announced && stage != .copying }
 
   /// Whether responses from `replicas` satisfy the consistency level.
@@ -86,7 +87,8 @@ struct QuorumSet: Sendable {
   /// Returns the minimum number of replicas that can satisfy the consistency level.
   func needed(_ level: Consistency) -> Int {
     let most = sides.reduce(1) { max($0, level.needed(of: $1.size)) }
-    // If the old and the new set have one replica each, these may be two different replicas.
+    // In a joint phase, a quorum can need two replicas even if the old and the new set have only
+    // one each, because the two may differ.
     return isJoint && level.needed(of: 2) > 1 ? max(2, most) : most
   }
 

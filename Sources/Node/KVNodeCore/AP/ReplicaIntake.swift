@@ -38,8 +38,8 @@ enum ReplicaIntake {
     _ log: inout APLog, _ hints: inout HintDelivery, _ node: inout APSharedState,
     _ context: borrowing ShardContext
   ) {
-    // Drop the merge instead of failing it. The sender retries until the backlog has shrunk and the
-    // clocks agree.
+    // Drop the merge without a response. The sender retries until the apply backlog has shrunk and
+    // the clocks agree.
     guard !isBacklogFull(log, node, context) else { return }
     for record in records {
       guard node.clock.observe(record.record.latest, physical: now.wallMilliseconds) else { return }
@@ -49,9 +49,9 @@ enum ReplicaIntake {
       node.merge(records, floor: floor), then: .send(.mergeAnswer(transfer: transfer), to: from))
   }
 
-  /// Adopts the sender's stable time if it is higher than the local one. This must happen before
-  /// the message's contents are validated or merged. Returns false if the message must be ignored
-  /// because its stable time cannot be adopted.
+  /// Adopts the sender's stable time (up to which all replicas agree) if it is higher than the
+  /// local one. This must happen before the message's contents are validated or merged. Returns
+  /// false if the time cannot be adopted and the message must be ignored.
   static func adoptStableTime(
     _ message: APMessage, _ membership: ReplicaMembership, now: Now, _ alarms: inout UInt64,
     _ log: inout APLog, _ node: inout APSharedState, _ outputs: inout NodeOutputs
@@ -59,10 +59,10 @@ enum ReplicaIntake {
     // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
     _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
     guard message.stable > log.stable, node.adoptsStableTimeFirst else { return true }
-    // The sender has a newer epoch, so the move may have ended, and an anti-entropy round may have
-    // run without this replica. The local write fence proves nothing in that case, because it may
-    // belong to a round that never completed. Only update acknowledgements are accepted, because
-    // they do not depend on a stable time.
+    // The sender knows a newer replica set. The move may have ended, and the sender's stable time
+    // may come from an anti-entropy round without this replica. The local write fence does not
+    // prove that this replica took part, because it may belong to a round that never completed.
+    // Accept only update acknowledgements, which do not depend on a stable time.
     if membership.set.isJoint, message.epoch > membership.set.epoch {
       return if case .updateAnswer = message.body { true } else { false }
     }

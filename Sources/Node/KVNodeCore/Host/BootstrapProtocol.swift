@@ -59,12 +59,12 @@ internal import KVWire
 /// its disk. The node then logs instructions for the operator (`advice`).
 struct BootstrapProtocol: Sendable {
   private struct Inquiry: Sendable {
-    /// Peers that know of no cluster, and when each was last asked. The meta group voters among
-    /// them count as vouching.
+    /// Peers that know of no existing cluster, and when each was last asked. If enough of them are
+    /// meta group voters, this node bootstraps a new cluster.
     var unaware: [(node: NodeID, requestedAt: Instant)] = []
-    /// Active peers that cannot decide on this node yet.
+    /// Peers that already take part in a cluster but cannot tell yet whether this node may join it.
     var undecided: [NodeID] = []
-    /// The time since which all peers have responded but none has been able to decide.
+    /// Since when every peer has responded without any being able to admit or reject this node.
     var stuckSince: Instant?
     var hasAdvised = false
   }
@@ -75,10 +75,11 @@ struct BootstrapProtocol: Sendable {
     case admitted
   }
 
-  /// How long to wait before logging advice. A cluster that has a leader decides within a second.
+  /// How long a new node waits for admission before it logs advice for the operator. A cluster that
+  /// has a leader decides within a second.
   private static let adviceDelay = TimeAmount.seconds(10)
-  /// How often to ask a peer that knew of no cluster again. It may have become active and able to
-  /// decide.
+  /// Interval between repeated admission requests to a peer that knew of no cluster. The peer may
+  /// have joined one since, and can then admit or reject this node.
   private static let queryInterval = TimeAmount.seconds(1)
 
   private let configuration: NodeConfiguration
@@ -134,7 +135,8 @@ struct BootstrapProtocol: Sendable {
           : "no peer knows of an existing cluster: bootstrapping a new one"))
   }
 
-  /// Records that `peer` is active but cannot decide on this node yet.
+  /// Records that `peer` already takes part in a cluster but cannot tell yet whether this node may
+  /// join.
   mutating func refused(by peer: NodeID) {
     guard case .asking(var inquiry) = state, !inquiry.undecided.contains(peer) else { return }
     inquiry.unaware.removeAll { $0.node == peer }
@@ -142,8 +144,8 @@ struct BootstrapProtocol: Sendable {
     state = .asking(inquiry)
   }
 
-  /// Logs advice, once, if all peers have responded but none has been able to decide for
-  /// `adviceDelay`.
+  /// Logs advice for the operator, once, if bootstrap is stuck: all peers respond, but for
+  /// `adviceDelay` none has been able to admit or reject this node.
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     guard case .asking(var inquiry) = state, !inquiry.hasAdvised else { return }
     let isStuck =
@@ -159,8 +161,9 @@ struct BootstrapProtocol: Sendable {
     state = .asking(inquiry)
   }
 
-  /// Returns the least recently asked peer that knew of no cluster, if `queryInterval` has passed,
-  /// and records that it is being asked now.
+  /// Returns the next peer to ask for admission again, and records the request. Peers that knew of
+  /// no cluster are asked in turn, each at most once per `queryInterval`. Returns `nil` if none is
+  /// due.
   mutating func nextPeerToQuery(now: Instant) -> NodeID? {
     guard case .asking(var inquiry) = state, let oldest = inquiry.unaware.first,
       now - oldest.requestedAt >= Self.queryInterval
@@ -208,10 +211,10 @@ struct BootstrapProtocol: Sendable {
     return true
   }
 
-  /// Creates the partition replicas, once, as soon as the cluster map lists this node's data
-  /// directory. Waiting for that ensures that the map reveals the lost disk of any node that has
-  /// voted in a partition group. All replicas are created in one log batch, so a crash leaves all
-  /// of them or none.
+  /// Creates this node's partition replicas, once, as soon as the cluster map lists the node's data
+  /// directory ID. The node thus cannot vote in a partition before its disk is registered, so a
+  /// later loss of that disk is always detected. All replicas are created in one log batch, so a
+  /// crash leaves all of them or none.
   mutating func makeReplicas(_ map: ClusterMap, _ shardInputs: inout [ShardInput]) {
     guard !holdsPartitions, map.isBootstrapped,
       map.member(configuration.node)?.directoryID == configuration.directoryID

@@ -55,13 +55,13 @@ struct DiskMonitor: Sendable {
   }
 }
 
-/// Decides when backpressure from the state store has lasted long enough to transfer leaderships. A
-/// leader whose store cannot keep up rejects writes. If that continues, it transfers its
-/// leaderships to followers whose stores can keep up.
+/// Decides when the state store has been overloaded for long enough that the node should transfer
+/// its leaderships. A leader whose store cannot keep up rejects writes, so a follower with a
+/// healthy store should take over.
 ///
 /// The new leaders may become overloaded too while this node recovers, so leadership could rotate
-/// forever. To prevent that, the threshold doubles after each period of sustained pressure. It
-/// resets to half a second after `calmTime` without pressure.
+/// forever. To prevent that, the required duration doubles each time an overload reaches it. It
+/// resets to half a second after `calmTime` without overload.
 struct PressureMonitor: Sendable {
   private static let shortestLimit = TimeAmount.milliseconds(500)
   private static let longestLimit = TimeAmount.seconds(10)

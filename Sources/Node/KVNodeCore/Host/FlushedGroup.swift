@@ -1,22 +1,22 @@
 package import KVBase
 package import KVLog
 
-/// Describes a group whose state has been flushed, and how much of the log the group may retain.
+/// Tells a group that its state has been flushed to disk, and which of its log entries it may still
+/// keep for followers.
 ///
-/// All groups of a node share one log, so an entry that one group retains prevents recycling of all
-/// later segments. Retention is therefore measured as a distance in the shared log and not in the
-/// group's own bytes. A group may not retain entries beyond that distance for other replicas, even
-/// if they need them. An unreachable follower thus costs only its own group a snapshot and does not
-/// affect other groups.
+/// All groups of a node append to one shared log. If one group keeps an old entry, no later segment
+/// of that log can be reused. A group may therefore keep entries for followers only within a fixed
+/// number of bytes from the end of the shared log. A follower that needs older entries gets a
+/// snapshot instead, so one unreachable follower does not affect the other groups.
 package struct FlushedGroup: Sendable {
   package var group: GroupID
-  /// The index up to which the state is durable.
+  /// The index of the last log entry that the flushed state includes.
   package var index: LogIndex
-  /// The group's first entry within the part of the log that may be retained for followers, or
-  /// `nil` if the group has no entry in that part.
+  /// The oldest entry that the group may keep for lagging followers: its first entry within the
+  /// last `logKeepBytes` of the node's shared log. `nil` if the group has no entry that recent.
   package var firstForFollowers: LogIndex?
-  /// Like `firstForFollowers`, but for the part retained for a follower that is receiving or has
-  /// just received a snapshot.
+  /// The oldest entry that the group may keep for a follower that is receiving or has just received
+  /// a snapshot. `nil` if the group has no entry that recent.
   package var firstForTransfers: LogIndex?
 
   package init(
@@ -30,7 +30,8 @@ package struct FlushedGroup: Sendable {
 }
 
 extension NodeConfiguration {
-  /// Builds the response to `NodeOutputs.flushState` from the flushed indexes and the log.
+  /// Builds the response to `NodeOutputs.flushState`. `applied` has the last flushed entry of each
+  /// group. The response adds the oldest entries that each group may keep for its followers.
   package func flushed(
     _ applied: [(group: GroupID, index: LogIndex)], log: borrowing some LogStore
   ) throws(StorageError) -> NodeInput {
@@ -49,8 +50,9 @@ extension NodeConfiguration {
 }
 
 extension NodeConfiguration {
-  /// Returns the oldest log positions that may be retained for lagging followers and for followers
-  /// that receive a snapshot.
+  /// Returns the oldest byte offsets in the node's log that may be kept for followers.
+  /// `forFollowers` applies to lagging followers, and `forTransfers` to followers that are being
+  /// sent a snapshot.
   func firstKept(before end: LogPosition) -> (forFollowers: LogPosition, forTransfers: LogPosition)
   {
     (

@@ -66,7 +66,7 @@ struct Host: Sendable {
   var hasLeft: Bool { participation.hasLeft }
   var history: DirectoryHistory { rollbacks.history }
   var holdsPartitions: Bool { bootstrap.holdsPartitions }
-  /// The node's bootstrap state. It never changes after it becomes `active`.
+  /// How far this node is in bootstrapping. The value never changes after it becomes `active`.
   var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
   mutating func update(_ bootstrapState: Hello.BootstrapState) { membership.update(bootstrapState) }
   var map: ClusterMap { membership.map }
@@ -138,15 +138,16 @@ struct Host: Sendable {
     }
   }
 
-  /// Runs while the node is not yet admitted. A peer's bootstrap state may have changed since its
-  /// last response, so the node periodically reconnects to exchange HELLO again.
+  /// Asks peers for admission again while this new node is not yet admitted. A peer may have joined
+  /// a cluster since its last response, so the node periodically reconnects to exchange HELLO
+  /// again.
   private mutating func retryAdmission(
     now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     bootstrap.tick(now: now, &outputs)
     guard let peer = bootstrap.nextPeerToQuery(now: now) else { return }
     let change = peers.dialAgain(peer, hello: membership.hello, now: now, &outputs)
-    // The peer is still reachable, so no disconnect event is logged.
+    // This node closed the link only to exchange HELLO again, so do not log a disconnect event.
     if case .down = change { shardInputs.append(.peer(peer, nil, isRefusing: false)) }
   }
 
@@ -193,8 +194,8 @@ struct Host: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     shardInputs.append(.suspected(peers.nodes.filter { members.isSuspected($0) }))
-    // Skip the remaining maintenance, because the contents of a fenced data directory must not
-    // change.
+    // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips
+    // the remaining maintenance, because the contents of its data directory must not change.
     guard !participation.isFenced else { return shardInputs.append(.transferAllLeadership) }
     shardInputs.append(
       isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
@@ -206,8 +207,8 @@ struct Host: Sendable {
       let command = duties.next(map, peers, own: configuration, now: now)
       if let command { shardInputs.append(.propose(command)) }
     }
-    // After a crash, the recovered cluster map may still list replicas that have since left this
-    // node.
+    // Act only on a cluster map that is known to be current since this process started. After a
+    // crash, the map on disk may still list replicas that have since left this node.
     let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
     if isCurrent { bootstrap.makeReplicas(map, &shardInputs) }
     shardInputs.append(.reconcileWithMap(isCurrent: isCurrent))
@@ -255,7 +256,7 @@ struct Host: Sendable {
     startup.mayHaveChanged()
     shardInputs.append(.map(map))
     setPeers(now: now, &shardInputs, &outputs)
-    // Disconnect nodes that still run on a data directory that was declared lost. They learn of it
+    // Disconnect nodes that still run on a data directory that was declared lost. They find out
     // when they reconnect and are rejected.
     for member in map.members {
       let isLinked = member.lostDirectoryIDs.contains {
@@ -280,8 +281,8 @@ struct Host: Sendable {
     _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    // Do not gossip before peers have accepted this node, because a copy of a data directory must
-    // not advertise its address.
+    // Do not gossip before peers have accepted this node. It may be running on a copy of a data
+    // directory, and must not advertise its address in place of the original's.
     guard participation.runsReplicas else { return }
     let news = try members.receive(gossip, by: transport, now: now, peers, &outputs)
     apply(news, now: now.instant, &shardInputs, &outputs)
@@ -461,6 +462,7 @@ struct Host: Sendable {
     let warning = startup.ended(end, node, at: peers.address(of: node), because: because)
     guard let warning else { return }
     if case .goaway(let goaway) = end.cause, goaway.reason.isFinal {
+      // The rejection is final, so retrying is pointless and the node must stop.
       guard membership.bootstrapState == .active else { return outputs.fatal = warning }
       let cause: Participation.FenceCause =
         switch goaway.reason {
@@ -474,7 +476,8 @@ struct Host: Sendable {
     }
   }
 
-  /// Fences the node: it serves no further requests and then exits.
+  /// Fences this node because the cluster has removed or rejected it. The node serves no further
+  /// requests and then exits.
   private mutating func fence(
     because reason: String, _ cause: Participation.FenceCause, now: Instant,
     _ shardInputs: inout [ShardInput]
@@ -483,14 +486,14 @@ struct Host: Sendable {
     let reason =
       clusterID == 0 || cause == .left ? reason : "\(reason). \(DirectoryAdvice.setAside)"
     participation.fence(because: reason, cause, now: now)
-    // Do not persist the fence if the node knows no cluster. It may only have been started with the
-    // wrong `--peers`.
+    // Record the ban on disk only if the node knows its cluster ID. Otherwise it may merely have
+    // been started with the wrong `--peers`.
     if clusterID != 0 { rollbacks.fence(because: reason, now: now) }
     shardInputs.append(.fenced)
   }
 
-  /// Asks clients to disconnect if the node is fenced, has drained, or has exceeded the shutdown
-  /// timeout.
+  /// Asks clients to disconnect if the node is about to exit: it is fenced (banned from the
+  /// cluster), has finished its work, or has exceeded the shutdown timeout.
   ///
   /// - Parameter hasHandedOver: The node is shutting down and its replicas have no work left.
   mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)

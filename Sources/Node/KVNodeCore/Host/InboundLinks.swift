@@ -17,8 +17,8 @@ struct InboundLinks: Sendable {
     let remote: String
     let since: Instant
 
-    /// Returns the link's action together with the party, so that each frame needs only one table
-    /// lookup.
+    /// Passes the frame to the link. Also returns who is on the other side, so that each frame
+    /// needs only one dictionary lookup.
     mutating func receive(_ frame: Frame, now: Instant) -> (action: LinkAction, party: Party) {
       (link.receive(frame.type, frame.payload, now: now), party)
     }
@@ -37,7 +37,8 @@ struct InboundLinks: Sendable {
     case request
     case peer(NodeID)
     case gossip
-    /// A PONG or POSITION frame for the `RollbackDetector`.
+    /// A frame for the `RollbackDetector`: a PONG, or a POSITION frame with the peer's durable log
+    /// length.
     case report(NodeID, directoryID: UInt64)
   }
 
@@ -47,13 +48,13 @@ struct InboundLinks: Sendable {
   private let node: NodeID
   /// All inbound links. Dictionary order is not deterministic, so sort the keys before iterating.
   private var links: [ConnectionID: Inbound] = [:]
-  /// The connections that can have a deadline, in order of acceptance. These are all connections
-  /// except those of clients that have completed HELLO.
+  /// The connections that need timer ticks, in order of acceptance. Only client connections that
+  /// have completed HELLO are left out.
   private var timed: [ConnectionID] = []
   private(set) var clientCount = 0
   private var endedClients: [ConnectionID] = []
-  /// Set when clients have been asked to disconnect. Clients that remain at this time are
-  /// disconnected.
+  /// When the remaining clients will be disconnected by force, or `nil` if clients have not been
+  /// asked to disconnect.
   private var dismissalEndsAt: Instant?
 
   init(node: NodeID, clientLimit: Int) {

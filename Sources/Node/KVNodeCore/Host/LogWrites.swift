@@ -10,7 +10,7 @@ struct LogWrites: Sendable {
     var done: Finished
   }
 
-  /// The completions and the size of a write that has become durable.
+  /// A log write that has become durable: the notifications that were waiting for it, and its size.
   struct Finished: Sendable {
     var completions: [LogBatch.Completion]
     var bytes: Int
@@ -29,8 +29,8 @@ struct LogWrites: Sendable {
     return number
   }
 
-  /// Removes the oldest write if its number is at most `number`, which means that it is durable.
-  /// Returns its start time and its completions.
+  /// Removes and returns the oldest write, with its start time, if it is durable. All writes up to
+  /// and including `number` are durable.
   mutating func popFinished(through number: UInt64) -> (since: Instant, done: Finished)? {
     guard let first = inFlight.first, first.number <= number else { return nil }
     return inFlight.popFirst().map { ($0.since, $0.done) }

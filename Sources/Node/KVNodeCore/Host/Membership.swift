@@ -10,15 +10,15 @@ struct Membership: Sendable {
   private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
   private var hasSavedClusterID = false
-  /// Data directories that have asked for admission, at most one per node, and when each first
-  /// asked.
+  /// Nodes that have asked for admission, with their data directory ID and the time of their first
+  /// request. There is at most one entry per node.
   private var applicants: [(node: NodeID, directoryID: UInt64, since: Instant)] = []
   /// Members whose last HELLO was rejected because their data directory differs from the one in the
   /// cluster map.
   private(set) var wiped: [NodeID] = []
   var unverifiedPeers = UnverifiedPeers()
-  /// Whether, in the last cluster map that listed this node, the node is leaving and other nodes
-  /// have all of its data.
+  /// Whether this node is leaving the cluster and other nodes have all of its data. Based on the
+  /// last cluster map that still listed this node.
   private(set) var hasHandedOver = false
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
@@ -170,8 +170,8 @@ struct Membership: Sendable {
         + "\(DirectoryAdvice.joins)")
   }
 
-  /// Whether the node has a new disk but was started without `--join`, so that it does not know its
-  /// initial state from the cluster map.
+  /// Whether the sender has a new disk in an existing cluster but was started without `--join`. It
+  /// has then not fetched the cluster map, which it needs to create the right replicas.
   private func isMissingJoin(_ hello: Hello) -> Bool {
     guard hello.isEmptyNode, let member = map.member(hello.node) else { return false }
     return member.firstMove > 0 && member.directoryID != hello.directoryID
@@ -212,7 +212,8 @@ struct Membership: Sendable {
       ? map.member(hello.node) != nil
       : configuration.members.contains { $0.node == hello.node }
     guard isMember else { return notAMember(hello) }
-    // Compare creation digests only until both nodes know their cluster ID.
+    // Compare the hashes of the bootstrap settings only until both nodes know their cluster ID.
+    // From then on the cluster ID decides.
     guard
       hello.clusterID != 0 && clusterID != 0
         || hello.creationDigest == configuration.creationDigest
@@ -224,8 +225,8 @@ struct Membership: Sendable {
           + "values on all nodes")
     }
     if isReplaced(hello) { return Self.replaced(hello.node) }
-    // Skip this check for an active node. It was already admitted with its current disk, and the
-    // local map may predate that.
+    // Compare data directory IDs only if the sender has not yet taken part in the cluster.
+    // Otherwise it was already admitted with its current disk, and the local map may predate that.
     if hello.bootstrapState != .active, let member = map.member(hello.node),
       member.directoryID != 0,
       member.directoryID != hello.directoryID, !admitsLostDisks
@@ -254,7 +255,8 @@ struct Membership: Sendable {
           + "give all nodes the same --peers")
     }
     let members = map.members.map { "\($0.node.rawValue)" }.joined(separator: ", ")
-    // An active node of this cluster is a former member whose data has moved to other nodes.
+    // The sender is not in the map. If it has taken part in this cluster, it is a former member
+    // whose data has moved to other nodes.
     let hasLeft = hello.bootstrapState == .active && hello.clusterID == clusterID
     return Goaway(
       .notAMember,

@@ -8,8 +8,8 @@ internal import KVMoves
 struct MetaDuties: Sendable {
   private var random: SeededRandom
   private var plan = MovePlan()
-  /// The map epoch and unreachable nodes for which the move plan last had nothing to propose.
-  /// Planning is skipped until either changes.
+  /// The cluster map version and the unreachable nodes at the last time that no replica move was
+  /// needed. Planning is skipped until one of the two changes.
   private var idleAt: (epoch: Epoch, unreachable: [NodeID])?
 
   init(random: SeededRandom) { self.random = random }

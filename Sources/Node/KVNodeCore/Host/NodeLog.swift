@@ -2,11 +2,11 @@ internal import KVBase
 internal import KVCommand
 internal import KVLog
 
-/// The host's management of the node's log. Tracks in-flight writes, monitors the disk, seals the
-/// log when it is idle, and schedules the state flushes that allow log compaction.
+/// Manages the node's log for the host. Tracks in-flight writes, monitors the disk, seals the log
+/// when it is idle, and schedules the state store flushes that allow log compaction.
 struct NodeLog: Sendable {
-  /// Delay before the flush that follows a replica move, so that moves that end close together
-  /// share one flush.
+  /// Delay between the end of a replica move and the flush that saves the new cluster map. Moves
+  /// that end close together share one flush.
   private static let moveFlushDelay = TimeAmount.seconds(5)
 
   /// The shortest write latency seen, which estimates the latency of an idle disk. `nil` before the
@@ -55,12 +55,13 @@ struct NodeLog: Sendable {
     if writes.oldest == nil, sealing.isDue(now: now) { outputs.sealsLog = true }
   }
 
-  /// Schedules a flush for cluster map changes that should survive a restart. A node restarts with
-  /// the map of its last flush and needs a leader to apply a newer one.
+  /// Schedules a state store flush for cluster map changes that should survive a restart. A node
+  /// restarts with the map of its last flush, and can apply a newer one only when there is a
+  /// leader.
   ///
   /// An address change is flushed immediately; otherwise the restarted node might know no member's
-  /// current address. A finished move is flushed soon, because an ap replica does not serve with a
-  /// map older than the epoch that it has joined.
+  /// current address. A finished replica move is flushed soon, because an ap replica refuses to
+  /// serve while the map is older than the replica set that it has already adopted.
   mutating func mapChanged(from old: ClusterMap, to new: ClusterMap, now: Instant) {
     if old.isBootstrapped, old.members.map(\.address) != new.members.map(\.address) {
       flushes.request()
@@ -87,8 +88,9 @@ struct NodeLog: Sendable {
   }
 }
 
-/// Decides when to seal the log (see `LogFormat`). The log is sealed once after its last write, no
-/// matter how long it then stays idle. A newly opened log may be unsealed.
+/// Decides when to seal the log, that is, to append empty batches that record the last write as
+/// durable (see `LogFormat`). The log is sealed once after its last write, no matter how long it
+/// then stays idle. A newly opened log may be unsealed.
 struct SealSchedule: Sendable {
   private var isSealed = false
   private var lastWriteAt = Instant.zero
@@ -105,14 +107,14 @@ struct SealSchedule: Sendable {
   }
 }
 
-/// Decides when to flush the state store, which allows the log entries behind that state to be
-/// compacted.
+/// Decides when to flush the state store. Log entries can be compacted only after their effects
+/// have been flushed.
 struct FlushSchedule: Sendable {
   private let flushBytes: UInt64
   private let roomBytes: Int
-  /// Log bytes inherited from earlier processes that no flush of this process has covered yet. They
-  /// count toward the flush threshold; otherwise a node that restarts often would never compact its
-  /// log.
+  /// The size of the log at startup, or 0 once the first flush has started. These bytes count
+  /// toward the flush threshold. Otherwise a node that restarts often might never flush and compact
+  /// its log.
   private var inheritedBytes: UInt64?
   private var flushedAtLogBytes: UInt64 = 0
   private var isFlushing = false
@@ -140,8 +142,9 @@ struct FlushSchedule: Sendable {
     return true
   }
 
-  /// Records that the flush completed. Returns whether the groups should compact their logs. The
-  /// log is kept while there is room for it, because that spares returning nodes a snapshot.
+  /// Records that the flush completed. Returns true if the log is large enough that the groups
+  /// should compact it. A small log is kept whole, so that a node that was down can catch up
+  /// without a snapshot.
   mutating func ended(_ gauges: NodeGauges) -> Bool {
     isFlushing = false
     return gauges.logRetainedBytes > roomBytes

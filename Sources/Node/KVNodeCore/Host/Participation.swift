@@ -2,17 +2,19 @@ internal import KVBase
 
 /// Tracks whether this process may run the replicas that it found on its disk.
 ///
-/// Two nodes exchange no messages until each has checked the other's data directory against its
-/// recorded history (`RollbackDetector`). A peer that was down has an outdated history, so a
-/// starting node waits until every peer has accepted it or is unreachable. The wait is bounded,
-/// because an isolated node has no quorum anyway and can still serve requests that need none.
+/// Before two nodes exchange messages, each checks that the other's data directory was not rolled
+/// back (`RollbackDetector`). A peer that was down may know too little to notice a rollback. A
+/// starting node therefore waits until every peer has accepted it or is unreachable. The wait is
+/// bounded, because an isolated node has no quorum anyway and can still serve requests that need
+/// none.
 struct Participation: Sendable {
   enum FenceCause: Sendable {
     /// The node was removed from the cluster, and its replicas have moved to other nodes.
     case left
     /// The node's disk was declared lost.
     case declaredLost
-    /// The data directory is a copy, so its replicas cannot be trusted to finish any request.
+    /// The data directory is an older or duplicate copy, so its replicas must stop at once, without
+    /// finishing requests.
     case rolledBack
   }
 
@@ -24,7 +26,8 @@ struct Participation: Sendable {
   }
 
   private static let startTimeout = TimeAmount.seconds(1)
-  /// Grace period in which requests that started before the node was fenced can finish.
+  /// How long requests in progress may still run after the node is fenced (banned from the
+  /// cluster).
   private static let gracePeriod = TimeAmount.seconds(1)
 
   private var state: State

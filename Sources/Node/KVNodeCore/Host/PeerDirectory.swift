@@ -15,7 +15,8 @@ struct PeerDirectory: Sendable {
     var connection: ConnectionID?
     /// When the link last became ready or stopped being ready.
     var since: Instant
-    /// When the peer was last dialed in response to a sign of life.
+    /// When this node last skipped the back-off and dialed the peer because the peer appeared to be
+    /// up.
     var calledBackAt: Instant?
     var refusedAt: Instant?
     /// The peer's identity from its HELLO. The data directory ID is 0 until the peer has been
@@ -38,11 +39,12 @@ struct PeerDirectory: Sendable {
     case down(NodeID, LinkEnd)
   }
 
-  /// Minimum interval between dials triggered by a peer's sign of life. A peer that connects
-  /// repeatedly may reject this node every time.
+  /// A peer that appears to be up is dialed without waiting for the back-off, but at most once in
+  /// this interval. Otherwise a peer that keeps connecting but rejects this node would be dialed
+  /// constantly.
   private static let callBackPause = TimeAmount.milliseconds(100)
-  /// After a peer rejects this node, its signs of life trigger no dial for this long, because it
-  /// would reject this node again.
+  /// After a peer rejects this node, the back-off is not skipped for this long even if the peer
+  /// appears to be up, because the peer would reject this node again.
   private static let refusalPause = TimeAmount.milliseconds(500)
 
   private var peers: [Peer]
@@ -71,7 +73,8 @@ struct PeerDirectory: Sendable {
     peers.first { $0.node == node && $0.link.isReady }?.connection
   }
 
-  /// The ready connections to nodes that understand POSITION frames.
+  /// The established connections to peers that support rollback detection, and so understand
+  /// reports of the durable log length (POSITION frames).
   var comparingStarts: [ConnectionID] {
     peers.compactMap { $0.comparesStarts && $0.link.isReady ? $0.connection : nil }
   }
@@ -138,9 +141,9 @@ struct PeerDirectory: Sendable {
     return gone
   }
 
-  /// Called when another node has dialed this node. That node is evidently up, so it is worth
-  /// dialing back now. Its HELLO is recorded because it may advertise an address other than the one
-  /// in the cluster map, in which case only that node can initiate contact.
+  /// Called when another node has dialed this node. That node is evidently up, so this node dials
+  /// back now. The address in its HELLO is recorded: if the node has moved, the cluster map has its
+  /// old address, and only the node itself can make contact.
   mutating func appeared(
     _ other: Hello, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {

@@ -35,7 +35,7 @@ struct PeerProblems: Sendable {
     return warning
   }
 
-  /// Clears the problem of a node that is now connected or has left the cluster.
+  /// Forgets why `node` was unreachable, because it is now connected or has left the cluster.
   mutating func clear(_ node: NodeID) { problems.removeAll { $0.node == node } }
 
   /// Returns a list such as `n2 (connection refused at 127.0.0.1:7402), n3 (not tried yet)`.

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVWire
 
-/// Reports this node's durable log position to its peers, for their `RollbackDetector`.
+/// Tells peers how many bytes of this node's log are durable, so that they can later detect if its
+/// data directory is restored from an older copy (`RollbackDetector`).
 struct PositionReports: Sendable {
   private static let interval = TimeAmount.milliseconds(100)
 
@@ -11,9 +12,9 @@ struct PositionReports: Sendable {
 
   mutating func persisted(_ end: LogPosition) { durable = max(durable, end) }
 
-  /// Resends the position on a new link, because the peer may have missed the last report. The peer
-  /// must know that this process has written to the log before it receives a vote or
-  /// acknowledgement from it.
+  /// Resends the durable log length when a link opens, because the peer may have missed the last
+  /// report. For rollback detection, the peer must learn that this process has written to its log
+  /// before the peer receives a vote or acknowledgement from it.
   mutating func linkOpened(
     _ peers: borrowing PeerDirectory, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -21,8 +22,8 @@ struct PositionReports: Sendable {
     send(to: peers, atOnce: true, now: now, &outputs)
   }
 
-  /// Sends the durable position if it has advanced. `atOnce` bypasses the interval, for example
-  /// because the process may exit before the next report.
+  /// Reports the durable log length to peers if it has grown. Reports are rate-limited unless
+  /// `atOnce` is set, for example because the process may exit before the next report.
   mutating func send(
     to peers: borrowing PeerDirectory, atOnce: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {

@@ -1,24 +1,28 @@
 internal import KVBase
 internal import KVWire
 
-/// Detects that another node's data directory was restored from a copy or is in use by two
+/// Detects that another node's data directory was restored from a backup or is in use by two
 /// processes. Such a directory has forgotten votes and acknowledgements, but its data directory ID
 /// is unchanged.
 ///
-/// **Older copies.** An older copy lacks a start that this node has seen, or had a shorter log at a
-/// later start than the last reported position (`StartHistory.lacks`). Starts and positions are
-/// durable before they are sent, so the running process of an intact directory is never rejected. A
-/// delayed HELLO from an earlier process is rejected, but no process reads that connection any
-/// more.
+/// Each time a node starts, it saves a random nonce and the length of its log. It lists these start
+/// records in HELLO. While it runs, it reports the durable length of its log in POSITION frames.
 ///
-/// **Complete copies.** A copy that lacks nothing may still run alongside the original. An open
-/// connection from the previous start does not prove that, because it may be half-open. This node
-/// therefore sends the previous start a PING with the new start's nonce. A PONG with that nonce
-/// shows that the old process was alive after the new one started, which the directory lock rules
-/// out for a single directory. If no PONG arrives, the new start is accepted.
+/// **Older copies.** A directory is an older copy if it lacks a start record that this node has
+/// seen, or if it started later with a shorter log than it had reported (`StartHistory.lacks`).
+/// Start records and log data are durable before they are reported, so the running process of an
+/// intact directory is never rejected. A delayed HELLO from an earlier process can be rejected, but
+/// that is harmless because the process has exited.
 ///
-/// **A start counts only after it has written.** This node may accept a copy that another node
-/// rejects before the copy participates. That must not make the original look like an older copy.
+/// **Complete copies.** An up-to-date copy may run at the same time as the original. An open
+/// connection from the old process does not prove that, because it may be half-open. This node
+/// therefore sends the old process a PING with the new process's nonce. A PONG with that nonce
+/// shows that both processes were alive at once. The directory lock rules that out for a single
+/// directory. If no PONG arrives, the new process is accepted.
+///
+/// **A process counts only after it has written.** This node may accept a copy that another node
+/// then rejects before the copy writes anything. The original must not look like an older copy
+/// because it lacks that copy's start record.
 struct RollbackDetector: Sendable {
   enum Verdict: Hashable, Sendable {
     case known
@@ -38,16 +42,18 @@ struct RollbackDetector: Sendable {
   private static let saveInterval = TimeAmount.seconds(2)
 
   private(set) var history: DirectoryHistory
-  /// Pending probes of previous processes: one per node and at most `Limits.nodes` in total.
+  /// Pending checks of whether a restarted peer's old process is still running. There is one per
+  /// peer and at most `Limits.nodes` in total.
   private var probes: [Probe] = []
-  /// When the history is due to be saved, or `nil` if it has no unsaved changes.
+  /// When `history` must next be written to disk, or `nil` if it has no unsaved changes.
   private var saveAt: Instant?
   private var isSaving = false
 
   init(_ history: DirectoryHistory) { self.history = history }
 
-  /// Checks a member's HELLO against the recorded history. `open` lists the connections that this
-  /// node already has from the same data directory.
+  /// Checks whether the member that sent `hello` runs on a rolled-back or duplicated data
+  /// directory. `open` lists the connections that this node already has from a process with the
+  /// same data directory ID.
   mutating func validate(
     _ hello: Hello, open: [ConnectionID], now: Instant, _ outputs: inout NodeOutputs
   ) -> Verdict {
@@ -61,8 +67,8 @@ struct RollbackDetector: Sendable {
       let written = history.peers[first]
       if isRolledBack(hello) { return .refused(Self.older(than: written)) }
       guard nonce != history.peers[last].nonce else {
-        // Move the records to the end, because the least recently seen directories are evicted
-        // first.
+        // Move this directory's records to the end of the list, because the least recently seen
+        // directories are evicted from the front.
         for (moved, at) in known.enumerated() {
           history.peers.append(history.peers.remove(at: at - moved))
         }
@@ -79,18 +85,21 @@ struct RollbackDetector: Sendable {
     return verdict
   }
 
-  /// Whether the sender's data directory lacks something that this node has seen it make durable.
+  /// Whether the sender of `hello` was restored from an older copy: its data directory lacks data
+  /// that it had earlier reported as durable.
   func isRolledBack(_ hello: Hello) -> Bool {
     guard hello.starts.count > 0, let first = indices(hello.node, hello.directoryID).first else {
       return false
     }
     let written = history.peers[first]
-    // Without a reported position, the recorded start may itself have come from a copy.
+    // If the recorded process never reported a log write, it may itself have run on a copy. It is
+    // then no evidence against the sender.
     return written.position > .zero && isOlder(hello.starts, than: written)
   }
 
-  /// Returns the indexes in `history.peers` of a directory's records: its last start that has
-  /// written and, if different, its last accepted start.
+  /// Returns the indexes in `history.peers` of the records for one data directory. There are at
+  /// most two, oldest first. A newly accepted process gets a second record, which replaces the
+  /// first once that process reports a log write.
   private func indices(_ node: NodeID, _ directoryID: UInt64) -> [Int] {
     history.peers.indices.filter {
       history.peers[$0].node == node && history.peers[$0].directoryID == directoryID
@@ -112,8 +121,9 @@ struct RollbackDetector: Sendable {
         + "\(seen.position): \(DirectoryAdvice.rolledBack)")
   }
 
-  /// Probes whether the node's previous process is still running. Returns the GOAWAY that rejects
-  /// the new start, permanently or for now, or `nil` to accept it.
+  /// Pings a restarted node's old process to find out whether it is still running. Returns `nil` to
+  /// accept the new process. Otherwise returns a GOAWAY, which is final if the old process has
+  /// answered and temporary while the answer is pending.
   private mutating func probe(
     _ new: DirectoryHistory.Peer, _ open: [ConnectionID], now: Instant,
     _ outputs: inout NodeOutputs
@@ -136,7 +146,8 @@ struct RollbackDetector: Sendable {
       .cannotValidateYet, "the previous process of node \(new.node.rawValue) may still be running")
   }
 
-  /// Handles a PONG or POSITION frame from a process whose start was accepted.
+  /// Handles a frame from an accepted peer. A PONG may show that an old process is still running. A
+  /// POSITION frame reports how much of the peer's log is durable.
   mutating func receive(_ frame: Frame, from node: NodeID, directoryID: UInt64, now: Instant) {
     guard frame.payload.count >= 8 else { return }
     let number = frame.payload.load(UInt64.self, at: 0)
@@ -149,8 +160,8 @@ struct RollbackDetector: Sendable {
     }
     let known = indices(node, directoryID)
     guard let last = known.last, number > history.peers[last].position.rawValue else { return }
-    // Save the first position immediately, so that a crash cannot lose it. Older copies are
-    // detected only if a position is recorded.
+    // Save the peer's first report immediately, so that a crash cannot lose it. Until a log length
+    // is recorded for a peer, a rollback of that peer cannot be detected.
     if history.peers[last].position == .zero { saveAt = now }
     history.peers[last].position = LogPosition(number)
     saveAt = saveAt ?? now + Self.saveInterval
@@ -162,7 +173,7 @@ struct RollbackDetector: Sendable {
 
   // MARK: Persistence
 
-  /// Records that this node's own data directory must never participate again.
+  /// Records that this node's own data directory is permanently banned from the cluster.
   mutating func fence(because reason: String, now: Instant) {
     history.fencedBecause = reason
     saveAt = now

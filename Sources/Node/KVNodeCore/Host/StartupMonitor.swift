@@ -53,14 +53,15 @@ struct StartupMonitor: Sendable {
     return unreachable.isEmpty ? reason : "\(reason): \(problems.describe(unreachable))"
   }
 
-  /// Records that a link ended and returns the warning to log, if any; see `PeerProblems.ended`.
+  /// Records why the link to `node` ended. Returns a warning to log, or `nil` for a network failure
+  /// or a repeated cause.
   mutating func ended(
     _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
   ) -> String? {
     problems.ended(end, node, at: address, because: because)
   }
 
-  /// Clears the problem of a node that is now connected or has left the cluster.
+  /// Forgets why `node` was unreachable, because it is now connected or has left the cluster.
   mutating func clear(_ node: NodeID) { problems.clear(node) }
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {

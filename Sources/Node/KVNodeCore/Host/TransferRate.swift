@@ -8,9 +8,10 @@ internal import KVBase
 /// under pressure, or ticks arrive late. The rate never drops to zero, because a snapshot transfer
 /// has to start over if the leader's log advances by `Limits.transferLogBytes` before it finishes.
 struct TransferRate: Sendable {
-  /// The extra delay of log writes and ticks above which the node counts as busy; clients see the
-  /// same delay. A log write may take this long plus twice the fastest write, because it may have
-  /// to wait for the preceding sync. A disk that is always slow therefore does not count as busy.
+  /// The node counts as busy if log writes or ticks are delayed by more than this, because clients
+  /// see the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
+  /// because a write may have to wait for the preceding sync. A disk that is always slow therefore
+  /// does not count as busy.
   private static let tolerableDelay = TimeAmount.milliseconds(4)
   private static let lateTick = NodeCore.tickInterval + tolerableDelay
   /// The number of ticks that the rate needs to rise from zero to the limit.
@@ -27,7 +28,8 @@ struct TransferRate: Sendable {
     let isLate = lastTick.map { now - $0 > Self.lateTick } ?? false
     lastTick = now
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
-    // The floor grows with the limit, so that an operator can speed up a node that is always busy.
+    // The minimum rate grows with the configured limit, so that an operator can speed up transfers
+    // on a node that is always busy.
     let lowest = max(Limits.busyTransferBytesPerSecond, limit / 8)
     let next =
       isLate || waits || isUnderPressure

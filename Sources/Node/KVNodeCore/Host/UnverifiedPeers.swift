@@ -29,9 +29,9 @@ struct UnverifiedPeers: Sendable {
     all.contains { $0.node == hello.node && $0.directoryID == hello.directoryID }
   }
 
-  /// Removes and returns the peers that the local cluster map is now fresh enough to verify. Each
-  /// of them must send HELLO again. Returns `nil` if no peer was added or removed since the last
-  /// call.
+  /// Removes and returns the provisionally accepted peers that can now be checked, because the
+  /// local cluster map has caught up with the time at which they connected. Each of them must send
+  /// HELLO again. Returns `nil` if no peer was added or removed since the last call.
   ///
   /// - Parameter mapAsOf: The local map includes everything that was committed at this time.
   mutating func takeChange(mapAsOf: Instant?) -> [NodeID]? {

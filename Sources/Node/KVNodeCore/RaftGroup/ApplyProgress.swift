@@ -15,12 +15,13 @@ struct ApplyProgress: Sendable {
   /// Digest of all applied entries.
   private(set) var digest: UInt64
   private var isApplying = false
-  /// Whether a follower may apply: a tick has occurred since it last applied all available entries.
+  /// Whether a follower may apply entries now. It becomes false when the follower has applied all
+  /// available entries, and true again on the next tick.
   private var mayApply = true
   /// The number of the pending log read whose entries will be applied.
   private var logRead: UInt64?
-  /// The core dispatched the entries through this index, which must be read from the log store
-  /// before they can be applied.
+  /// The end of a range of committed entries that are no longer in memory. They are read back from
+  /// the log store and applied in several steps.
   private var readThrough: LogIndex?
 
   init(_ status: GroupStatus) {

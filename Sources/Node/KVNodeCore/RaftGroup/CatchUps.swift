@@ -3,10 +3,10 @@ internal import KVRaft
 
 /// Tracks followers that have installed a snapshot and still need the entries after it.
 ///
-/// Under load, those entries may exceed the part of the log that the group normally retains for
-/// followers. They are kept, as they were during the snapshot transfer, until the follower is
-/// within the normal retention window. A former leader keeps them for `stallLimit`, so that if it
-/// is re-elected by then, its followers can continue from the log.
+/// A group normally retains only a limited window of its log for lagging followers. Under load, the
+/// entries written during a snapshot transfer may exceed that window. They are kept anyway until
+/// the follower has caught up into the window. A former leader keeps them for `stallLimit`, so that
+/// its followers can continue from the log if it is re-elected by then.
 struct CatchUps: Sendable {
   /// Entries are no longer retained for a follower that makes no progress for this long.
   private static let stallLimit = TimeAmount.seconds(10)
@@ -24,9 +24,9 @@ struct CatchUps: Sendable {
     open.append(CatchUp(follower: follower, match: index, advancedAt: now))
   }
 
-  /// Returns the lowest match index of the followers that are catching up, or `nil` if there are
-  /// none. The entries after that index must be kept. `share` is the first entry of the group's
-  /// normal retention window.
+  /// Returns the lowest match index of the followers that are catching up after a snapshot, or
+  /// `nil` if there are none. The entries after that index must not be compacted. `share` is the
+  /// oldest entry that is normally retained for lagging followers.
   mutating func lowestIndex(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {

@@ -4,14 +4,16 @@ internal import KVBase
 /// group's records in a dropped keyspace. Checking for work is cheap when there is none, because
 /// only the sizes of the sets are compared.
 ///
-/// The group may reject a drop if it cannot record any more ranges of dropped keyspace IDs. The
-/// drop is proposed again after the group has recorded other drops, which may have merged ranges.
+/// A group stores the IDs of dropped keyspaces as a limited number of ranges, and rejects a drop
+/// that would exceed the limit. The drop is proposed again after other drops have been applied,
+/// because they may have merged ranges.
 struct DropProposals: Sendable {
   /// Keyspaces that this group's state has already dropped.
   private var dropped: KeyspaceIDSet
   /// Drops that this leader has proposed and that are not yet applied, in log order.
   private var proposed: [(index: LogIndex, keyspace: KeyspaceID)] = []
-  /// The union of `dropped`, `proposed`, and the drops rejected since `dropped` last changed.
+  /// Keyspaces whose drop need not be proposed now: it is already applied, is in flight, or was
+  /// rejected since the last successful drop.
   private var known: KeyspaceIDSet
 
   init(dropped: KeyspaceIDSet) {
@@ -34,8 +36,9 @@ struct DropProposals: Sendable {
     known = dropped
   }
 
-  /// Returns the keyspaces whose drop should be proposed now. `all` is the set of dropped keyspaces
-  /// in the cluster map, which includes those that this group has dropped.
+  /// Returns the keyspaces whose records this group should now propose to delete. `all` is the set
+  /// of all dropped keyspaces in the cluster map, including those that this group has already
+  /// cleaned up.
   func due(_ all: KeyspaceIDSet) -> [KeyspaceID] {
     guard all.count > known.count else { return [] }
     return all.subtracting(known, limit: Limits.dropsInFlight - proposed.count)

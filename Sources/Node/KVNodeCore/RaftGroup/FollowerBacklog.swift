@@ -6,8 +6,8 @@ internal import KVRaft
 struct FollowerBacklog: Sendable {
   /// This replica's contribution to the node's total backlog, in bytes.
   private var counted = 0
-  /// Whether the replica refuses entries. It does so until its backlog has fallen to half the
-  /// limit.
+  /// Whether the replica refuses new entries because of its apply backlog. Once the backlog has
+  /// exceeded the limit, it must fall to half the limit before entries are accepted again.
   private var isFull = false
 
   mutating func condition(
@@ -45,8 +45,9 @@ enum Candidacy {
   /// How long an unhealthy replica delays its campaign, in election timeouts.
   private static let campaignDelay: UInt64 = 8
 
-  /// Returns whether the Raft core may be ticked. A node with a stalled disk does not tick, because
-  /// a tick could cause a log write.
+  /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
+  /// because they could cause a log write. On a replica that is behind in storing or applying
+  /// entries, they run only if it is the leader or no leader has been heard from for a long time.
   static func mayTick(
     _ raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> Bool {

@@ -114,7 +114,7 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// Serves the reads that were waiting for an index up to and including `index`.
+  /// Serves the waiting reads whose required index has now been applied.
   mutating func applied(
     _ own: LocalReplica, _ raft: borrowing RaftCore, through index: LogIndex,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -125,7 +125,7 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// Passes the read to the driver, either now or once the state has applied `index`.
+  /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
   private mutating func serve(
     _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
     applied: LogIndex, _ context: inout ShardContext, _ outputs: inout NodeOutputs

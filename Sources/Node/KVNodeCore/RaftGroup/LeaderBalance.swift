@@ -1,12 +1,12 @@
 internal import KVBase
 internal import KVRaft
 
-/// Decides when a group's leader transfers leadership to the preferred node in the cluster map. The
-/// leader waits until both have been up for a while, and backs off if transfers do not last.
+/// Decides when a group's leader transfers leadership to the preferred node in the cluster map. It
+/// waits until it has led, and the preferred node has been reachable, for a while.
 ///
 /// The preferred node may step down again soon, because its disk is slow or its state store cannot
-/// keep up. After each short leadership of the preferred node, the delay doubles. Every replica
-/// tracks this, because otherwise each new leader would start with the shortest delay. The delay
+/// keep up. Each time that happens, the delay before the next transfer doubles. Every replica
+/// tracks the delay, because otherwise each new leader would start with the shortest one. The delay
 /// resets only after the preferred node has led for `stableLeadershipTime`.
 struct LeaderBalance: Sendable {
   /// Minimum time for which the current leader must have led, and the preferred node must have been
@@ -40,8 +40,8 @@ struct LeaderBalance: Sendable {
     }
   }
 
-  /// Resets the back-off when another node becomes the preferred leader, because the back-off
-  /// applied to the previous one.
+  /// Resets the back-off between leadership transfers when a different node becomes the preferred
+  /// leader. The back-off applied only to the previously preferred node.
   mutating func preferenceChanged() {
     let since = leaderSince
     self = LeaderBalance()

@@ -7,7 +7,8 @@ struct LeaderDuties: Sendable {
   /// Interval between leadership transfer attempts by a leader whose state store cannot keep up.
   private static let transferRetryInterval = TimeAmount.seconds(1)
 
-  /// See `ClusterMap.nextLeader`.
+  /// The node that should lead the group according to the cluster map; `nil` if no leadership
+  /// transfer is needed. See `ClusterMap.nextLeader`.
   private var preferredLeader: NodeID?
   private var balance = LeaderBalance()
   private var progress = ProgressMonitor()

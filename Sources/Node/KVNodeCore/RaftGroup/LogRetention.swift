@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVRaft
 
 /// Decides how much of a group's log may be compacted. An entry may be discarded once the flushed
-/// state includes it, unless it is retained for lagging followers or is needed after a snapshot in
-/// flight.
+/// state includes it, with two exceptions. A limited window of recent entries is retained for
+/// lagging followers. Entries that follow a snapshot in flight are retained for its receiver.
 enum LogRetention {
   /// Returns the highest index through which the log may be compacted.
   static func lastUnneeded(
@@ -20,14 +20,16 @@ enum LogRetention {
     if let needed, let first = flushed.firstForTransfers {
       through = min(through, max(needed, first.previous))
     }
-    // A restart reads the replica's ID from the log, so the configuration at the new base must
-    // include this replica.
+    // After a restart, a replica learns its own ID from the configurations in its log. So compact
+    // only up to an index whose configuration includes this replica.
     return raft.isMember(at: through) ? through : raft.baseIndex
   }
 
-  /// Returns whether the group holds entries older than its retention window and has no leader to
-  /// commit or replace them. Such entries must be rewritten at the end of the node's shared log.
-  /// Otherwise everything that other replicas write meanwhile would stay on disk.
+  /// Returns whether the group holds old entries that it cannot compact, because it has no leader
+  /// to commit or replace them. "Old" means older than the entries retained for lagging followers.
+  ///
+  /// Such entries must be rewritten at the end of the log that all groups on the node share.
+  /// Otherwise they would keep everything that the other groups write meanwhile on disk.
   static func isStranded(
     _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
     now: Instant
@@ -36,11 +38,12 @@ enum LogRetention {
       && raft.timeWithoutQuorum(now: now) >= context.electionTimeout
   }
 
-  /// Returns the highest index through which no follower needs the log. `first` is the first entry
-  /// of the group's retention window.
+  /// Returns the highest index that can be compacted without hurting a lagging follower. Entries
+  /// before `first` are never retained for followers.
   ///
-  /// The leader knows which entries its live followers lack. Any other voter does not, so it keeps
-  /// the whole window. Otherwise a lagging follower would need a snapshot after a change of leader.
+  /// The leader knows which entries its live followers lack. Other voters do not, so they keep
+  /// everything from `first` on. Otherwise a lagging follower would need a snapshot after a change
+  /// of leader.
   private static func lastUnneededByFollowers(
     before first: LogIndex, _ raft: borrowing RaftCore, _ context: borrowing ShardContext,
     now: Instant

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVRaft
 
-/// Measures how long an index has not advanced while work is waiting for it.
+/// Detects that a log index, such as the commit index, has stopped advancing although work is
+/// waiting for it.
 private struct StallDetector: Sendable {
   private var timeout: AdaptiveTimeout
   private var index = LogIndex.zero
@@ -30,8 +31,9 @@ private struct StallDetector: Sendable {
   }
 }
 
-/// Measures how long one index takes to reach an earlier value of another index. The missing
-/// entries are at least that old. This detects lag even if the trailing index keeps advancing.
+/// Detects that one log index trails another for too long, such as the durable index behind the
+/// commit index. It samples the leading index and measures how long the trailing index takes to
+/// reach the sample. This detects lag even if the trailing index keeps advancing.
 private struct LagDetector: Sendable {
   private var timeout: AdaptiveTimeout
   private var index = LogIndex.zero
@@ -64,11 +66,11 @@ private struct LagDetector: Sendable {
 /// Makes a leader step down if it is alive but makes no progress. Three conditions are monitored:
 ///
 /// - The commit index is stalled although there are entries to commit: the followers respond but do
-///   not store them. Stepping down gives the waiting clients a response. Followers that refuse
-///   entries or are receiving a snapshot are not a reason to step down, because no other leader
-///   could do better, and a new term would restart the snapshot transfer.
-/// - The leader's stable index lags behind the commit index: its disk is stalled or slower than the
-///   followers' disks, and its clients wait for that disk.
+///   not store them. Stepping down gives the waiting clients a response. The leader does not step
+///   down if followers refuse entries or are receiving a snapshot. No other leader could do better,
+///   and a new term would restart the snapshot transfer.
+/// - The leader's last durable entry lags behind the commit index: its disk is stalled or slower
+///   than the followers' disks, and its clients wait for that disk.
 /// - The applied index is stalled although there are entries to apply.
 ///
 /// The last two conditions apply only if a healthy successor exists. All nodes may be equally slow,

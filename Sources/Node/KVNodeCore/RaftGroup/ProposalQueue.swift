@@ -2,8 +2,9 @@ internal import KVBase
 internal import KVState
 internal import KVWire
 
-/// The commands that this replica proposed as leader, in index order. The queue is emptied when
-/// leadership is lost, so an applied entry is always the command queued under its index.
+/// The commands that this replica proposed as leader and has not applied yet, in index order. The
+/// queue is emptied when leadership is lost. A queued command therefore cannot have been replaced
+/// in the log by another leader's entry.
 struct ProposalQueue: Sendable {
   private struct Pending: Sendable {
     var index: LogIndex

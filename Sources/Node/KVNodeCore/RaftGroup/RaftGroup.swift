@@ -18,7 +18,7 @@ internal import KVWire
 struct RaftGroup: Engine {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
-  /// The generation of the replica's state. Installing a snapshot starts a new generation.
+  /// Identifies the copy of the group's state in use. Installing a snapshot creates a new copy.
   private(set) var generation: Generation
   private var raft: RaftCore
   private var held: HeldMessages
@@ -30,7 +30,8 @@ struct RaftGroup: Engine {
   private var uncommitted = UncommittedBytes.Share()
   private var backlog = FollowerBacklog()
 
-  /// If `isDurable` is false, the replica's creation record completes later, as `created`.
+  /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
+  /// replica then holds all of its messages until it is.
   init(
     _ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool
   ) {
@@ -51,18 +52,19 @@ struct RaftGroup: Engine {
   var isLeader: Bool { raft.role == .leader }
   var leader: NodeID? { raft.leader?.node }
   var term: Term { raft.term }
-  /// Reported in HELLO for the meta group. Terms change in memory first, so it never lags the disk.
+  /// How far this replica has bootstrapped, which the HELLO handshake reports for the meta group.
+  /// Terms change in memory first, so the reported state is never behind the state on disk.
   var bootstrapState: Hello.BootstrapState {
     held.holdsAll ? .empty : raft.term > .zero || raft.lastIndex > .zero ? .active : .initialized
   }
   var appliedIndex: LogIndex { applying.index }
   var digest: UInt64 { applying.digest }
-  /// The highest state generation ever started on this replica, even if it was not completed.
+  /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   var highestGeneration: Generation { transfers.highestGeneration }
   var hasOpenProposals: Bool { !proposals.isEmpty }
 
-  /// Returns the status of the meta group's replica. It is `mutating`, like everything called on
-  /// each tick, because the replica table mutates replicas in place but copies them for reads.
+  /// Returns the status of the meta group's replica. Like everything called on each tick, this is
+  /// `mutating` only for speed: a non-mutating call would copy the replica out of its table.
   mutating func status(now: Instant) -> MetaStatus {
     let isApplied = applying.index > .zero && applying.index >= raft.commitIndex
     return MetaStatus(
@@ -152,7 +154,7 @@ struct RaftGroup: Engine {
     var writer = ByteWriter()
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
-    // An undecodable entry, once committed, would stop every node that applies it, at every start.
+    // Once committed, an undecodable entry would stop every replica's node, again on each restart.
     precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     guard
       let index = try? raft.propose(
@@ -213,7 +215,7 @@ struct RaftGroup: Engine {
     let status = transfers.step(id, step, own, &raft, now: now.instant, &context, &outputs)
     execute(now: now, &context, &outputs)
     guard let status else { return }
-    // Flush first, so that the core's pending writes precede the reset record in the log.
+    // Flush first, so that pending Raft writes reach the log before the switch to the snapshot.
     raft.flush(now: now.instant, into: &context.raftOutputs)
     execute(now: now, &context, &outputs)
     transfers.reset(to: status, own, &raft, now: now.instant, &context, &outputs)
@@ -385,7 +387,7 @@ struct RaftGroup: Engine {
   mutating func applied(
     _ result: ApplyResult, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // Ignore results for an earlier generation of the state.
+    // Ignore results that were applied to a copy of the state that has since been replaced.
     guard result.generation == generation, let first = applying.applied(result) else { return }
     raft.applied(through: result.index)
     raft.noteLogTime(result.logTimeMilliseconds)

@@ -19,9 +19,9 @@ enum Refusals {
   /// Returns the error for a request to a replica that is not the leader. It names the leader, or
   /// explains why there is none.
   ///
-  /// Clients give up before their deadline if all replicas report "no quorum". A long election
-  /// alone therefore does not count as "no quorum", because under load votes queue behind other log
-  /// writes.
+  /// A long election alone is not reported as "no quorum", because clients give up early if all
+  /// replicas report that. Under load, an election may be slow just because votes queue behind
+  /// other log writes.
   static func notLeader(
     of group: GroupID, _ raft: borrowing RaftCore, now: Instant, _ context: ShardContext
   ) -> Failure {
@@ -65,13 +65,14 @@ enum Refusals {
       retryAfter: .milliseconds(50))
   }
 
-  /// Returns an error if the client ID in an encoded command has a creation time too far in the
-  /// future. Evicting such a session would raise the session floor above the creation times of all
-  /// other clients.
+  /// Returns an error if the command's client ID has a creation timestamp too far in the future.
+  /// After a client's session is evicted, unknown clients created no later than that client are
+  /// rejected. With a timestamp in the future, that would include every client with a correct
+  /// clock.
   ///
-  /// This check never rejects an existing session. A leader admitted that session by its own clock,
-  /// and this leader has seen the log time of the session's entry, which is at least that clock
-  /// value.
+  /// This check never rejects an existing session. Some leader admitted the session by its own
+  /// clock and stamped the log entry with at least that time. The current leader has seen that
+  /// timestamp, and uses it if its own clock is behind.
   static func createdAhead(
     _ command: Bytes, in raft: borrowing RaftCore, now: Now, _ context: ShardContext
   ) -> Failure? {
@@ -112,7 +113,8 @@ enum Refusals {
       "replica is too stale: the data on node \(node.rawValue) \(what)")
   }
 
-  /// `problem` is a sentence that tells the user which alternatives are supported.
+  /// Returns the error for a request that the keyspace's mode does not support. `problem` is a
+  /// sentence that names the supported alternatives.
   static func wrongMode(_ problem: String) -> Failure {
     Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
   }

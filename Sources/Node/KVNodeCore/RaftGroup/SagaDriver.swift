@@ -29,8 +29,8 @@ struct SagaOutboxEntry: Sendable {
 ///
 /// All messages are derived from the saga records, so a new leader continues where the old one
 /// stopped. A new leader starts only after it has applied an entry of its own term, because only
-/// then does it know all sagas. If it started earlier, it would report runs that it has not yet
-/// seen as ended.
+/// then does it know all sagas. If it started earlier, it would tell participants that sagas
+/// unknown to it have ended.
 struct SagaDriver: Sendable {
   private struct Live: Sendable {
     var record: SagaRecord
@@ -75,7 +75,8 @@ struct SagaDriver: Sendable {
     send(of: group, applied: index, now: now, &context)
     guard !updates.reminders.isEmpty else { return }
     let unfinished = (known ?? []).map(\.record.run.index)
-    // Reply to reminders with all unfinished runs. Ordinary messages list only the first few.
+    // A participant has asked which sagas have ended, so list every unfinished saga in the reply.
+    // The list that is piggybacked on ordinary messages is limited to the first few.
     let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
     for other in updates.reminders {
       context.sagaOutbox.append(
@@ -97,10 +98,9 @@ struct SagaDriver: Sendable {
 
   /// Returns the delay before a saga's current step is first sent.
   ///
-  /// A saga that restarts after a conflict with another saga's write intent backs off, with a
-  /// random delay that grows with each run. The oldest waiting saga retries sooner, because no
-  /// other saga can take the key before it. A rejected step waits as its retry policy specifies,
-  /// with ±50% jitter.
+  /// A saga that restarts after a conflict with another saga backs off, with a random delay that
+  /// grows with each restart. The oldest waiting saga retries sooner, because no other saga can
+  /// take the key before it. A rejected step waits as its retry policy specifies, with ±50% jitter.
   private static func pause(before record: SagaRecord) -> TimeAmount {
     guard case .running(let running) = record.state, !running.isCancelling else { return .zero }
     let step = record.operations[running.step]
@@ -116,14 +116,15 @@ struct SagaDriver: Sendable {
     return .milliseconds(1 + jitter(record, 0, below: longest))
   }
 
-  /// Returns a pseudo-random number below `limit`, seeded by the saga's run and `number`.
+  /// Returns a pseudo-random number below `limit`. It differs for each saga, restart and `number`.
   private static func jitter(_ record: SagaRecord, _ number: UInt64, below limit: UInt64) -> UInt64
   {
     var random = SeededRandom(seed: record.run.index.rawValue &* 64 &+ number)
     return random.below(limit)
   }
 
-  /// Sends the reminders and saga messages that are due.
+  /// Sends the saga messages that are due, and asks idle coordinators which of their sagas have
+  /// ended.
   mutating func send(
     of group: GroupID, applied: LogIndex, now: Instant, _ context: inout ShardContext
   ) {

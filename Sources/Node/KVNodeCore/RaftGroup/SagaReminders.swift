@@ -2,9 +2,10 @@ internal import KVBase
 internal import KVSaga
 internal import KVState
 
-/// Schedules a participant's reminders to saga coordinators. A participant keeps the records of
-/// saga steps until the coordinator partition reports that those sagas have ended. That report is
-/// normally piggybacked on the coordinator's next message, so an idle coordinator needs a reminder.
+/// Schedules reminders, with which a participant asks a saga coordinator which sagas have ended.
+/// The participant keeps its records of a saga's steps until it learns that the saga has ended. It
+/// normally learns that from the coordinator's next message, so only an idle coordinator needs a
+/// reminder.
 struct SagaReminders: Sendable {
   private struct Coordinator: Sendable {
     var group: GroupID
@@ -16,11 +17,13 @@ struct SagaReminders: Sendable {
 
   private static let firstPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(300)
-  /// An active coordinator is still reminded after this long, because its messages list only some
-  /// of its sagas if there are many.
+  /// Maximum time for which reminders are postponed because the coordinator keeps sending messages.
+  /// If it has many unfinished sagas, those messages cover only some of them, so it must still be
+  /// asked which sagas have ended.
   private static let longestDeferral = TimeAmount.seconds(30)
 
-  /// The coordinator partitions whose steps this group has records of, sorted by group.
+  /// The coordinator partitions for whose sagas this group still stores step records, sorted by
+  /// group.
   private var coordinators: [Coordinator] = []
   private(set) var nextDeadline = Instant.distantFuture
 

@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVState
 
-/// A position in a snapshot: the sequence number of the chunk that starts there, and the chained
-/// digest of all earlier chunks.
+/// A position in a snapshot, at a chunk boundary: the sequence number of the next chunk, and a
+/// running digest of all earlier chunks.
 package struct SnapshotPosition: Hashable, Sendable {
   package var sequence: UInt64
   package var digest: UInt64
@@ -50,7 +50,7 @@ struct SnapshotChunkReader: Sendable {
   }
 
   private var chunk: Chunk?
-  /// The position and cursor after `chunk`; `nil` if `chunk` is the last one.
+  /// Where to continue reading after the current chunk; `nil` if that chunk is the last one.
   private var next: Next? = .start
   private var wanted = SnapshotPosition.start
   private var isReading = false

@@ -4,8 +4,9 @@ internal import KVState
 
 /// The state of the snapshot that a replica is receiving, if any.
 ///
-/// The phases are `beginning` (a new state generation is being created), `receiving` (waiting for
-/// chunk `next`), `installing` (a chunk is being written), `finishing` (the new state is being made
+/// The snapshot is written into a new generation (a separate, numbered copy of the group's state).
+/// The phases are `beginning` (the generation is being created), `receiving` (waiting for chunk
+/// `next`), `installing` (a chunk is being written), `finishing` (the new state is being made
 /// durable) and `resetting` (the log record that switches to the new state is being written).
 /// Before `resetting`, another offer or a silent sender ends the transfer and leaves the replica
 /// unchanged. From `resetting` on, the install always completes, and messages about the old log
@@ -17,11 +18,10 @@ internal import KVState
 /// there, or from the beginning if its digest at that position differs.
 ///
 /// **Two snapshots never mix.** A group's state is a function of its entries, so snapshots that end
-/// at the same entry hold the same records. This type checks only that, but safety does not depend
-/// on it. A chunk is written only if the digest that it names for the preceding data matches the
-/// digest of the data installed so far (`Installation.accept`). The digest is chained over all
-/// bytes from the first chunk on, so the sender's snapshot must start with the installed bytes,
-/// regardless of which node sent them.
+/// at the same entry hold the same records. This type compares only the last entry, but safety does
+/// not depend on that comparison. Each chunk carries a digest of all bytes before it, and is
+/// written only if that digest matches the data installed so far (`Installation.accept`). So the
+/// sender's snapshot must start with the installed bytes, whichever node sent them.
 struct SnapshotReceiver: Sendable {
   private enum Phase: Sendable, Hashable {
     case beginning
@@ -33,7 +33,7 @@ struct SnapshotReceiver: Sendable {
 
   private struct Incoming: Sendable {
     let id: TransferID
-    /// The offer of the transfer that currently supplies the snapshot.
+    /// The offer from the leader that is currently sending the snapshot.
     var offer: Offer
     var generation: Generation
     var phase = Phase.beginning
@@ -69,7 +69,7 @@ struct SnapshotReceiver: Sendable {
   private static let keepLimit = TimeAmount.seconds(60)
 
   private var incoming: Incoming?
-  /// The highest state generation ever started on this replica, even if it was not completed.
+  /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   private(set) var highestGeneration: Generation
 
   init(generation: Generation) { highestGeneration = generation }
@@ -105,7 +105,8 @@ struct SnapshotReceiver: Sendable {
     return true
   }
 
-  /// Starts a new state generation, after the Raft core has accepted the offer.
+  /// Starts to install a snapshot into a new, empty copy of the group's state. Called after the
+  /// Raft core has accepted the offer.
   mutating func begin(
     _ offer: Offer, _ id: TransferID, group: GroupID, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -114,12 +115,14 @@ struct SnapshotReceiver: Sendable {
     outputs.snapshots.append(.beginInstall(id, group, highestGeneration))
   }
 
-  /// How to handle a received chunk. `confirm` means that the offer must be passed to the Raft core
-  /// again, so that each chunk counts as contact with the leader even if no other messages arrive.
-  /// `unknownTransfer` means that the transfer is not known, and `none` that the chunk is ignored.
+  /// How to handle a received chunk.
   enum ChunkAction: Sendable {
+    /// The chunk belongs to no transfer that this replica knows.
     case unknownTransfer
+    /// Ignore the chunk.
     case none
+    /// Pass the offer to the Raft core again, so that the chunk counts as contact with the leader
+    /// even if no other messages arrive.
     case confirm(Offer)
   }
 
@@ -184,16 +187,16 @@ struct SnapshotReceiver: Sendable {
   /// Returns whether the installed state ends at the index that was offered.
   func matches(_ status: GroupStatus) -> Bool { incoming?.offer.index == status.appliedIndex }
 
-  /// Enters the `resetting` phase, just before the log record that switches to the new generation
-  /// is written. Returns that generation.
+  /// Marks the install as irreversible, just before writing the log record that switches the
+  /// replica to the installed state. Returns the number (generation) of that state.
   mutating func reset(to status: GroupStatus) -> Generation? {
     incoming?.phase = .resetting
     incoming?.status = status
     return incoming?.generation
   }
 
-  /// Completes the install once the reset record is durable. The snapshot is now the replica's
-  /// state.
+  /// Completes the install, once the log record that switches the replica to the snapshot is
+  /// durable.
   mutating func finishReset() -> (status: GroupStatus, from: ReplicaID, done: SnapshotMessage)? {
     guard let present = incoming, let status = present.status else { return nil }
     incoming = nil

@@ -37,8 +37,9 @@ struct SnapshotSenders: Sendable {
     var lastSent: Instant
     /// Whether a chunk is waiting for the next tick's byte budget.
     var isDelayed = false
-    /// A read that is waiting for the next tick's byte budget. `after` is the size of the previous
-    /// chunk, which was read but not sent.
+    /// A chunk read that is postponed until the rate limit allows it. `after` is the number of
+    /// bytes still to be charged for the previous chunk, which was read but skipped instead of
+    /// sent.
     var delayedRead: (cursor: Bytes, after: Int)?
     var pausedAt: Instant?
   }
@@ -59,8 +60,8 @@ struct SnapshotSenders: Sendable {
 
   var isEmpty: Bool { transfers.isEmpty }
   var ids: [TransferID] { transfers.map(\.id) }
-  /// The lowest last index of the snapshots that are in flight or paused. A follower needs the
-  /// entries after it once its snapshot has arrived.
+  /// The index at which the oldest snapshot in flight or paused ends; `nil` if there is none. Its
+  /// receiver will need the log entries after this index.
   var lowestInFlightIndex: LogIndex? {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
   }
@@ -75,8 +76,9 @@ struct SnapshotSenders: Sendable {
       Transfer(id: id, to: follower, term: term, lastContact: now, lastSent: now))
   }
 
-  /// Resumes a paused transfer to the follower, and returns false if there is none. If the snapshot
-  /// ends before the log's `base`, closes the snapshot and also returns false.
+  /// Resumes a paused transfer to the follower. Returns false if there is none. Also returns false,
+  /// and closes the snapshot, if the entries that follow it have been compacted (it ends before
+  /// `base`).
   mutating func resume(
     to follower: ReplicaID, term: Term, base: LogIndex, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -148,8 +150,8 @@ struct SnapshotSenders: Sendable {
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
     let step = transfers[at].reader.read(bytes, next: next)
-    // This chunk was read only to skip it. Charge it to the budget anyway, because a snapshot may
-    // have thousands of chunks.
+    // The chunk was read only to reach the point at which the follower resumes, and is not sent.
+    // Charge it to the rate limit anyway, because there may be thousands of such chunks.
     if case .read(let cursor) = step, !context.snapshots.trySpend(bytes.count) {
       transfers[at].delayedRead = (cursor, bytes.count)
       return
@@ -196,8 +198,9 @@ struct SnapshotSenders: Sendable {
     return end(at, succeeded: succeeded, &context, &outputs)
   }
 
-  /// Pauses the transfers from terms other than `term`, in which this replica is the leader. If
-  /// `term` is `nil`, the replica is not the leader and all transfers are paused.
+  /// Pauses the transfers that belong to an earlier leadership. `term` is the term in which this
+  /// replica is now the leader. If it is `nil`, the replica is not the leader and all transfers are
+  /// paused.
   mutating func updateLeaderTerm(
     in term: Term?, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -235,9 +238,9 @@ struct SnapshotSenders: Sendable {
       } else if transfers[at].phase != .opening,
         now - transfers[at].lastSent > Self.resendInterval
       {
-        // Either a message was lost, or the snapshot is still being read up to the requested
-        // position. The follower responds to the offer with its position, even if it has started
-        // over.
+        // Repeat the offer: either a message was lost, or the sender is still reading up to the
+        // chunk that the follower requested. The follower responds with the chunk that it needs
+        // now, even if it has started over.
         offer(at, from: own, now: now, &context, &outputs)
       }
     }

@@ -16,15 +16,15 @@ struct LocalReplica: Sendable {
 /// On the leader, the core requests a snapshot for a follower. The driver opens it, the leader
 /// offers it and sends each chunk on request, and the result is reported to the core.
 ///
-/// On the follower, the core decides whether an offer is needed. The driver creates a new state
-/// generation, writes the chunks and makes them durable. One log record then switches to the new
-/// generation, and the core continues from the snapshot.
+/// On the follower, the core decides whether the offered snapshot is needed. The driver writes the
+/// chunks into a new copy of the group's state and makes them durable. One log record then switches
+/// to that copy, and the core continues from the snapshot.
 struct SnapshotTransfers: Sendable {
   private var senders = SnapshotSenders()
   private var receiver: SnapshotReceiver
   private var catchUps = CatchUps()
-  /// The receive budget's ticket for the last chunk received, and whether the request for the next
-  /// chunk is waiting for that ticket to become due.
+  /// Rate limiting of incoming snapshots: the next chunk is requested only once the node's receive
+  /// budget covers the ticket issued for the last chunk.
   private var ticket = ReceiveBudget.Ticket()
   private var isRequestDelayed = false
 
@@ -33,9 +33,9 @@ struct SnapshotTransfers: Sendable {
   /// Whether a snapshot is replacing the log. Messages about the old log must not reach the Raft
   /// core.
   var isResetting: Bool { receiver.isResetting }
-  /// Returns the index after which entries must be kept for snapshots in flight and for followers
-  /// that are catching up after one, or `nil` if there are none. `share` is the first entry of the
-  /// group's normal retention window.
+  /// Returns the index after which log entries must be kept for followers that are receiving a
+  /// snapshot or catching up after one; `nil` if there are no such followers. `share` is the oldest
+  /// entry that is normally retained for lagging followers.
   mutating func lowestIndexNeeded(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {
@@ -212,8 +212,8 @@ struct SnapshotTransfers: Sendable {
 
   // MARK: Driver completions
 
-  /// Handles a step that the driver completed. Returns the status of the installed state if the log
-  /// must now be reset to it.
+  /// Handles the completion of a snapshot operation (open, read or write). If a received snapshot
+  /// is now fully installed, returns its status; the caller must then reset the log to it.
   mutating func step(
     _ id: TransferID, _ step: SnapshotStep, _ own: LocalReplica, _ raft: inout RaftCore,
     now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -254,7 +254,8 @@ struct SnapshotTransfers: Sendable {
       let generation = receiver.reset(to: status)
     else { return abandon(own, raft, &context, &outputs) }
     // The snapshot may predate this replica's membership, so add the replica as a learner. After a
-    // restart the log must identify this replica, and not an earlier replica on the same node.
+    // restart, the replica learns its own ID from this configuration, which might otherwise name
+    // only an earlier replica on the same node.
     var configuration = status.configuration.adding(learner: own.identity.id)
     #if PlantedFaults
       if context.plantedFault == .replicaTakenForAnother { configuration = status.configuration }
@@ -266,8 +267,8 @@ struct SnapshotTransfers: Sendable {
     context.log.append(LogBatch.Completion(replica: own.handle, kind: .reset))
   }
 
-  /// Completes the install once the reset record is durable. The snapshot is now the replica's
-  /// state.
+  /// Completes the install, once the log record that switches the replica to the snapshot is
+  /// durable.
   mutating func finishReset(
     _ own: LocalReplica, _ raft: inout RaftCore, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs

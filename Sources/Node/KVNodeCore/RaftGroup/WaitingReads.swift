@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVRaft
 internal import KVWire
 
-/// A read that is waiting for its ticket to be confirmed or for an index to be applied.
+/// A read that is waiting for a majority to confirm leadership, or for a log index to be applied.
 struct PendingRead: Sendable {
   var caller: Caller
   var command: ReadCommand
@@ -29,9 +29,11 @@ struct WaitingReads: Sendable {
   private var ticketed = RingQueue<(ticket: ReadTicket, read: PendingRead)>(
     limit: Limits.waitingReads)
   private var indexed: [(index: LogIndex, read: PendingRead)] = []
-  /// At most this many reads at the end of `ticketed` still reference a receive buffer.
+  /// An upper bound on the number of queued reads whose keys still point into a connection's
+  /// receive buffer. They are the newest reads in the queue.
   private var attached = 0
-  /// The time at which the oldest attached read must be detached.
+  /// The time at which waiting reads must copy their keys, so that they stop retaining their
+  /// connections' receive buffers.
   private var detachAt = Instant.distantFuture
   /// A lower bound on the deadlines of all waiting reads.
   private var earliestDeadline = Instant.distantFuture
@@ -41,7 +43,8 @@ struct WaitingReads: Sendable {
   /// The time at which `tick` next has work to do.
   var nextDeadline: Instant { min(earliestDeadline, detachAt) }
 
-  /// Queues a read until its ticket is confirmed. Returns false if the queue is full.
+  /// Queues a read until a majority has confirmed leadership for it. Returns false if the queue is
+  /// full.
   mutating func wait(for ticket: ReadTicket, _ read: PendingRead, now: Instant) -> Bool {
     guard ticketed.append((ticket, read)) else { return false }
     if attached == 0 { detachAt = now + Self.longestAttachment }
@@ -60,7 +63,9 @@ struct WaitingReads: Sendable {
     return true
   }
 
-  /// Copies the keys of the attached reads once the oldest has waited for `longestAttachment`.
+  /// Copies the keys of waiting reads out of their connections' receive buffers, so that the
+  /// buffers can be freed. Does nothing until the oldest such read has waited for
+  /// `longestAttachment`.
   mutating func detach(now: Instant) {
     guard now >= detachAt else { return }
     for position in max(0, ticketed.count - attached)..<ticketed.count {
@@ -70,13 +75,14 @@ struct WaitingReads: Sendable {
     detachAt = .distantFuture
   }
 
-  /// Removes and returns the next read, if its ticket is at most `ticket`.
+  /// Removes and returns the oldest read, if leadership has been confirmed for it. Leadership is
+  /// confirmed for all reads up to and including `ticket`.
   mutating func popConfirmed(through ticket: ReadTicket) -> PendingRead? {
     guard let first = ticketed.first, first.ticket <= ticket else { return nil }
     return popTicketed()
   }
 
-  /// Removes and returns the next read that waits for a ticket, whether or not it is confirmed.
+  /// Removes and returns the oldest read that is waiting for leadership to be confirmed.
   mutating func popTicketed() -> PendingRead? {
     guard let first = ticketed.popFirst() else { return nil }
     if ticketed.isEmpty {
@@ -104,7 +110,8 @@ struct WaitingReads: Sendable {
     return removed
   }
 
-  /// Removes and returns the ticketed reads that match the predicate. The others keep their order.
+  /// Removes and returns the matching reads among those that wait for leadership to be confirmed.
+  /// The others keep their order.
   private mutating func takeTicketed(_ goes: (PendingRead) -> Bool) -> [PendingRead] {
     var removed: [PendingRead] = []
     for _ in 0..<ticketed.count {

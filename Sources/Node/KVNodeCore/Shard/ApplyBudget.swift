@@ -8,8 +8,8 @@ struct ApplyBudget: Sendable {
   /// Replicas that found the budget exhausted in this iteration.
   private var waiting: [ReplicaHandle] = []
 
-  /// Returns how many bytes the replica may dispatch. Returns `nil` if the budget is exhausted; the
-  /// replica is then scheduled again in the next iteration.
+  /// Returns how many bytes of entries the replica may apply in this event loop iteration. Returns
+  /// `nil` if the budget is exhausted; the replica is then scheduled again in the next iteration.
   mutating func room(for replica: ReplicaHandle) -> Int? {
     guard bytesLeft > 0 else {
       waiting.append(replica)

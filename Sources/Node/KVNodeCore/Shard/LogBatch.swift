@@ -14,13 +14,13 @@ struct LogBatch: Sendable {
   struct Completion: Sendable {
     enum Kind: Sendable {
       case raft(PersistToken)
-      /// Completes the record that creates a new replica.
+      /// The log record that creates a new replica is durable.
       case created
-      /// Completes the record that switches the replica to the generation of an installed snapshot.
+      /// The log record that switches the replica to an installed snapshot is durable.
       case reset
-      /// Completes the record that marks the replica as removed. Its state may then be deleted.
+      /// The log record that marks the replica as removed is durable. Its state may now be deleted.
       case removed(GroupID)
-      /// Completes entries of a partition's ap replica.
+      /// The log entries of a partition's ap replica are durable.
       case partition(PartitionID, sequence: UInt64)
     }
 

@@ -87,8 +87,9 @@ struct MoveLedger: Sendable {
     case .joint:
       let all = present + joining
       guard haveJoined(all) else { return nil }
-      // Wait until the stable time of every replica in the new set has reached `since`. They then
-      // have every write from coordinators that did not know about the move.
+      // `since` bounds the versions written by coordinators that did not know about the move. Wait
+      // until the stable time of every replica in the new set has reached it. All replicas agree on
+      // everything up to the stable time, so the new set then has all of those writes.
       let since = all.compactMap { progress($0)?.since }.max() ?? .zero
       return next.allSatisfy { (progress($0)?.stable ?? .zero) >= since } ? .ready : nil
     case .ready: return nil

@@ -1,8 +1,9 @@
 internal import KVBase
 internal import KVWire
 
-/// The state reads that the driver is executing. A read's number combines its slot with the slot's
-/// use count, so that each read is completed only once.
+/// The table of state store reads in progress. A read's number consists of its array index and the
+/// number of earlier uses of that index. A duplicate completion is therefore not mistaken for that
+/// of a later read.
 struct OpenReads: Sendable {
   struct Read: Sendable {
     var replica: ReplicaHandle

@@ -9,7 +9,7 @@ package struct PeerFrames: Sendable {
     var writer = ByteWriter()
     /// The end offset of every frame except the last.
     var boundaries: [Int] = []
-    /// The envelope of the last message, if the next message may share it.
+    /// The header of the last message, if the next message may reuse it instead of repeating it.
     var envelope: PeerEnvelope?
 
     mutating func append(_ message: PeerPayload) {
@@ -17,7 +17,8 @@ package struct PeerFrames: Sendable {
       message.encode(after: &envelope, into: &writer)
       let start = boundaries.last ?? 0
       guard writer.count - start > Limits.peerFrameBytes, mark > start else { return }
-      // The frame is too long, so encode the message again, with a full envelope, in a new frame.
+      // The message makes this frame too long, so encode it again in a new frame. The first message
+      // of a frame needs a full header.
       boundaries.append(mark)
       writer.truncate(to: mark)
       envelope = nil
@@ -41,8 +42,8 @@ package struct PeerFrames: Sendable {
     lanes[lane(of: connection)].append(message)
   }
 
-  /// Returns the lane for a connection, reusing an empty lane if possible. A linear search suffices
-  /// because there are few nodes.
+  /// Returns the index of the connection's output buffer, reusing an empty buffer if possible. A
+  /// linear search suffices because there are few nodes.
   private mutating func lane(of connection: ConnectionID) -> Int {
     var unused: Int?
     for at in lanes.indices {

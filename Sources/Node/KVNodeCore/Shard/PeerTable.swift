@@ -18,11 +18,12 @@ struct PeerTable: Sendable {
   }
 
   private(set) var peers: [Peer] = []
-  /// Nodes that the failure detector considers suspect, down or stopped. They are queried last and
-  /// are not chosen as preferred leaders. Suspicion never changes how a quorum is counted.
+  /// Nodes that the failure detector considers suspect, down or stopped. They are queried last, and
+  /// leader balancing does not transfer leadership to them. Suspicion never changes how a quorum is
+  /// counted.
   var suspected: [NodeID] = []
-  /// The members in the cluster map. They are needed because a reachable node may have lost a
-  /// replica together with its disk.
+  /// The members in the cluster map. They show which replicas were lost with a disk; such a replica
+  /// does not count toward a majority even if its node is reachable.
   var members: [MemberRecord] = []
 
   func connection(to node: NodeID) -> ConnectionID? {
@@ -61,8 +62,8 @@ struct PeerTable: Sendable {
     for at in peers.indices where peers[at].node == node { peers[at].lastContact = now }
   }
 
-  /// Returns whether a majority of `voters` is on this node, or on reachable nodes that have sent a
-  /// frame after `time`.
+  /// Returns whether a majority of `voters` is reachable. A voter counts if it is on this node, or
+  /// on a connected node that has sent a frame after `time`.
   func reachesMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
     let heard = members.live(of: voters).count { voter in
       voter.node == own

@@ -1,8 +1,9 @@
 /// Rate-limits the snapshots and ap replica copies that a node receives.
 ///
-/// Both are pulled one chunk at a time. The receiver of a chunk gets a ticket, and requests the
-/// next chunk once the allowance covers all bytes received before that chunk. Concurrent transfers
-/// therefore take turns, and the node exceeds its rate by only one or two chunks per transfer.
+/// Both are pulled one chunk at a time. Each received chunk gets a ticket, which records how many
+/// bytes the node had received before it. The transfer requests its next chunk once the rate limit
+/// has allowed that many bytes. Concurrent transfers therefore take turns, and the node exceeds its
+/// rate by only one or two chunks per transfer.
 struct ReceiveBudget: Sendable {
   struct Ticket: Sendable {
     fileprivate var bytes: UInt64 = 0

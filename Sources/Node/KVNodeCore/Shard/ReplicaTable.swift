@@ -1,17 +1,20 @@
 internal import KVBase
 
-/// The cp replicas of a shard, indexed by slot. The slot of a removed replica is reused with the
-/// next generation, so that late completions for the old replica can be recognized.
+/// The cp replicas of a shard, stored in an array whose indexes are called slots. The slot of a
+/// removed replica is reused. Each slot has a reuse counter (its generation), so that late
+/// completions for the old replica can be recognized.
 struct ReplicaTable: Sendable {
   private var groups: [RaftGroup] = []
-  /// The current generation of each slot.
+  /// How many times each slot (array index) has been freed for reuse.
   private var generations: [UInt32] = []
   private var isLive: [Bool] = []
   private var free: [Int] = []
-  /// The slot of each group, indexed by group ID; -1 if this node has no replica of the group.
+  /// Maps a group ID to the array index of its replica; -1 if this node has no replica of the
+  /// group.
   private var slots: [Int32] = []
-  /// For each group, the state generation with which its next replica starts. This distinguishes
-  /// the new replica's apply results from those of an earlier replica.
+  /// For each group, the number that the state of its next replica on this node will have. Numbers
+  /// are not reused, so that apply results for an earlier replica are not mistaken for the new
+  /// replica's.
   private var nextStates: [Generation] = []
 
   /// Accesses the replica in place, without copying it.
@@ -20,7 +23,7 @@ struct ReplicaTable: Sendable {
     _modify { yield &groups[slot] }
   }
 
-  /// The slots in use, in ascending order.
+  /// The table indexes that hold a replica, in ascending order.
   var live: LiveSlots { LiveSlots(isLive: isLive) }
   var isEmpty: Bool { free.count == groups.count }
 
@@ -37,7 +40,7 @@ struct ReplicaTable: Sendable {
     return Int(slots[at])
   }
 
-  /// Returns the slot that a handle refers to, or `nil` if its replica has been removed.
+  /// Returns the table index of a handle's replica, or `nil` if the replica has been removed.
   func slot(of handle: ReplicaHandle) -> Int? {
     let slot = Int(handle.slot)
     guard slot >= 0, slot < groups.count, isLive[slot], generations[slot] == handle.generation
@@ -72,15 +75,16 @@ struct ReplicaTable: Sendable {
     slots[Int(group.group.rawValue)] = group.handle.slot
   }
 
-  /// Records a used state generation, so that a new replica of the group starts with a later one.
+  /// Records that a copy of the group's state has used the number `generation`, so that a new
+  /// replica of the group starts with a higher one.
   mutating func note(_ generation: Generation, of group: GroupID) {
     let group = Int(group.rawValue)
     while nextStates.count <= group { nextStates.append(Generation(1)) }
     nextStates[group] = max(nextStates[group], generation.next)
   }
 
-  /// Frees a slot. The old replica stays in memory until the slot is reused, but receives no
-  /// inputs.
+  /// Removes the replica at a table index. It stays in memory until the index is reused, but
+  /// receives no inputs.
   mutating func remove(_ slot: Int) {
     let group = groups[slot].group
     note(groups[slot].highestGeneration, of: group)

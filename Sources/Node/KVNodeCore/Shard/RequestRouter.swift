@@ -186,7 +186,8 @@ struct RequestRouter: Sendable {
       group = named
     case .pending(let plain):
       let route = route(plain, request, now: now)
-      // An ap keyspace has no pending values, so the plain read's route applies.
+      // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,
+      // route the request as a plain read.
       guard case .engine(let group, .read(_, let terms)) = route else { return route }
       return .engine(group, .read(command, terms))
     }

@@ -2,16 +2,17 @@ internal import KVBase
 internal import KVCommand
 internal import KVSaga
 
-/// Routes a saga entry to the place that executes it: the log of a group that this node leads, a
-/// local ap replica, or another node.
+/// Routes a saga entry to the log of a group that this node leads, to a local ap replica, or to
+/// another node.
 struct SagaRouter: Sendable {
   /// If several nodes could handle a saga message, the choice of node changes at this interval.
   private static let rotationInterval = TimeAmount.seconds(3)
 
   private var writes = SagaWrites()
 
-  /// Delivers or forwards an envelope. `entry` is the envelope's decoded entry. Returns the slot of
-  /// the group to which the entry was proposed, or `nil` if it was not proposed on this node.
+  /// Delivers a saga entry on this node or forwards it to another. `entry` is the decoded content
+  /// of the envelope `post`. If the entry was proposed to a local Raft group, returns that
+  /// replica's index in `table`; otherwise returns `nil`.
   mutating func deliver(
     _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now,
     _ table: inout ReplicaTable, _ apPlane: inout APPlane, _ context: inout ShardContext,

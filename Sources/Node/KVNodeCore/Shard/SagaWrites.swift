@@ -9,9 +9,10 @@ internal import KVWire
 ///
 /// A step is always written with the same version, however often it is resent. Otherwise a retry
 /// would overwrite later writes by others. An ap replica first reserves a version, the saga's
-/// coordinator partition records it, and only then is the step written with that version. Once the
-/// stable time has passed the version, no replica accepts it any more, and the stored record shows
-/// whether the step took effect.
+/// coordinator partition records it, and only then is the step written with that version.
+///
+/// The stable time (up to which all replicas agree) eventually passes the version. From then on no
+/// replica accepts the version, and the stored record shows whether the step took effect.
 struct SagaWrites: Sendable {
   /// The deadline for a request to the ap replica. After a timeout the saga's coordinator resends
   /// the step.
@@ -29,8 +30,9 @@ struct SagaWrites: Sendable {
   private var open: [Open] = []
   private var lastStream: UInt32 = 0
 
-  /// Returns the request to send to the ap replica, or `nil` if the same request is already pending
-  /// or too many are. `stable` is the replica's stable time.
+  /// Returns the request that executes a saga step on the local ap replica. Returns `nil` if the
+  /// same request is already pending or too many are. `stable` is the replica's stable time, up to
+  /// which all replicas agree.
   mutating func begin(
     _ message: SagaMessage, in keyspace: KeyspaceDescriptor, stable: HybridTime, now: Instant
   ) -> (APRequest, Caller)? {
@@ -87,13 +89,14 @@ struct SagaWrites: Sendable {
     .applied(.written(version: LogIndex(version.time.rawValue)))
   }
 
-  /// Determines the outcome of a step after the stable time has passed its `version`. `found` is
-  /// the version of the stored record, or `nil` if there is no record.
+  /// Determines whether a step took effect, once its `version` is too old for any replica to
+  /// accept. `found` is the version of the stored record, or `nil` if there is no record.
   private static func outcome(
     _ found: Version?, of operation: SagaOperation, _ version: Version, attempt: UInt32
   ) -> SagaResponse.Body {
     if let found {
-      // A newer version counts as success: it overwrote the step's write, or would have.
+      // A newer stored version counts as success. Whether or not the step's write arrived, the
+      // newer write supersedes it.
       return found >= version ? .step(attempt: 0, applied(version)) : .outdated(version)
     }
     if case .delete = operation.mutation { return .step(attempt: 0, applied(version)) }

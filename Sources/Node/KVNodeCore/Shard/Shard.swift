@@ -24,7 +24,7 @@ struct Shard: Sendable {
   private var ledger = MoveLedger()
   private var random: SeededRandom
   private let raftSettings: RaftSettings
-  /// Slots that received an input in this event loop iteration.
+  /// Table indexes of the replicas that received an input in this event loop iteration.
   private var dirty: [Int] = []
   private var isDirty: [Bool] = []
   private var timers = ShardTimers()
@@ -203,8 +203,8 @@ struct Shard: Sendable {
   mutating func readDone(_ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs) {
     guard let read = context.reads.finish(number) else { return }
     context.readBudget.release(read.bytes, of: read.caller.connection)
-    // If the replica was removed meanwhile, the result may be empty or from another replica's
-    // state.
+    // If the replica was removed during the read, the result may be empty or come from the state of
+    // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
       return outputs.fail(read.caller, Refusals.removed(read.receipt.group, context.node))
     }
@@ -305,7 +305,7 @@ struct Shard: Sendable {
     let new = NodeRecovery.Group(
       new: group, generation: table.nextGeneration(of: group), configuration: configuration,
       map: map)
-    // The reset record must precede all other log records of this replica.
+    // The record that initializes the replica's log must precede all of its other log records.
     context.log.append(
       .reset(
         group, generation: new.log.generation, index: .zero, term: .zero,
@@ -336,9 +336,9 @@ struct Shard: Sendable {
     router.update(map)
     context.peers.members = map.members
     for slot in table.live { setPreferredLeader(slot) }
-    // A new data directory replays cluster maps from before the move that added it. The ap replicas
-    // that those maps place on this node were on an earlier disk, and an empty replica must not
-    // serve requests in their place.
+    // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
+    // map includes the move that added this data directory. The replicas that older maps place on
+    // this node were on the previous disk, and empty replicas must not serve in their place.
     let addedBy = table.slot(of: .meta).map { table[$0].identity.id.ordinal } ?? 0
     if map.isBootstrapped, map.lastMove >= addedBy { apPlane.update(map, own: context.node) }
   }
@@ -398,8 +398,8 @@ struct Shard: Sendable {
 
   /// Creates or removes this node's replica of a group to match the cluster map. A replica that a
   /// move adds starts empty and is filled by the group's leader. A replica that is no longer in the
-  /// replica set is removed, except for the meta group's, without which the node cannot learn the
-  /// cluster map.
+  /// replica set is removed. The meta group's replica is never removed, because the node needs it
+  /// to learn the cluster map.
   private mutating func reconcile(
     _ group: GroupID, as set: ReplicaSet, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -490,7 +490,8 @@ struct Shard: Sendable {
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
     finishGroups(now: now, &outputs)
     apPlane.finishTurn(now: now, &context, &outputs)
-    // The ap plane may have replied to saga steps, and the responses may be for local groups.
+    // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
+    // sagas' coordinators may be on this node.
     if !outputs.ownReplies.isEmpty { finishGroups(now: now, &outputs) }
     for replica in context.applyBudget.turnEnded() {
       if let slot = table.slot(of: replica) { markDirty(slot) }
@@ -531,7 +532,7 @@ struct Shard: Sendable {
     return table[slot].status(now: now)
   }
 
-  /// The state of this node's meta group replica, as reported in HELLO.
+  /// How far this node's meta group replica has bootstrapped, as reported in the HELLO handshake.
   var bootstrapState: Hello.BootstrapState {
     table.slot(of: .meta).map { table[$0].bootstrapState } ?? .empty
   }

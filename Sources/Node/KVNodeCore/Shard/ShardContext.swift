@@ -62,7 +62,8 @@ struct ShardContext: Sendable {
       on: connection)
   }
 
-  /// Planted fault: whether data received from one snapshot is resumed with any other snapshot.
+  /// Planted fault: whether an interrupted snapshot transfer may be continued with a different
+  /// snapshot.
   var mixesSnapshots: Bool {
     #if PlantedFaults
       return plantedFault == .snapshotsMixed
@@ -71,7 +72,7 @@ struct ShardContext: Sendable {
     #endif
   }
 
-  /// Whether the log data that is waiting in memory to become durable has reached its limit.
+  /// Whether the log records that are waiting to become durable have reached their memory limit.
   var isLogFull: Bool { log.bytes + inFlightLogBytes >= Limits.undurableBytes }
 
   /// Returns the error for an overloaded component. `what` names the component, such as "state
@@ -153,8 +154,8 @@ struct SnapshotBudget: Sendable {
 
   func owner(of id: TransferID) -> ReplicaHandle? { owners.first { $0.id == id }?.replica }
 
-  /// Allows `bytes` until the next refill, minus any overspend since the previous one. Overspend
-  /// occurs because one chunk may be larger than a tick's budget.
+  /// Allows `bytes` of snapshot data to be sent until the next refill. Any excess from the previous
+  /// period is deducted; it occurs because one chunk may be larger than a period's budget.
   mutating func refill(_ bytes: Int) { bytesLeft = min(bytes, bytesLeft + bytes) }
 
   /// Charges `bytes` to the budget. Returns false if the budget is exhausted, so that nothing may

@@ -6,7 +6,7 @@ internal import KVCommand
 enum ShardInput: Sendable {
   /// The node has been admitted to participate in the cluster.
   case admitted
-  /// The node is no longer a member with this data directory, and must reject every request.
+  /// This data directory has been banned from the cluster, so the node must reject every request.
   case fenced
   /// The reason that the node is not serving yet, as a sentence.
   case waiting(for: String)
@@ -25,14 +25,14 @@ enum ShardInput: Sendable {
   /// The host received a frame from the node.
   case peerContact(NodeID)
   case peerRemoved(NodeID)
-  /// See `PeerTable.suspected`.
+  /// The nodes that the failure detector considers suspect, down or stopped.
   case suspected([NodeID])
   /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)
-  /// The bytes of replica data that may be sent, and that may be received, until the next `budget`
-  /// input.
+  /// Refills the rate limit for snapshots and replica copies. The node may send this many bytes,
+  /// and receive as many, until the next refill.
   case budget(Int)
   /// Transfer the leadership of at most `transfers` groups to their preferred nodes.
   case balance(transfers: Int)
@@ -50,8 +50,8 @@ enum ShardInput: Sendable {
   case dropRecords
   /// Propose the command to the meta group, if this node is its leader.
   case propose(MetaCommand)
-  /// The state has been flushed. Compact the log entries that are no longer needed or are beyond a
-  /// group's retention window.
+  /// The state has been flushed to disk, so the logs can be compacted. Only a limited window of
+  /// entries is retained for lagging followers.
   case flushed([FlushedGroup])
   case shutdown
 }
@@ -62,6 +62,7 @@ struct MetaStatus: Sendable {
   var leads = false
   /// Whether the replica has no pending proposals.
   var isIdle = false
-  /// The applied state includes every entry that was committed at this time. `nil` if unknown.
+  /// The latest time at which the applied state is known to have been up to date: it includes every
+  /// entry committed by then. `nil` if unknown.
   var currentAsOf: Instant?
 }

@@ -1,10 +1,10 @@
 internal import KVBase
 
-/// The next tick time of the engine in each slot. Rearming only ever moves a timer earlier, because
-/// a timer that fires too early costs little.
+/// One timer for each replica in a shard, which schedules the replica's next tick. Rearming only
+/// ever moves a timer earlier, because a timer that fires too early costs little.
 struct ShardTimers: Sendable {
   private var due = DeadlineHeap()
-  /// The time at which each slot's timer fires.
+  /// The time at which each replica's timer fires, by index in the replica table.
   private var armed: [Instant] = []
 
   mutating func add(_ slot: Int) {
@@ -22,7 +22,8 @@ struct ShardTimers: Sendable {
     armed[slot] = .distantFuture
   }
 
-  /// Disarms and returns the next slot whose timer has expired, or returns `nil` if there is none.
+  /// Disarms the next expired timer and returns its replica's table index; `nil` if none has
+  /// expired.
   mutating func popDue(_ now: Instant) -> Int? {
     guard let slot = due.popDue(now) else { return nil }
     armed[Int(slot)] = .distantFuture

@@ -7,14 +7,15 @@ import KVWire
 /// Checks the guarantees of ap keyspaces from outside the cores. The inputs are the entries that
 /// replicas apply, the status that replicas report, and the responses that clients receive.
 ///
-/// - No version is assigned twice. Stable times, fences and ceilings never decrease, even across
-///   restarts, and no replica's stable time exceeds its fence.
+/// - No version is assigned twice.
+/// - A replica's stable time (up to which all replicas agree), write fence and clock ceiling never
+///   decrease, even across restarts. The stable time never exceeds the write fence.
 /// - Replicas that committed the same stable time hold the same data at and below it, except for
 ///   keys that were written later.
 /// - Every acknowledged write is present at the end, or superseded by a write that has seen it.
-/// - At the end, replicas have converged, are stable past every write, and have no hints.
+/// - At the end, replicas have converged, have no hints, and their stable time covers all writes.
 struct APChecks {
-  /// The records of the first replica that committed a given stable time.
+  /// The records of the first replica to reach a given stable time (up to which replicas agree).
   private struct Committed {
     let stable: HybridTime
     let records: [KeyedRecord]
@@ -23,7 +24,7 @@ struct APChecks {
 
   /// All writes to each key. Used only for lookups, so dictionary order cannot affect a run.
   private var updates: [KeyName: [ObservedUpdate]] = [:]
-  /// Writes acknowledged before any replica logged them, which periodic durability allows.
+  /// Writes that were acknowledged before any replica logged them (allowed with periodic syncs).
   private var early: [(key: KeyName, version: Version)] = []
   /// The keys of `updates`, in the order of their first write.
   private var names: [KeyName] = []
@@ -34,9 +35,9 @@ struct APChecks {
   private let replication: Int
   /// Whether membership changes, in which case a node may lack replicas of some partitions.
   private let changesMembers: Bool
-  /// The last eight committed stable times of each partition.
+  /// For each partition, the reference records for its last eight stable times.
   private var committed: [[Committed]]
-  /// For each node and key, the latest timestamp that the node has merged. Used only for lookups.
+  /// For each node, the newest timestamp that it has applied to each key. Used only for lookups.
   private var latest: [[KeyName: HybridTime]]
   var siblings = SiblingChecks()
   /// For each key, the highest version acknowledged at `quorum` or `all`. Used only for lookups.
@@ -147,8 +148,8 @@ struct APChecks {
     latest[node][keyed.name] = max(latest[node][keyed.name] ?? .zero, keyed.record.latest)
   }
 
-  /// Checks a replica's status. Returns true if its stable time rose; the caller then calls
-  /// `compare`.
+  /// Checks the status that a replica reports. Returns true if the replica's stable time advanced,
+  /// in which case the caller must pass the replica's records to `compare`.
   mutating func reported(_ status: APStatus, by node: Int, _ name: String) -> Bool {
     let at = Int(status.partition.rawValue)
     let before = statuses[node][at] ?? APStatus(partition: status.partition)
@@ -169,7 +170,8 @@ struct APChecks {
     return status.stable > before.stable
   }
 
-  /// When the first replica reaches `stable`, checks that all nodes have merged the same up to it.
+  /// Checks that a partition's replicas agree up to `stable`, a new highest stable time. Unless a
+  /// key was written after `stable`, its newest timestamp must be the same on all nodes.
   private mutating func checkExchange(
     _ partition: PartitionID, through stable: HybridTime, _ name: String
   ) {
@@ -189,7 +191,8 @@ struct APChecks {
   /// Returns the status of each of the node's replicas as of its last apply.
   func lastStatuses(of node: Int) -> [APStatus] { statuses[node].compactMap { $0 } }
 
-  /// Compares the records of a replica that just committed `stable` with the first one that did.
+  /// Checks that a replica that has just advanced its stable time to `stable` holds the same
+  /// records as the first replica that reached this time.
   mutating func compare(
     _ records: [KeyedRecord], _ partition: PartitionID, stable: HybridTime, _ name: String
   ) {
@@ -203,7 +206,7 @@ struct APChecks {
     for key in Set(records.map(\.name) + first.records.map(\.name)).sorted() {
       let theirs = first.records.first { $0.name == key }?.record
       let mine = records.first { $0.name == key }?.record
-      // A write above the stable time may have superseded the versions below it.
+      // Skip keys written after `stable`: the newer write may have superseded older versions.
       guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
       let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
       if a != b {
@@ -233,9 +236,9 @@ struct APChecks {
     Known(acknowledged: highest[key] ?? .zero, siblings: siblings.known(of: key))
   }
 
-  /// Checks an acknowledged write. `shown` lists the versions that its client had read. `known` is
-  /// the key's state at the start of the write, or `nil` unless the key is always accessed at
-  /// `quorum` or `all`.
+  /// Checks an acknowledged write. `shown` lists the versions that its client had read. `known`
+  /// holds the writes to the key that were acknowledged before this one started. It is `nil` if
+  /// clients also access the key below level `quorum`.
   mutating func acknowledged(
     _ operation: PlannedOperation, _ receipt: APReceipt, shown: [Version], known: Known?,
     isPeriodic: Bool
@@ -254,7 +257,7 @@ struct APChecks {
       }
       early.append((key, version))
     }
-    // A write with a time to live expires, so this check cannot tell when it must be present.
+    // A write with a TTL may expire, so it is not required to be present later.
     var stays = operation.timeToLive == nil
     if case .delete = operation.kind { stays = false }
     siblings.acknowledged(key, stays ? version : nil, shown: shown)
@@ -293,7 +296,7 @@ struct APChecks {
       ))
   }
 
-  /// Checks a `quorum` read of a `siblings` key that is only written at `quorum` or `all`.
+  /// Checks a `quorum` read of a key that keeps siblings and is only written at `quorum` or `all`.
   mutating func checkRead(_ found: FoundValues, _ key: KeyName, known: Known) {
     for what in siblings.check(found.values.map(\.version), of: key, after: known.siblings) {
       findings.append((.acknowledgedWrite, "quorum read: \(what)"))
@@ -302,8 +305,8 @@ struct APChecks {
 
   // MARK: Final checks
 
-  /// Describes the replicas that have not converged. `holds` tells if a node replicates a
-  /// partition.
+  /// Describes each replica that has not converged. `holds` returns whether a node has a replica of
+  /// a partition.
   func unconverged(nodes: [String], holds: (Int, PartitionID) -> Bool) -> [String] {
     var unsettled: [String] = []
     for partition in committed.indices {
@@ -375,8 +378,8 @@ struct APChecks {
     }
   }
 
-  /// Whether the write is present or superseded. An absent key needs a deletion or an expired
-  /// value.
+  /// Whether a replica's final record contains the write or a later one. If the key has no value,
+  /// this write or a later one must be a deletion or must have expired.
   private func isAccountedFor(
     _ update: ObservedUpdate, _ record: APRecord?, _ key: KeyName, _ stable: HybridTime
   ) -> Bool {

@@ -3,16 +3,17 @@ import KVLeaderless
 import KVNodeCore
 import KVState
 
-/// Checks that an ap replica acknowledges an update, a merge or a fence only after it is durable in
-/// the node's log.
+/// Checks that an ap replica acknowledges an update, a merge or a write fence only after it is
+/// durable in the node's log.
 ///
-/// A response carries only the number of its request, so the requests are recorded as well.
+/// A response identifies its request only by number, so this checker also records the requests.
 struct APDurabilityChecks {
   private enum Claim: Hashable {
     case update(KeyName, Version)
     /// A merge, identified by its keys and the latest timestamp in its records.
     case merge([KeyName], HybridTime)
-    /// A fence at this time. A higher durable fence also satisfies the claim.
+    /// A write fence: the replica rejects updates at or below this time. A durable fence at a later
+    /// time also satisfies the claim.
     case fence(PartitionID, HybridTime)
 
     init?(_ entry: APEntry, _ partition: PartitionID) {
@@ -34,18 +35,19 @@ struct APDurabilityChecks {
   private struct RequestKey: Hashable {
     var partition: PartitionID
     var from: ReplicaID
-    /// Part of the key because an anti-entropy round uses one request number for all receivers but
-    /// sends them different records.
+    /// The receiver is part of the key because an anti-entropy round sends different records to
+    /// different receivers under one request number.
     var to: ReplicaID
     var number: UInt64
   }
 
   private struct Node {
-    /// Claims that are not durable yet, each with the number of its log write.
+    /// Updates, merges and write fences that are logged but not durable yet, each with the sequence
+    /// number of its log write.
     var undurable: [(number: UInt64, promise: Claim)] = []
     /// Durable updates and merges. Used only for lookups, so set order cannot affect a run.
     var durable: Set<Claim> = []
-    /// The durable fence of each partition.
+    /// The durable write fence of each partition (the time up to which updates are rejected).
     var fences: [HybridTime]
 
     mutating func persisted(_ claim: Claim) {
@@ -66,8 +68,8 @@ struct APDurabilityChecks {
   }
 
   private var nodes: [Node]
-  /// For each request, the durability claim that a response to it would make. Used only for
-  /// lookups, so dictionary order cannot affect a run.
+  /// For each request, the item that must be durable before the receiver acknowledges it. Never
+  /// iterated, which keeps runs deterministic.
   private var requests: [RequestKey: Claim] = [:]
 
   init(nodes: Int, partitions: Int) {
@@ -96,8 +98,8 @@ struct APDurabilityChecks {
     nodes[node].undurable.removeFirst(count)
   }
 
-  /// Records a request or checks a response. Returns a description of the item that the response
-  /// acknowledges although it is not durable, or `nil` if there is none.
+  /// Records an outgoing request, or checks an outgoing response. If the response acknowledges an
+  /// item that is not durable yet, returns a description of that item; otherwise returns `nil`.
   mutating func sends(_ message: APMessage, from node: Int) -> String? {
     func ask(_ number: UInt64, _ claim: Claim) {
       let request = RequestKey(

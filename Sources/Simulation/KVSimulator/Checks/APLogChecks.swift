@@ -5,17 +5,18 @@ import KVState
 
 /// Checks the entries of ap replicas as they are written to the log.
 ///
-/// These bugs need not be visible in any record. For example, ignoring a fence loses data only if a
-/// write happens to arrive late.
+/// This catches bugs that leave no trace in the stored records. For example, a replica that ignores
+/// its write fence loses data only if a write happens to arrive late.
 ///
-/// - The timestamps that a node assigns increase, even across restarts. They lie above the clock
-///   ceiling that the process started with and at or below a durable ceiling. No version is
-///   therefore assigned twice in a partition.
-/// - Assigned timestamps lie above every mark that the node has reported in an anti-entropy round,
-///   and a mark lies below every in-flight write.
-/// - A replica never accepts an update from a coordinator at or below its fence, and its stable
-///   time never exceeds its fence. It never merges records from a stable time that it has not
-///   adopted.
+/// - The timestamps that a node assigns increase, even across restarts. A clock ceiling is a logged
+///   upper bound on them. Each timestamp is above the ceiling recovered at startup, and at or below
+///   a durable ceiling. No version is therefore assigned twice in a partition.
+/// - In an anti-entropy round, a replica reports a low-water mark. The mark is below all of the
+///   replica's in-flight writes, and below all timestamps that it assigns later.
+/// - A replica never accepts an update from a coordinator at or below its write fence, and its
+///   stable time never exceeds that fence.
+/// - A replica never merges records from a sender with a higher stable time, unless it is a new
+///   replica that is still copying the partition.
 /// - A replica accepts no timestamp that is too far ahead of its node's clock.
 /// - A replica that has joined an epoch of the replica set rejects coordinators with an older
 ///   epoch.
@@ -24,7 +25,8 @@ struct APLogChecks {
   private struct Replica {
     var fence = HybridTime.zero
     var stable = HybridTime.zero
-    /// The highest mark that the replica has reported in an anti-entropy round.
+    /// The highest low-water mark that the replica has reported in an anti-entropy round. The
+    /// replica may only assign timestamps above it.
     var mark = HybridTime.zero
     /// The last timestamp that the replica assigned. Tracked per replica because a node may log the
     /// writes of different partitions in any order.
@@ -33,7 +35,7 @@ struct APLogChecks {
     /// yet.
     var isFilling = false
     var joined = Epoch(0)
-    /// The value of the logical clock `moment` when the replica joined the epoch `joined`.
+    /// When the replica joined its current epoch, as a value of this checker's event counter.
     var joinedAt: UInt64 = 0
   }
 
@@ -45,12 +47,14 @@ struct APLogChecks {
 
   private struct Node {
     var replicas: [Replica]
-    /// The clock ceiling in the log when the process started.
+    /// The clock ceiling (the logged upper bound on assigned timestamps) that the node recovered at
+    /// startup.
     var firstCeiling = HybridTime.zero
     var ceiling = HybridTime.zero
     /// The highest wall clock reading since the node's last log write.
     var wallMilliseconds: UInt64 = 0
-    /// Ceilings that are not durable yet, each with the number of its log write.
+    /// Clock ceilings (upper bounds on assigned timestamps) that are logged but not durable yet,
+    /// each with the sequence number of its log write.
     var undurable: [(number: UInt64, ceiling: HybridTime)] = []
     /// Writes to which this node has assigned a timestamp and that it has not applied yet.
     var inFlight: [(partition: PartitionID, time: HybridTime)] = []
@@ -58,8 +62,8 @@ struct APLogChecks {
 
   private var nodes: [Node]
   private var durability: APDurabilityChecks
-  /// For each sent update, the coordinator's replica set epoch and the `moment` of sending. Used
-  /// only for lookups, so dictionary order cannot affect a run.
+  /// For each update sent, the replica set epoch that its coordinator knew and the value of the
+  /// event counter `moment` when it was sent. Never iterated, which keeps runs deterministic.
   private var sent: [Sent: (epoch: Epoch, at: UInt64)] = [:]
   private var moment: UInt64 = 0
   private var findings: [(Check, String)] = []
@@ -83,8 +87,8 @@ struct APLogChecks {
 
   // MARK: Restarts
 
-  /// Resets a node to its durable state after a restart. Writes lost in the crash no longer
-  /// constrain the node, but the values that it sent to other nodes still do.
+  /// Resets the model of a node to its durable state after a restart. Log writes lost in the crash
+  /// are forgotten, but the node remains bound by the values that it sent to other nodes.
   mutating func recovered(_ statuses: [APStatus], by node: Int) {
     for at in nodes[node].replicas.indices {
       let status = statuses.first { Int($0.partition.rawValue) == at }
@@ -106,9 +110,11 @@ struct APLogChecks {
 
   // MARK: Log writes
 
-  /// Records the wall clock in an event loop iteration without a log write. Updates accepted in
-  /// that iteration may wait for a stalled log while the clock is set back (`sim --profile
-  /// ap-aborts --seconds 30`, seed 23).
+  /// Records the node's wall clock in an event loop iteration that writes nothing to the log.
+  ///
+  /// An update accepted now may be logged much later if the log is stalled, and the clock may be
+  /// set back in between. Its timestamp must then be checked against this earlier, higher reading
+  /// (`sim --profile ap-aborts --seconds 30`, seed 23).
   mutating func observeClock(wallMilliseconds: UInt64, by node: Int) {
     nodes[node].wallMilliseconds = max(nodes[node].wallMilliseconds, wallMilliseconds)
   }
@@ -128,7 +134,7 @@ struct APLogChecks {
         switch entry {
         case .ceiling(let ceiling): nodes[node].undurable.append((written.number, ceiling))
         case .update(let keyed, _, _):
-          // A saga's write uses a version that was reserved earlier, and it may arrive twice.
+          // Skip saga writes: their version is assigned in advance, and they may arrive twice.
           guard let version = keyed.record.assignedVersion,
             Int(version.replica.node.rawValue) == node + 1,
             !keyed.name.key.hasPrefix(Bytes(Workload.sagaNotePrefix))
@@ -297,11 +303,12 @@ struct WrittenAPEntries {
 }
 
 extension APRecord {
-  /// The version of the write that produces this record when applied to an absent key.
+  /// The version of the write that created this record. Meaningful for a record that describes a
+  /// single write, as the record of an update does.
   var assignedVersion: Version? {
     if let last = live.last { return last.version }
-    // A sibling deletion has no live value. Its own version is the latest one that it marks as
-    // seen.
+    // In a keyspace with siblings, a deletion has no live value. The deletion's own version is the
+    // newest one among the versions that the record lists as seen.
     return seen.rows.compactMap { row in
       row.intervals.last.map { Version(time: $0.through, replica: row.replica) }
     }.max()

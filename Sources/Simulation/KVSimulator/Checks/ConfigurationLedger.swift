@@ -1,9 +1,10 @@
 import KVBase
 
-/// Tracks one group's configuration at each index of its committed log.
+/// Tracks the configuration (voters and learners) of one Raft group at each index of its committed
+/// log.
 ///
-/// Configurations from other sources are checked against the ledger: those in log resets and those
-/// that a node recovers at startup.
+/// Two other sources of configurations are checked against the ledger: log reset records, and the
+/// log and state that a node recovers at startup.
 struct ConfigurationLedger: Sendable {
   private struct Change: Sendable {
     var index: UInt64
@@ -34,11 +35,11 @@ struct ConfigurationLedger: Sendable {
     committed.append(first.change)
   }
 
-  /// Returns the voter sets, as node indexes, in each of which a majority must hold the committed
-  /// entry at `index`. Returns `nil` if no configuration is known.
+  /// Returns the voter sets that must each have a majority holding the committed entry at `index`.
+  /// Voters are given as node indexes. Returns `nil` if no configuration is known.
   ///
-  /// An entry after a joint configuration needs the outgoing voters only while that configuration
-  /// is still the leader's latest.
+  /// An entry that follows a joint configuration needs a majority of the outgoing voters only while
+  /// the joint configuration is still the latest one in the leader's log.
   func voters(committing index: UInt64, by leader: ReplicaView? = nil) -> [[Int]]? {
     guard let last = committed.last(where: { $0.index <= index }) else { return nil }
     var sets = [last.configuration.voters]
@@ -57,8 +58,9 @@ struct ConfigurationLedger: Sendable {
     return last?.configuration
   }
 
-  /// Checks a configuration that a node reports for a committed index. Returns the correct
-  /// configuration if it differs, otherwise `nil`. The first report is taken as correct.
+  /// Checks the configuration that a node reports for a committed index. Returns the correct
+  /// configuration if the reported one is wrong, otherwise `nil`. If no configuration is known for
+  /// the index yet, the reported one is accepted and recorded.
   mutating func check(
     _ stated: GroupConfiguration, asOf index: UInt64
   ) -> GroupConfiguration? {

@@ -1,15 +1,16 @@
 import KVBase
 import KVLink
 
-/// Checks that failing links back off, by counting how often each endpoint dials each other one.
+/// Checks that a node or client backs off when its connection attempts keep failing. Counts the
+/// attempts (dials) between each pair of endpoints.
 struct DialChecks: Sendable {
   static let window: UInt64 = 1_000_000_000
 
-  /// Maximum number of dials from one endpoint to another within `window`.
+  /// Maximum number of connection attempts from one endpoint to another within `window`.
   ///
-  /// In the worst case a link dials `worstCaseDials` times: every attempt fails immediately, every
-  /// jitter is minimal, and the clock runs 50% fast. The peer may also reappear during the window,
-  /// which resets the back-off. Doubling the count allows for that.
+  /// `worstCaseDials` is the count if every attempt fails immediately, every jitter is minimal, and
+  /// the clock runs 50% fast. The limit is twice that, because the back-off restarts if the peer
+  /// reappears during the window.
   static let limit = 2 * worstCaseDials
 
   private static var worstCaseDials: Int {

@@ -2,9 +2,9 @@ import KVBase
 
 /// The durable contents of one replica's log on the simulated disk.
 ///
-/// An entry is durable once a completed sync covers it, regardless of whether the node has been
-/// notified. An entry stops counting as soon as a write starts to overwrite it, because either
-/// version may survive a power loss.
+/// An entry is durable once a completed sync covers it, even if the node has not been notified yet.
+/// An entry no longer counts as durable once a write starts to overwrite it, because either version
+/// may survive a power loss.
 struct DurableLog: Sendable {
   private enum Write: Sendable {
     case entries(from: UInt64, [EntryFingerprint])
@@ -25,7 +25,8 @@ struct DurableLog: Sendable {
   private var fingerprints: [EntryFingerprint] = []
   private(set) var generation: Generation?
   private(set) var hardState = HardState()
-  /// Writes submitted to the log and not yet synced, in order, each with its persist number.
+  /// Writes that were submitted to the log but are not synced yet, in order. `number` is the
+  /// sequence number of the node's log write.
   private var pending: [(number: UInt64, write: Write)] = []
 
   var last: UInt64 { base + UInt64(fingerprints.count) }
@@ -34,7 +35,8 @@ struct DurableLog: Sendable {
   // MARK: Submitted writes
 
   mutating func submitEntries(_ number: UInt64, _ entries: [EntryFingerprint], from index: UInt64) {
-    // If a reset is in flight, these entries belong to the new log and overwrite nothing on disk.
+    // If a log reset is in flight, these entries belong to the log that follows the reset. They
+    // then overwrite none of the durable entries.
     if !pending.contains(where: { $0.write.isReset }) { truncate(from: index) }
     for at in pending.indices {
       guard case .entries(let from, let marks) = pending[at].write else { continue }
@@ -61,7 +63,7 @@ struct DurableLog: Sendable {
 
   // MARK: Completed syncs
 
-  /// Records a successful sync that covered all persists up to `number`.
+  /// Records a successful sync that covered all log writes up to sequence number `number`.
   mutating func synced(_ number: UInt64) {
     var done = 0
     while done < pending.count, pending[done].number <= number {

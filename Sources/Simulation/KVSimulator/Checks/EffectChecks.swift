@@ -46,7 +46,7 @@ package struct EffectChecks: Sendable {
   /// The key that each log entry changed.
   private var changed: [Position: GroupKey] = [:]
   private var effective: [Mutation: (group: UInt32, index: UInt64)] = [:]
-  /// For each mutation and group, the fingerprint of the command that the group responded to.
+  /// Fingerprint of the command that each group accepted under each client sequence number.
   private var fingerprints: [GroupMutation: UInt64] = [:]
   /// For each group, the highest index acknowledged to any client. Every later linearizable
   /// response must reflect at least this index.
@@ -116,8 +116,8 @@ package struct EffectChecks: Sendable {
 
   // MARK: State
 
-  /// Returns the expected value of the key that `entry` changed, on a replica that has applied the
-  /// log through `last`. Returns `nil` if the entry changed no key.
+  /// Looks up the key that log entry `entry` changed, and returns the value that the key must have
+  /// once the log is applied through index `last`. Returns `nil` if the entry changed no key.
   func expected(after entry: LogIndex, _ group: GroupID, through last: LogIndex) -> Expected? {
     guard let key = changed[Position(group: group.rawValue, index: entry.rawValue)],
       let version = versions[key]?.last(where: { $0.index <= last.rawValue })
@@ -146,8 +146,9 @@ package struct EffectChecks: Sendable {
       ? nil : "found \(records.count) records; expected \(expected) from the log"
   }
 
-  /// Checks that the client's creation time is not too far ahead of the entry's log time. The check
-  /// is sound because log time is at least the clock of the leader that proposed the entry.
+  /// Checks that the creation timestamp in the client's ID is not too far ahead of the timestamp of
+  /// the log entry. The check is sound because an entry's timestamp is never behind the clock of
+  /// the leader that proposed it.
   private mutating func checkCreation(of client: ClientID, _ entry: LogEntry, group: GroupID) {
     let (latest, overflows) = entry.logTimeMilliseconds.addingReportingOverflow(
       Limits.creationAheadMilliseconds)
@@ -196,8 +197,8 @@ package struct EffectChecks: Sendable {
     acknowledged[at] = max(acknowledged[at], index.rawValue)
   }
 
-  /// Checks that a linearizable response is at least as new as `floors`, the acknowledged indexes
-  /// at the time of the request.
+  /// Checks that a linearizable response reflects everything that was acknowledged before the
+  /// request started. `floors` holds each group's highest acknowledged index at that moment.
   package mutating func checkRealTime(
     _ index: LogIndex, group: GroupID, floors: [UInt64], what: @autoclosure () -> String
   ) {

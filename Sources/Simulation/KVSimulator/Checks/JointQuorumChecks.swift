@@ -3,11 +3,11 @@ import KVCommand
 import KVLeaderless
 import KVWire
 
-/// Checks which nodes hold an acknowledged ap write while replicas move.
+/// Checks that enough replicas hold an acknowledged ap write while replicas move between nodes.
 ///
 /// The write's consistency level must be met among the partition's replicas. In the joint phase of
-/// a move, it must be met among both the old and the new replicas. A write passes if this holds
-/// under at least one of the cluster maps that its coordinator had during the request.
+/// a move, it must be met among both the old and the new replicas. The coordinator's cluster map
+/// can change during a request, so a write passes if it meets its level under any of those maps.
 struct JointQuorumChecks {
   /// The cluster maps that each node has had, oldest first.
   private var maps: [[(since: UInt64, map: ClusterMap)]]

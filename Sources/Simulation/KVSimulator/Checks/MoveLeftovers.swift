@@ -5,10 +5,11 @@ import KVState
 /// Finds data that a node should no longer have after all replica moves have finished:
 ///
 /// - a replica that the cluster map does not assign to the node;
-/// - a Raft configuration that differs from the map's, such as extra learners or a joint one;
-/// - rows of removed replicas, of abandoned snapshots, or of hints for removed replicas.
+/// - a Raft configuration that differs from the map's, such as one with extra learners or a joint
+///   configuration;
+/// - stored keys of removed replicas, of abandoned snapshots, or of hints for removed replicas.
 ///
-/// The meta rows of a removed ap replica may remain, because they are its tombstone.
+/// The metadata keys of a removed ap replica may remain, because they serve as its tombstone.
 enum MoveLeftovers {
   static func find(on node: SimulatedNode, _ map: ClusterMap, _ raft: RaftChecks) -> [String] {
     var found: [String] = []
@@ -43,8 +44,8 @@ enum MoveLeftovers {
     return found.map { "after all replica moves finished, \(node.id) has \($0)" }
   }
 
-  /// Returns the key ranges in which a node may have rows of an ap partition. `replicas` lists the
-  /// partition's replicas, or is empty if the node is not one of them.
+  /// Returns the ranges of the node's store that may hold data of an ap partition. `replicas` lists
+  /// the partition's replicas, and is empty if the node has none of them.
   private static func apRanges(
     _ key: StateKey, replicas: [ReplicaID]
   ) -> [(from: Bytes, to: Bytes)] {

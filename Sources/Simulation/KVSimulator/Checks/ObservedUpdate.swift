@@ -6,17 +6,19 @@ import KVLeaderless
 struct ObservedUpdate {
   let version: Version
   let record: APRecord
-  /// Nodes that applied the write as an update. Nodes that received it by a merge are not included.
+  /// Nodes that received the write directly from its coordinator and applied it. Nodes that
+  /// received it through hinted handoff or repair are not included.
   var holders: Set<Int> = []
   var isAcknowledged = false
-  /// Whether only one replica acknowledged the write. Such a write may be lost with that disk.
+  /// Whether the write was acknowledged at a level that needs only one replica. Such a write may be
+  /// lost with that replica's disk.
   var isLevelOne = false
   /// The versions that the client had read, which this write supersedes.
   var shown: [Version] = []
-  /// Holders whose disks are gone. `hasLostHolder` is set if one of these disks was lost before
-  /// anti-entropy had replicated the write. A node that leaves the cluster in an orderly way loses
-  /// nothing.
+  /// Nodes that held the write but no longer have the disk that stored it.
   var departed: Set<Int> = []
+  /// Whether a disk that held the write was lost before anti-entropy had replicated the write. A
+  /// node that leaves the cluster in an orderly way does not count, because it loses nothing.
   var hasLostHolder = false
   var mayBeLost: Bool { isLevelOne && hasLostHolder && departed == holders }
 }

@@ -10,7 +10,7 @@ struct Observer {
   private(set) var trace: Trace
   private(set) var violations: [Violation] = []
   var counts = SimulationCounts()
-  /// The records that a scripted workload's sagas wrote.
+  /// The keys and values that sagas wrote, if the workload is a fixed script of sagas.
   var sagaRecords: [String: String] = [:]
   var raft: RaftChecks
   var votes = VoteChecks()

@@ -41,9 +41,9 @@ extension RaftChecks {
     return compareResults(request, result, group, at)
   }
 
-  /// Checks that a follower accepts new entries only while its apply backlog is within the limit.
-  /// The check allows twice the limit because the replica counts differently, for example for
-  /// entries that it proposed itself.
+  /// Checks that a follower accepts new entries only while its committed but unapplied entries are
+  /// within the size limit. The check allows twice the limit, because the replica computes that
+  /// size differently, for example for entries that it proposed itself as leader.
   mutating func checkBacklog(_ group: Int, _ node: Int, _ entries: [LogEntry]) {
     let replica = groups[group].replicas[node]
     guard !replica.isLeader else { return }
@@ -173,7 +173,8 @@ extension RaftChecks {
     return mark != groups[group].committed[Int(index) - 1].fingerprint
   }
 
-  /// Checks that a restarted node had no durable replica of any group missing from `found`.
+  /// Checks that a restart lost no replica. `found` lists the groups that the node recovered; all
+  /// other groups must have had no durable state on the node.
   package mutating func recovered(_ node: NodeID, only found: [GroupID]) {
     let at = Int(node.rawValue) - 1
     for group in groups.indices where !found.contains(GroupID(UInt32(group))) {

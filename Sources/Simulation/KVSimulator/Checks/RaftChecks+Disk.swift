@@ -7,14 +7,14 @@ import KVRaft
 extension RaftChecks {
   // MARK: Writes and syncs
 
-  /// Submits to the disk model the entries that `observe` has just added to a replica's view.
+  /// Passes the entries that a replica has just written, from `index` on, to the model of its disk.
   mutating func wroteEntries(_ group: Int, _ node: Int, _ number: UInt64, from index: UInt64) {
     let marks = groups[group].replicas[node].fingerprints(from: index)
     groups[group].disks[node].submitEntries(number, marks, from: index)
   }
 
-  /// Records that a sync has made a node's persists up to `number` durable. The node is notified
-  /// separately: normally later, but a bug may notify it earlier.
+  /// Records that a sync has made the node's log writes up to `number` durable. The node itself is
+  /// notified separately: normally afterwards, but a buggy log may notify it before the sync.
   mutating func synced(_ number: UInt64, by node: NodeID) {
     let at = Int(node.rawValue) - 1
     for group in groups.indices { groups[group].disks[at].synced(number) }
@@ -66,8 +66,8 @@ extension RaftChecks {
     }
   }
 
-  /// Records the entries that a leader sends, because it may send them before it writes them if its
-  /// log is busy.
+  /// Records the entries in a leader's append request. A leader whose log is busy may send entries
+  /// before it writes them, so this can be the first time that the checker sees them.
   private mutating func sends(
     _ append: RaftMessage.AppendRequest, from node: Int, of group: Int
   ) {
@@ -99,7 +99,8 @@ extension RaftChecks {
           .durability,
           "durable entry \(index) of g\(group) on \(name(node)) changed across a restart")
       }
-      // `recovered` already reports the loss of entries that the node knew to be durable.
+      // Report only entries that were durable without the node's knowledge. `recovered` reports the
+      // loss of those that the node knew to be durable.
       let known = groups[group].replicas[node].durableLast
       if base + UInt64(found.count) < disk.last, disk.last > known {
         report(

@@ -9,17 +9,18 @@ package import KVLog
 package struct RaftChecks: Sendable {
   struct Committed: Sendable {
     var fingerprint: EntryFingerprint
-    /// Term of the first replica seen to commit the entry. It was committed in this term or
-    /// earlier.
+    /// The term in which a replica was first seen to commit the entry. The actual commit happened
+    /// in this term or an earlier one.
     var learnedInTerm: UInt64
   }
 
   struct Group: Sendable {
     /// The node that leads each term.
     var leaders: [UInt64: Int] = [:]
-    /// Every entry ever seen at each index (position `index - 1`), with its predecessor's term.
+    /// For each log index, every entry that any replica has had there, with the term of the
+    /// preceding entry. Element 0 is log index 1.
     var seen: [[(mark: EntryFingerprint, previousTerm: UInt64)]] = []
-    /// The committed log; position `index - 1` holds the entry at `index`.
+    /// The committed log. Element 0 is log index 1.
     var committed: [Committed] = []
     /// The state digest at each applied index.
     var digests: [UInt64: UInt64] = [:]
@@ -28,7 +29,7 @@ package struct RaftChecks: Sendable {
     /// The durable log contents of each node.
     var disks: [DurableLog]
     var configurations = ConfigurationLedger()
-    /// The result of each entry on the first replica that applied it, at position `index - 1`.
+    /// The result of each entry on the first replica that applied it. Element 0 is log index 1.
     var results: [CommandResult] = []
 
     /// Node indexes of the voters in the last committed configuration.
@@ -36,7 +37,8 @@ package struct RaftChecks: Sendable {
   }
 
   var groups: [Group]
-  /// Maximum apply backlog of a follower, in bytes. Beyond it the follower accepts no entries.
+  /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the
+  /// follower accepts no more entries.
   var backlogBytes = Limits.backlogBytes
   private(set) var found: [(check: Check, what: String)] = []
   /// Number of entries compared, for the run's report.
@@ -52,7 +54,8 @@ package struct RaftChecks: Sendable {
       count: groups)
   }
 
-  /// Discards the state tracked for a node whose disk is replaced. Its next replicas are new ones.
+  /// Discards the state tracked for a node whose disk is replaced. Replicas created on the new disk
+  /// are different replicas.
   mutating func forget(_ node: NodeID) {
     for group in groups.indices {
       let at = Int(node.rawValue) - 1
@@ -270,14 +273,15 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// Checks a configuration as of `index`, if that index is committed. `who` names its source.
+  /// Checks a configuration against the committed log at `index`. Does nothing if `index` is not
+  /// committed. `who` names the configuration's source in the violation message.
   mutating func checkConfiguration(
     _ configuration: GroupConfiguration, asOf index: UInt64, _ group: Int, _ node: Int,
     _ who: String
   ) {
     guard index <= UInt64(groups[group].committed.count) else { return }
     guard let known = groups[group].configurations.check(configuration, asOf: index) else { return }
-    // A joining replica adds itself as a learner in its own log before the group's log does.
+    // A joining replica records itself as a learner before the group has committed that change.
     let own = configuration.learners.filter { Int($0.node.rawValue) - 1 == node }
     if own.contains(where: { known.adding(learner: $0) == configuration }) { return }
     report(
@@ -336,8 +340,8 @@ package struct RaftChecks: Sendable {
     }
   }
 
-  /// Checks the entries that `node` reports as committed, as far as it has submitted them to its
-  /// log.
+  /// Checks the entries that `node` reports as committed against those of other replicas. Entries
+  /// that the node has not written to its own log yet are checked later.
   private mutating func compareCommitted(_ group: Int, _ node: Int) {
     let replica = groups[group].replicas[node]
     let through = min(replica.commitClaimed, replica.last)

@@ -6,9 +6,9 @@ import KVNodeCore
 /// The conditions that must hold after the load has ended and all faults are healed: the cluster
 /// serves requests, its nodes are connected, and its replicas have converged.
 struct Recovery {
-  /// Returns the time allowed for recovery after the faults end, in nanoseconds. Sagas in an ap
-  /// profile get longer: conflicting sagas must finish first, and only then can their ap writes
-  /// converge.
+  /// Returns the time allowed for recovery after the faults end, in nanoseconds. Runs with sagas
+  /// and an ap keyspace get more time, because conflicting sagas must finish before their ap writes
+  /// can converge.
   static func limit(_ profile: SimulationProfile) -> UInt64 {
     if profile.changesMembers { return 60_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
@@ -115,7 +115,8 @@ struct Recovery {
 extension [SimulatedNode] {
   var newestMap: ClusterMap? { compactMap { $0.process.map }.max { $0.epoch < $1.epoch } }
 
-  /// Returns one message for each of these nodes whose gossip does not report all the others as up.
+  /// Returns a violation message for each node in this array whose gossip view does not show all
+  /// the other nodes as up.
   func undiscovered(at time: UInt64) -> [String] {
     compactMap { node in
       let up = node.process.core?.members(thatAre: .up, now: node.now(time).instant) ?? []

@@ -10,7 +10,8 @@ struct ReplicaIdentities: Sendable {
   private(set) var present: [ReplicaID?]
   /// The most recently removed replica of each node.
   private var gone: [ReplicaID?]
-  /// Replicas on lost disks. They still count toward the majority that committed their entries.
+  /// The logs of replicas whose disks were lost. These replicas still count toward the majority for
+  /// entries that they had stored.
   private(set) var lost: [ReplicaView] = []
 
   init(nodes: Int) {
@@ -28,8 +29,8 @@ struct ReplicaIdentities: Sendable {
     present[node] = nil
   }
 
-  /// Records a new replica on `node`. Returns the node's removed replica if the new ID is not
-  /// higher than that replica's, otherwise `nil`.
+  /// Records a new replica on `node`. Its ID must be higher than the ID of the replica last removed
+  /// from that node. Returns the removed replica's ID if this rule is broken, otherwise `nil`.
   mutating func create(_ configuration: GroupConfiguration, on node: Int) -> ReplicaID? {
     let id = configuration.members.last { Int($0.node.rawValue) - 1 == node }
     present[node] = id

@@ -1,6 +1,6 @@
 import KVBase
 
-/// Identifies a log entry by its term and a hash of its payload, log time and kind.
+/// Identifies a log entry by its term and a hash of its payload, timestamp and kind.
 struct EntryFingerprint: Hashable, Sendable {
   var term: UInt64
   var hash: UInt64
@@ -18,21 +18,24 @@ struct EntryFingerprint: Hashable, Sendable {
   }
 }
 
-/// A model of one replica's log, built from its persists and recoveries.
+/// A model of one replica's log, built from the replica's log writes and from the log that it
+/// recovers at each restart.
 struct ReplicaView: Sendable {
   var base: UInt64 = 0
   var baseTerm: UInt64 = 0
   /// Fingerprints of the entries, starting at index `base + 1`.
   private(set) var fingerprints: [EntryFingerprint] = []
-  /// Index of the last entry whose persist was confirmed to the node.
+  /// Index of the last entry that the node has been told is durable.
   private(set) var durableLast: UInt64 = 0
-  /// In-flight persists, each with the index of its last entry that has not been truncated since.
+  /// In-flight log writes. `last` is the index of the write's last entry, lowered if the log has
+  /// been truncated since.
   private var pending: [(number: UInt64, last: UInt64)] = []
   private var pendingGenerations: [(number: UInt64, generation: Generation)] = []
   private var pendingHardStates: [(number: UInt64, state: HardState)] = []
   var hardState = HardState()
   private(set) var durableHardState = HardState()
-  /// Generation of the replica's data, including a reset that is not durable yet.
+  /// Identifies the installed copy of the replica's data; each snapshot install starts a new
+  /// generation. Updated when the log reset is written, before it is durable.
   private(set) var generation: Generation?
   private(set) var durableGeneration: Generation?
   var isLeader = false
@@ -41,8 +44,8 @@ struct ReplicaView: Sendable {
   private var unappliedAtRemoval: Range<UInt64> = 0..<0
   /// Index up to which committed entries have been compared with other replicas.
   var commitSeen: UInt64 = 0
-  /// The commit index that the node reports. A leader may report an entry as committed before it
-  /// submits the entry to its own log, because followers hold it.
+  /// The commit index that the node reports. It can exceed the end of a leader's own log, because a
+  /// majority of followers may store an entry before the leader writes it.
   var commitClaimed: UInt64 = 0
   /// Entries received from a leader and not applied yet.
   var backlog = ReceivedEntries()
@@ -75,7 +78,7 @@ struct ReplicaView: Sendable {
 
   mutating func awaits(_ number: UInt64) { pending.append((number, last)) }
 
-  /// Records an in-flight reset.
+  /// Records an in-flight log write that resets the log.
   mutating func awaits(_ number: UInt64, _ generation: Generation) {
     awaits(number)
     pendingGenerations.append((number, generation))
@@ -103,7 +106,8 @@ struct ReplicaView: Sendable {
     unappliedAtRemoval = unapplied
   }
 
-  /// Whether `index` is the next entry of an apply that outlived the replica's removal.
+  /// Whether the replica was removed while it was still applying entries, and `index` is the next
+  /// of those entries.
   ///
   /// A removed replica's state remains until the removal is durable. An apply that was waiting for
   /// disk reads can continue during that time (`sim --profile saga-members --seconds 30`, seed 80).

@@ -11,7 +11,8 @@ import KVWire
 /// the end of the run, the recorded history is checked for linearizability.
 struct ResponseChecker {
   private(set) var history: [HistoryOperation] = []
-  /// Number of responses, indexed by the raw value of `Receipt.Served`.
+  /// Number of responses by how they were served (for example, under a lease), indexed by the raw
+  /// value of `Receipt.Served`.
   private var servedCounts = [UInt64](repeating: 0, count: 8)
 
   func count(of served: Receipt.Served) -> UInt64 { servedCounts[Int(served.rawValue)] }
@@ -124,7 +125,7 @@ struct ResponseChecker {
     case .linearizable, .quorum:
       effects.checkRealTime(
         receipt.index, group: receipt.group, floors: pending.floors, what: what)
-      // Every linearizable operation that starts from now on must observe the index of this read.
+      // Once a read has returned, every later linearizable operation must see at least this index.
       effects.acknowledge(receipt.index, group: receipt.group)
     case .session:
       effects.checkSession(
@@ -193,7 +194,8 @@ struct ResponseChecker {
       switch verdict {
       case .linearizable: break
       case .violated(let what):
-        // Finding a witness is slow, and one is enough to demonstrate the violation.
+        // Finding a witness (a small set of operations that proves the violation) is slow, so only
+        // the first violated key gets one.
         var witness: Witness?
         if !hasWitness {
           let operations = history.filter { $0.key == key }

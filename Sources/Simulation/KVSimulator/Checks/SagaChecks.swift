@@ -13,11 +13,11 @@ struct SagaChecks {
   private var unfinished: [String] = []
   /// Key and timestamp of each ap write of a completed saga.
   private(set) var apWrites: [(key: Bytes, time: HybridTime)] = []
-  /// The records written by scripted example sagas.
+  /// The keys and values written by the example sagas of a scripted workload.
   private(set) var records: [String: String] = [:]
 
-  /// Whether this key is written by ordinary clients rather than by sagas. Sagas write the keys
-  /// with the account prefix, and the example sagas write keys that contain a slash.
+  /// Whether this key is written by ordinary clients rather than by sagas. Saga keys either have
+  /// the account prefix or, in the example sagas, contain a slash.
   static func isOrdinaryKey(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
     keyspace < .sagas && !key.hasPrefix(Bytes(Workload.accountPrefix))
       && !key.array.contains(UInt8(ascii: "/"))

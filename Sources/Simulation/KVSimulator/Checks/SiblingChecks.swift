@@ -15,7 +15,8 @@ struct SiblingChecks {
     /// lookups, so dictionary order cannot affect a run.
     fileprivate var superseded: [Version: Int] = [:]
 
-    /// Forgets a write at level `one` that was lost with the only disk that held it.
+    /// Forgets a write at level `one` that was lost with the only disk that held it. `shown` lists
+    /// the versions that the write had superseded.
     mutating func lose(_ version: Version, shown: [Version]) {
       acknowledged.remove(version)
       for old in shown { superseded[old]? -= 1 }
@@ -25,7 +26,8 @@ struct SiblingChecks {
   /// The acknowledged writes to each key. Used only for lookups, so dictionary order cannot affect
   /// a run.
   private var known: [KeyName: Known] = [:]
-  /// For each key, the versions that a started write may have superseded.
+  /// For each key, the versions that may be superseded because a client read them and then started
+  /// a write.
   private var maybeGone: [KeyName: Set<Version>] = [:]
 
   func known(of key: KeyName) -> Known { known[key] ?? Known() }
@@ -42,8 +44,8 @@ struct SiblingChecks {
     for old in shown { known[key, default: Known()].superseded[old, default: 0] += 1 }
   }
 
-  /// Checks a key's live versions, given that at least the writes in `known` preceded them. Returns
-  /// one message for each lost or resurrected sibling.
+  /// Checks a key's live versions. `known` holds the writes that were acknowledged before these
+  /// versions were read. Returns one message for each lost or resurrected sibling.
   func check(_ live: [Version], of key: KeyName, after known: Known) -> [String] {
     let there = Set(live)
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()

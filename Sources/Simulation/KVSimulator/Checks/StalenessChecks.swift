@@ -14,8 +14,8 @@ package struct StalenessChecks: Sendable {
   private(set) var found: [(check: Check, what: String)] = []
   package private(set) var readsChecked: UInt64 = 0
 
-  /// `clockBoundPartsPerMillion` is the maximum rate error of the clock by which a replica measures
-  /// the age.
+  /// A replica measures the age of its data with its own clock. `clockBoundPartsPerMillion` is the
+  /// maximum error of that clock's rate.
   package init(groups: Int, clockBoundPartsPerMillion: Int) {
     acknowledged = Array(repeating: [], count: groups)
     self.clockBoundPartsPerMillion = UInt64(clockBoundPartsPerMillion)

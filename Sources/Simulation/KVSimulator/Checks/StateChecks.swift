@@ -5,9 +5,9 @@ import KVState
 /// Checks that replicas at the same applied index hold byte-identical state, and that their records
 /// match the model of the log.
 ///
-/// Each state is compared with the first one examined at the same index. States are examined on the
-/// sender of a snapshot when it opens the snapshot, on the receiver once it has installed it, and
-/// on all replicas at the end of a run.
+/// Each state is compared with the first one examined at the same index. A replica's state is
+/// examined when it starts to send a snapshot, when it has installed one, and at the end of the
+/// run.
 struct StateChecks: Sendable {
   private struct Position: Hashable, Sendable {
     var group: UInt32
@@ -57,7 +57,8 @@ struct StateChecks: Sendable {
     }
   }
 
-  /// Checks that a read on a replica that applied an entry returns the value expected from the log.
+  /// Checks a record read from a replica against the value that the applied log entries should have
+  /// produced.
   mutating func compare(
     _ record: Record?, with expected: EffectChecks.Expected, _ group: GroupID, _ who: String
   ) {

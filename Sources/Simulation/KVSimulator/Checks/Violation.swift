@@ -5,7 +5,8 @@ package import JepsenHistory
 package enum Check: String, Sendable, CaseIterable {
   /// Each group has at most one leader per term (Raft paper §5.2).
   case electionSafety = "election safety"
-  /// A leader has won a majority in each voter set of the latest configuration in its log (§6).
+  /// A leader was elected by a majority of the voters in the latest configuration in its log. A
+  /// joint configuration requires majorities of both the old and the new voters (Raft paper §6).
   case electionQuorum = "election quorum"
   /// A replica votes at most once per term, and its term never decreases.
   case oneVote = "one vote a term"
@@ -22,13 +23,13 @@ package enum Check: String, Sendable, CaseIterable {
   case durableMajority = "durable majority"
   /// Durable data survives a crash.
   case durability = "durability"
-  /// The configuration in a log reset, or recovered at startup, matches the committed log at that
-  /// index.
+  /// Every group configuration that a node writes in a log reset or recovers at startup matches the
+  /// committed log at the same index.
   case configuration = "configuration"
   /// A node applies entries in order, exactly once, and only after they are durable on its own
   /// disk.
   case applyOrder = "apply order"
-  /// A follower whose apply backlog is full accepts no more entries.
+  /// A follower accepts no more entries once its committed but unapplied entries reach the limit.
   case applyBacklog = "apply backlog"
   /// A vote or acknowledgement is sent only after the state that it reports is durable on the
   /// sender.
@@ -38,14 +39,15 @@ package enum Check: String, Sendable, CaseIterable {
   case equalState = "equal state"
   /// A client's mutation takes effect at most once.
   case exactlyOnce = "exactly once"
-  /// A command never receives the result of a different command with the same sequence number.
+  /// If a client reuses a sequence number for a different command, the second command must not be
+  /// treated as a retry and given the first command's result.
   case commandIdentity = "command identity"
-  /// No command is committed if its client's creation time is further ahead of log time than
-  /// allowed.
+  /// A client ID contains the time at which the client was created. A command must not be committed
+  /// if that time is too far ahead of the timestamp of its log entry.
   case creationTime = "creation time"
   /// A linearizable operation observes everything that was acknowledged before it started.
   case realTime = "real-time order"
-  /// A read returns the key's value as of the log index in its receipt.
+  /// A read returns the value that the key had at the log index reported in the response.
   case readContent = "read content"
   /// A session read never returns data older than the session has already seen.
   case sessionOrder = "session order"
@@ -69,16 +71,17 @@ package enum Check: String, Sendable, CaseIterable {
   case admission = "admission"
   /// Each version in an ap keyspace identifies exactly one write.
   case versions
-  /// Stable times, fences and ceilings never decrease. Replicas with the same stable time hold the
-  /// same data up to that time.
+  /// In an ap keyspace, replicas with the same stable time hold the same data up to that time. A
+  /// replica's stable time, write fence and clock ceiling never decrease.
   case stableTime = "stable time"
   /// An acknowledged ap write is present, or superseded by a write that has seen it.
   case acknowledgedWrite = "acknowledged write"
-  /// A finished operation has released everything that it counted against a limit; a leak would
-  /// lower the limit permanently. No data remains of a replica that has moved away.
+  /// Nothing leaks. A finished operation releases everything that it counted against a limit,
+  /// because a leak would lower the limit permanently. A replica that has moved away leaves no data
+  /// behind.
   case leftOver = "left over"
-  /// A saga ends completed or compensated, each of its effects occurs once, and it leaves no write
-  /// intents at its keys.
+  /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
+  /// write intents remain.
   case sagas
   /// Every message that a node sends is valid for its receiver.
   case peerProtocol = "peer protocol"

@@ -4,8 +4,8 @@ import KVRaft
 
 /// Recounts the votes of each election against the latest configuration in the winner's log.
 ///
-/// An election won with any other set of voters is a violation even if no second leader results,
-/// because it shows that a second quorum exists.
+/// Winning without a majority of that configuration is a violation even if no second leader is
+/// elected, because it shows that two disjoint quorums are possible.
 struct VoteChecks {
   private struct Candidacy: Hashable {
     var group: GroupID

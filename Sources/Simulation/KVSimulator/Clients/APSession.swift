@@ -30,7 +30,8 @@ struct APSession {
       options.consistency = level
       if level == .session { options.session = memory }
       return []
-    // Most writes carry the context of the last read, and so supersede the values that it returned.
+    // Most writes carry the causal context of the client's last read, so that they supersede the
+    // values that the read returned.
     default:
       let isDelete = if case .delete = operation.kind { true } else { false }
       guard random.chance(4, in: 5) || isDelete, let seen = contexts[operation.key] else {
@@ -49,8 +50,9 @@ struct APSession {
   /// Returns the latest version of `key` that the client has written or read.
   func seen(_ key: String) -> Version { latest[key] ?? .zero }
 
-  /// Records a read. Returns a description of the violation if a session read returned a version
-  /// older than `seen`, otherwise `nil`.
+  /// Records a read. For a session read, `seen` is the newest version that the client had seen
+  /// before. Returns a description of the violation if the read returned an older version,
+  /// otherwise `nil`.
   mutating func read(
     _ found: FoundValues, _ receipt: APReceipt, _ key: String, after seen: Version?,
     _ conflict: ConflictPolicy
@@ -58,7 +60,8 @@ struct APSession {
     if !found.context.isEmpty { contexts[key] = (found.context, found.values.map(\.version)) }
     memory.add(receipt, keyspace: "default", key: Bytes(key))
     if receipt.version.replica.rawValue != 0 { latest[key] = max(self.seen(key), receipt.version) }
-    // With siblings, a write with an earlier version may legitimately supersede the latest one.
+    // Sibling keyspaces are exempt: there, the sibling with the highest version may be superseded
+    // by a write with a lower version.
     guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }
     return "version \(receipt.version), but the client had already seen \(seen)"
   }

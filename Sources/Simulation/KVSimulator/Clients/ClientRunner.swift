@@ -5,9 +5,9 @@ import KVWire
 
 /// Runs the simulated clients.
 ///
-/// During the load, each lane of a client starts an operation, waits for its response, pauses, and
-/// repeats. After the load, the lanes read every key linearizably, retrying until each read
-/// succeeds.
+/// Each client has several lanes, which act like threads. During the load, a lane starts an
+/// operation, waits for the response, pauses, and repeats. After the load, the lanes read every key
+/// linearizably (at `quorum` in an ap keyspace), retrying until each read succeeds.
 struct ClientRunner {
   private static let finalReadTimeout = TimeAmount.seconds(3)
 
@@ -26,7 +26,7 @@ struct ClientRunner {
     self.apSettings = apSettings
   }
 
-  /// Number of lanes that are waiting for a response.
+  /// Number of client operations that are waiting for a response.
   var openOperations: Int {
     clients.reduce(0) { $0 + $1.lanes.count { $0.pending != nil } }
   }
@@ -43,7 +43,7 @@ struct ClientRunner {
     run(client, &world)
   }
 
-  /// Returns a lane's next operation, or `nil` if the scripted workload is exhausted.
+  /// Returns the client's next operation, or `nil` if a scripted workload has none left.
   private mutating func nextOperation(
     _ client: SimulatedClient, _ lane: Int, time: UInt64
   ) -> PlannedOperation? {

@@ -6,33 +6,34 @@ import KVWire
 
 /// One client process. Drives a `ClientCore` and its connections like the real client library does.
 ///
-/// The client has several lanes. Each lane issues one operation at a time.
+/// The client has several lanes, which act like threads: each lane issues one operation at a time.
 final class SimulatedClient {
-  /// The in-flight operation of a lane.
+  /// An operation that is waiting for its response.
   struct Pending {
     var call: CallID
     var operation: PlannedOperation
     var start: UInt64
     /// For each group, the highest index acknowledged to any client when the operation started.
     var floors: [UInt64]
-    /// For a session read, the highest index of the key's group that this client had seen at the
-    /// start.
+    /// For a session read, the highest log index that this client had seen in the key's Raft group
+    /// when the read started.
     var after: LogIndex
     /// For a stale read, the maximum age of the result.
     var maximumAge: TimeAmount?
-    /// For a session read in an ap keyspace, the latest version that the client had seen at the
-    /// start.
+    /// For a session read in an ap keyspace, the latest version of the key that this client had
+    /// seen when the read started.
     var seen = Version.zero
     /// For an ap write, the versions that the client had read and that the write may supersede.
     var shown: [Version] = []
-    /// The key's acknowledged writes at the start. Set only for ap keys that are always accessed at
-    /// `apSettings` or `all`.
+    /// The writes to the key that were acknowledged before this operation started. Set only for ap
+    /// keys that are always accessed at `quorum` or `all`.
     var known: APChecks.Known?
   }
 
   struct Lane {
     var pending: Pending?
-    /// The value last read from each register. A cas expects this value, so that it can succeed.
+    /// The value last read from each register. A compare-and-set uses it as the expected value, so
+    /// that it has a chance to succeed.
     var lastSeen: [String: String?] = [:]
   }
 
@@ -51,7 +52,8 @@ final class SimulatedClient {
   private var lastCall: UInt64 = 0
   /// How far the wall clock of the client's machine is ahead, in milliseconds.
   private let clockAhead: Int64
-  /// In-flight `endSessions` calls. No lane waits for them.
+  /// In-flight calls that end the client's sessions. They run in the background, separately from
+  /// the workload's operations.
   private var leaving: [CallID] = []
   /// Time of the scheduled wake-up, or `.max` if there is none.
   private var wakeAt: UInt64 = .max
@@ -83,7 +85,8 @@ final class SimulatedClient {
 
   private func now(_ time: UInt64) -> Now { Self.now(time, clockAhead: clockAhead) }
 
-  /// Returns the process number that identifies a lane in the history.
+  /// Returns the process number under which a lane (one of the client's simulated threads) appears
+  /// in the history.
   func process(lane: Int) -> Int { index * lanes.count + lane }
 
   // MARK: Inputs
@@ -143,7 +146,8 @@ final class SimulatedClient {
       now: now(world.time), into: &outputs)
   }
 
-  /// Returns true if `call` was started by `endSessions`, and stops tracking it.
+  /// Handles the completion of `call` if `endSessions` started it. Returns false for any other
+  /// call.
   func finishEndSessions(_ call: CallID) -> Bool {
     guard let position = leaving.firstIndex(of: call) else { return false }
     leaving.remove(at: position)
@@ -159,8 +163,8 @@ final class SimulatedClient {
     }
   }
 
-  /// Ticks the core at a scheduled wake-up. Returns false if another wake-up has superseded this
-  /// one.
+  /// Ticks the client core at a scheduled wake-up. Returns false, without ticking, if the wake-up
+  /// has since been rescheduled.
   func wake(_ world: inout World) -> Bool {
     guard wakeAt == world.time else { return false }
     wakeAt = .max
@@ -217,8 +221,9 @@ final class SimulatedClient {
 
   // MARK: Outputs
 
-  /// Executes the core's pending steps and returns its outputs, or `nil` if there are none. The
-  /// caller must process the completions and then pass the outputs to `reuse`.
+  /// Executes the network actions that the client core has requested. Returns the core's outputs,
+  /// or `nil` if there are none. The caller must process the completed calls in them and then pass
+  /// them to `reuse`.
   func executeSteps(_ world: inout World) -> ClientOutputs? {
     guard !outputs.isEmpty else { return nil }
     var carried = spareOutputs.popLast() ?? ClientOutputs()
@@ -295,7 +300,7 @@ final class SimulatedClient {
   }
 }
 
-/// The log indexes that a client has learned from its receipts.
+/// The log indexes that a client has seen in responses. Session reads use them as a lower bound.
 struct SeenByClient {
   /// The group that serves each key.
   private var groups: [String: GroupID] = [:]

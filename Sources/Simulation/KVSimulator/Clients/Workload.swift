@@ -29,12 +29,13 @@ struct PlannedOperation: Sendable {
   /// Time to live of a write in an ap keyspace; `nil` if the value never expires.
   var timeToLive: TimeAmount?
 
-  /// Whether this ap key is always accessed at `quorum` or `all`, so that it behaves like a single
-  /// copy.
+  /// Whether this ap key is always accessed at `quorum` or `all`, and must therefore behave as if
+  /// it had a single copy.
   var isStrictQuorumKey: Bool { key.hasPrefix("r") }
 
-  /// Whether this is a saga operation or the keyspace creation for one. These are left out of the
-  /// history, because a saga's response only confirms that it has started.
+  /// Whether this operation starts a saga, aborts one, or creates the keyspace that sagas use.
+  /// These operations are left out of the history, because the response only confirms that a saga
+  /// has started.
   var isSaga: Bool {
     switch kind {
     case .saga, .abort, .createKeyspace: true
@@ -76,15 +77,15 @@ package struct Workload: Sendable {
   package var lists = 1
   /// Time after which the clients switch to a new set of keys, in nanoseconds.
   package var epochLength: UInt64 = 5_000_000_000
-  /// Mean pause between two operations of a lane, in nanoseconds.
+  /// Mean pause between two operations of one simulated client thread, in nanoseconds.
   package var meanPause: UInt64 = 110_000_000
   package var clients = 6
-  /// Number of reads in ten that are stale reads.
+  /// How many out of every ten reads are stale reads.
   package var staleOfTen: UInt64 = 1
   package var lanes = 2
-  /// Number of operations in twenty that are deletes, in an ap keyspace.
+  /// How many out of every twenty operations on an ap keyspace are deletes.
   package var deletesOfTwenty: UInt64 = 3
-  /// Number of operations in twenty that start or abort a saga.
+  /// How many out of every twenty operations start or abort a saga.
   package var sagasOfTwenty: UInt64 = 0
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
   package var script: [SagaPlan]?
@@ -95,7 +96,8 @@ package struct Workload: Sendable {
   /// Terminates each element in a list value.
   static let separator = ";"
 
-  /// Returns the checker's model for a key, which the key's first letter determines.
+  /// Returns the data model (counter, list or register) that the linearizability checker uses for a
+  /// key. The key's first letter determines the model.
   static func model(of key: String) -> LinearizabilityChecker.Model {
     switch key.utf8.first {
     case UInt8(ascii: "c"): .counter
@@ -117,8 +119,10 @@ package struct Workload: Sendable {
   /// Returns the next operation for an ap keyspace.
   ///
   /// Keys that start with "r" are always accessed at `quorum` or `all`. Keys that start with "o"
-  /// are also accessed at weaker levels. A few cold keys are accessed rarely but throughout the
-  /// run, so that the stable time passes their values before they are written again.
+  /// are also accessed at weaker levels.
+  ///
+  /// A few cold keys are accessed rarely but throughout the run. Their values have time to fall
+  /// below the stable time (up to which all replicas agree) before they are overwritten.
   mutating func nextAPOperation(time: UInt64, random: inout SeededRandom) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
       return nextAPSaga(time: time, &random)
@@ -137,8 +141,8 @@ package struct Workload: Sendable {
       return PlannedOperation(kind: .read(isSession ? .session : level), key: key)
     case 8..<(20 - deletesOfTwenty):
       let value = unique()
-      // One write in six gets a time to live. Strict keys never do, because a history cannot
-      // express expiry.
+      // About one write in six gets a TTL. Keys that are checked for linearizability never do,
+      // because a history cannot express expiry.
       let isShort = !isStrict && nextValue % 3 == 0
       return PlannedOperation(
         kind: .write(value), key: key, level: level,
@@ -178,13 +182,13 @@ package struct Workload: Sendable {
 
   var hasSagas: Bool { sagasOfTwenty > 0 || script != nil }
 
-  /// Returns the current saga of the script, or `nil` if all have started.
+  /// Returns the script's first saga that has not started yet, or `nil` if all have started.
   mutating func nextScripted() -> PlannedOperation? {
     guard let plan = script?.first else { return nil }
     return PlannedOperation(kind: .saga(plan), key: plan.title)
   }
 
-  /// Advances the script if `operation` started its current saga.
+  /// Moves on to the script's next saga if `operation` has started the current one.
   mutating func began(_ operation: PlannedOperation) {
     guard case .saga(let plan) = operation.kind, script?.first == plan else { return }
     script?.removeFirst()
@@ -230,8 +234,9 @@ package struct Workload: Sendable {
       key: key)
   }
 
-  /// Returns a transfer between a few accounts, so that sagas conflict. Only sagas change the
-  /// accounts, and only by additions, so the final balances follow from the completed sagas.
+  /// Returns a saga that transfers amounts between accounts. There are only a few accounts, so that
+  /// sagas conflict. Only sagas change the accounts, and only by additions, so the final balances
+  /// can be computed from the completed sagas.
   private func transfer(time: UInt64, _ random: inout SeededRandom) -> SagaPlan {
     var accounts = Array((0..<5).shuffled(using: &random).prefix(2 + Int(random.below(2))))
     if random.chance(1, in: 4) { accounts.append(accounts[0]) }

@@ -1,7 +1,7 @@
 import KVBase
 
-/// Decides the loss and delay of datagrams. It has its own random generator, so that datagrams do
-/// not change the random choices made for connections.
+/// Decides the loss and delay of datagrams. It has its own random generator, so that sending a
+/// datagram does not affect the random delays of connections.
 struct SimulatedDatagrams {
   private var random = SeededRandom(seed: 1)
 

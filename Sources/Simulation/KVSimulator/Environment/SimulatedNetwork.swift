@@ -47,8 +47,9 @@ struct SimulatedNetwork {
   struct Link {
     var blocks = 0
     var slowness = 0
-    /// Number of items buffered while the link was blocked; `delayed` counts those sent while slow.
+    /// Number of items that were buffered because the link was blocked.
     var held: UInt64 = 0
+    /// Number of items that were sent while the link was slow.
     var delayed: UInt64 = 0
     /// Probabilities per frame, in thousandths.
     var lossPerMille: UInt64 = 0
@@ -72,14 +73,14 @@ struct SimulatedNetwork {
     /// Whether the acceptor has accepted the connection.
     var isAccepted = false
     var isStallScheduled = false
-    /// Whether a blocked link has buffered items of this connection in `held`.
+    /// Whether items of this connection are buffered on a blocked link.
     var hasHeldItems = false
-    /// Whether that side has closed the connection while its last items are still in flight.
+    /// Whether the opener (or the acceptor) has closed its side and its last items are in flight.
     var hasOpenerLeft = false
     var hasAcceptorLeft = false
     /// Whether the connection has ended without one side knowing.
     var isHalfOpen = false
-    /// Whether the machine that lost power is back and will reply to the next frame with a reset.
+    /// Set once a peer that lost power is back. That peer answers the next frame with a TCP reset.
     var resetsOnNextFrame = false
   }
 
@@ -87,9 +88,10 @@ struct SimulatedNetwork {
   private let latenessNanoseconds: UInt64
   private(set) var links: [Link]
   private(set) var connections: [Connection] = []
-  /// Arrival time of the last item in each direction. This array and `held`, the items buffered by
-  /// a blocked link, are indexed by 2 × connection ID, plus 1 toward the opener.
+  /// Arrival time of the last item sent, for each connection and direction. The index is 2 × the
+  /// connection ID, plus 1 for the direction toward the opener.
   private var lastArrival: [UInt64] = []
+  /// Items buffered on a blocked link, indexed like `lastArrival`.
   private var held: [[SimulatedItem]] = []
   /// IDs of the open connections, in the order of opening. Faults iterate over this list.
   private var open: [Int] = []
@@ -113,7 +115,7 @@ struct SimulatedNetwork {
 
   private func at(_ from: Int, _ to: Int) -> Int { from * endpoints + to }
 
-  /// Returns how many items the link has buffered while blocked, and carried while slow.
+  /// Returns the number of items that the link has buffered while blocked or carried while slow.
   func effects(from: Int, to: Int) -> (held: UInt64, delayed: UInt64) {
     (links[at(from, to)].held, links[at(from, to)].delayed)
   }
@@ -277,8 +279,8 @@ struct SimulatedNetwork {
     transmit(id, toOpener: toOpener, item, time: time)
   }
 
-  /// Counts an arriving item. Returns false if its receiver or the network has closed the
-  /// connection.
+  /// Returns whether an arriving item is delivered, and updates the counters. The item is lost if
+  /// the connection has ended or the receiver has closed its side.
   mutating func delivers(_ id: Int, toOpener: Bool) -> Bool {
     guard connections[id].isOpen, !hasLeft(id, opener: toOpener) else {
       counts.lostWithConnection += 1
@@ -386,8 +388,7 @@ struct SimulatedNetwork {
     }
   }
 
-  /// Restores an endpoint's power. It will reset the connections that the power loss left
-  /// half-open.
+  /// Restores an endpoint's power. From now on, it answers its half-open connections with a reset.
   mutating func endpointIsBack(_ endpoint: Int) {
     for id in forgotten[endpoint] { connections[id].resetsOnNextFrame = true }
     forgotten[endpoint] = []

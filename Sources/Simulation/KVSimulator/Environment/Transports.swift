@@ -14,9 +14,9 @@ enum ClientArrival {
   case closed(connection: Int, isRefused: Bool)
 }
 
-/// Connects the cores to `SimulatedNetwork`. It tracks which machine listens at each address and
-/// translates between the cores' connection IDs and the network's. The cores' links decide which
-/// frames to send and when to reconnect.
+/// Connects the nodes and clients to `SimulatedNetwork`. Tracks which machine listens at each
+/// address, and translates between the cores' connection IDs and the network's. The cores
+/// themselves decide which frames to send and when to reconnect.
 ///
 /// A core identifies an accepted connection by the network's ID, and a connection that it dialed by
 /// an ID of its own.

@@ -2,7 +2,8 @@ import KVBase
 import KVNodeCore
 import KVWire
 
-/// Copies of a node's data directory, taken just before and just after its most recent starts.
+/// Copies of a node's data directory, taken just before and just after each of the node's most
+/// recent startups. The `restore` fault uses them to roll the node back.
 struct DirectoryCopies {
   struct Copy {
     var recovery: NodeRecovery
@@ -13,15 +14,16 @@ struct DirectoryCopies {
   private static let limit = 4
 
   private(set) var taken: [Copy] = []
-  /// The copy that the node starts on instead of its own directory, if any.
+  /// The old copy that currently replaces the node's data directory, if any.
   var restored: Copy?
   var isRefused = false
 
   mutating func add(_ copy: Copy) { taken = (taken + [copy]).suffix(Self.limit) }
 }
 
-/// Runs a node on a rolled-back data directory. The node's core and links are the real ones. Its
-/// disk requests are dropped, because nothing that depends on them may ever reach another node.
+/// Runs a node on a rolled-back data directory. The node uses the real core and real connections.
+/// Its disk requests are dropped: the peers must refuse the node, so nothing that depends on those
+/// requests may ever reach them.
 extension SimulatedNode {
   func recordStart(_ recovery: NodeRecovery, _ options: SimulationOptions) {
     guard options.comparesStarts else { return }
@@ -30,11 +32,11 @@ extension SimulatedNode {
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
   }
 
-  /// Stops the node and arranges for it to restart on an older copy. Returns false if no copy
-  /// qualifies or a node is already running on one.
+  /// Stops the node and arranges for it to restart on an older copy of its data directory. Returns
+  /// false if no copy qualifies or a node is already running on one.
   ///
-  /// A copy qualifies only if every other node has durably recorded a later start or log position,
-  /// because only then is rollback detection guaranteed.
+  /// A copy qualifies only if every other node has durably recorded a later process start or a
+  /// later log position of this node. Only then is rollback detection guaranteed.
   func restoreCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
@@ -51,7 +53,8 @@ extension SimulatedNode {
     return true
   }
 
-  /// Starts the node on its restored copy. Returns false if the node has its own directory.
+  /// Starts the node on an old copy of its data directory, if one has been put in place. Returns
+  /// false otherwise.
   func startCopy(_ world: inout World) -> Bool {
     guard var copy = copies.restored else { return false }
     copy.configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: copy.logEnd)
@@ -65,8 +68,8 @@ extension SimulatedNode {
     return true
   }
 
-  /// Executes the outputs of a node that runs on a copy. Always returns false, because the core
-  /// gets no input in return.
+  /// Executes the outputs of a node that runs on a rolled-back data directory. Always returns
+  /// false, meaning that no new input was passed to the core.
   func executeOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
     if !carried.peerFrames.isEmpty {
       world.violate(.admission, "\(id) sent replica messages from a rolled-back data directory")
@@ -81,9 +84,11 @@ extension SimulatedNode {
     return false
   }
 
-  /// Gives the node its own directory back. Returns whether its peers had refused the copy.
+  /// Replaces the old copy with the node's current data directory. Returns whether the peers had
+  /// refused the node while it ran on the copy.
   func removeCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
-    // A start's nonce is the process's `life` number, so any higher nonce belongs to the copy.
+    // Each process start is identified by a nonce, which the simulator counts upward. A nonce above
+    // the last one in the real directory therefore belongs to a start on the copy.
     let own = configuration.history.starts.latest.last?.nonce ?? 0
     for other in nodes {
       let history = other.process.core?.history ?? other.configuration.history
@@ -99,8 +104,8 @@ extension SimulatedNode {
     return true
   }
 
-  /// Saves the gossip incarnation number and the start history, which are stored outside the log
-  /// and the state.
+  /// Saves the gossip incarnation number and the history of process starts. Both live in their own
+  /// files, outside the log and the state store.
   func saveFiles(_ carried: NodeOutputs, _ world: inout World) {
     if let number = carried.incarnation {
       configuration.incarnation = number

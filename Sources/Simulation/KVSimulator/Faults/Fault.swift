@@ -7,9 +7,9 @@ package enum Fault: Hashable, Sendable {
   /// Isolates the node that leads `group` when the fault starts.
   case isolateLeader(group: Int, resets: Bool)
   case oneWay(from: Int, to: Int)
-  /// The leader can send to other nodes but receives nothing from them. `muteLeader` is the
-  /// reverse.
+  /// The leader can send to other nodes but receives nothing from them.
   case deafLeader(group: Int)
+  /// The leader receives from other nodes, but its own messages to them are blocked.
   case muteLeader(group: Int)
   /// Blocks the messages from each newly elected leader to other nodes, either immediately or from
   /// its first commit on.
@@ -19,7 +19,8 @@ package enum Fault: Hashable, Sendable {
   case unruly(loss: UInt64, duplicate: UInt64, reorder: UInt64)
   case slowLinks(node: Int, milliseconds: Int)
   case breakConnections(ofThousand: UInt64)
-  /// The given share of connections ends, and at most one side of each is notified.
+  /// Makes connections half-open: they end, and at most one side is notified. `ofThousand` is the
+  /// probability per connection, in thousandths.
   case halfOpen(ofThousand: UInt64)
   case crash(node: Int, losesPower: Bool)
   case crashLeader(group: Int, losesPower: Bool)
@@ -42,8 +43,8 @@ package enum Fault: Hashable, Sendable {
   case clockRate(node: Int, partsPerMillion: Int64)
   case wallJump(node: Int, milliseconds: Int64)
 
-  /// The target nodes that are fixed in the plan. Leaders and majorities are only chosen when the
-  /// fault starts.
+  /// The target nodes that the plan names. Empty if the fault has no target, or if its target (a
+  /// leader or a majority) is only chosen when the fault starts.
   var nodes: [Int] {
     switch self {
     case .halves(let minority, _, _): minority

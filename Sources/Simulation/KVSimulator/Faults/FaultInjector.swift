@@ -39,7 +39,8 @@ struct FaultInjector {
     for node in nodes.indices { while world.unmute(node) {} }
   }
 
-  /// Returns the current value of the network or disk counter that shows the fault's effect.
+  /// Returns the network or disk counter that measures this fault's effect, such as the number of
+  /// frames held back on its links.
   private func effect(_ fault: Fault, _ active: ActiveFault, _ world: World) -> UInt64 {
     let network = world.transports.network
     switch fault {
@@ -55,8 +56,8 @@ struct FaultInjector {
     }
   }
 
-  /// Makes the leader of `group` the fault's target and records why. Returns `nil` if there is no
-  /// leader.
+  /// Finds the leader of `group` and records it as the fault's target. Returns `nil` if the group
+  /// has no leader.
   private func leader(
     of group: Int, _ active: inout ActiveFault, _ world: World
   ) -> Int? {
@@ -131,7 +132,7 @@ struct FaultInjector {
     case .failedSync(let node): nodes[node].machine.disk.failsNextSync = true
     case .storePressure(let node): nodes[node].machine.disk.isStoreBehind = true
     case .wipe(let node):
-      // Never wipe the disks of more than a minority of the nodes at a time.
+      // At most a minority of the nodes may have wiped disks at the same time.
       guard nodes.count(where: { $0.lostDisk != nil }) < (nodes.count - 1) / 2,
         nodes[node].loseDisk(&world)
       else { return }
@@ -195,7 +196,8 @@ struct FaultInjector {
       if case .clockRate(let node, _) = fault {
         nodes[node].machine.restoreClockRate(at: world.time)
       }
-      // Assigning ap versions needs roughly synchronized wall clocks, so undo the jump.
+      // In ap runs, undo the jump: nodes only coordinate ap writes while their wall clocks are
+      // roughly synchronized.
       if case .wallJump(let node, let milliseconds) = fault, world.options.profile.apSettings != nil
       {
         nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)

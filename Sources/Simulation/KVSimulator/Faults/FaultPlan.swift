@@ -91,7 +91,8 @@ package struct FaultPlan: Hashable, Sendable {
       return .clockRate(
         node: node, partsPerMillion: Int64(random.below(2 * bound + 1)) - Int64(bound))
     case .wallJump:
-      // A node whose clock is far off assigns no versions, so ap runs also use small jumps.
+      // A node whose clock is far off refuses to coordinate ap writes. Half of the jumps in ap runs
+      // are therefore small enough that the node continues to coordinate.
       let most: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
       return .wallJump(
         node: node, milliseconds: Int64(random.below(UInt64(2 * most))) - most)

@@ -34,7 +34,8 @@ struct ActiveFault {
   var ended: [SimulatedNode.Life] = []
   /// Number of connections that the fault broke or made half-open.
   var connections = 0
-  /// The value of the fault's effect counter when the fault started.
+  /// The value, when the fault started, of the counter that measures its effect (for example,
+  /// frames held back or slow syncs).
   var before: UInt64 = 0
   var tookEffect = false
 }

@@ -14,7 +14,7 @@ struct LeaderMuting {
   private var random: SeededRandom
   /// The active faults, in plan order.
   private var faults: [Fault] = []
-  /// For each node, the number of mutes currently in force.
+  /// For each node, the number of overlapping mutes that currently block its outgoing messages.
   private var muted: [Int]
   /// New leaders that will be muted at their first commit in the given group.
   private var awaitingCommit: [(node: Int, group: GroupID)] = []
@@ -38,8 +38,8 @@ struct LeaderMuting {
   /// Cancels the pending mutes of a node whose process has ended.
   mutating func forget(_ node: Int) { awaitingCommit.removeAll { $0.node == node } }
 
-  /// Called when a node becomes leader. Returns the nanoseconds to mute it for, or `nil` if it is
-  /// not muted now.
+  /// Called when a node becomes leader. Returns how long to block its outgoing messages, in
+  /// nanoseconds, or `nil` if they are not blocked at this point.
   mutating func nodeLeads(_ node: Int, _ group: GroupID) -> UInt64? {
     guard !faults.isEmpty else { return nil }
     if random.chance(1, in: 2) { return length() }
@@ -47,8 +47,8 @@ struct LeaderMuting {
     return nil
   }
 
-  /// Called when a node commits. Returns the nanoseconds to mute it for, or `nil` if it is not
-  /// muted now.
+  /// Called when a node commits an entry. Returns how long to block its outgoing messages, in
+  /// nanoseconds, or `nil` if they are not blocked at this point.
   mutating func nodeCommits(_ node: Int, _ group: GroupID) -> UInt64? {
     guard let at = awaitingCommit.firstIndex(where: { $0.node == node && $0.group == group }) else {
       return nil
@@ -65,7 +65,7 @@ struct LeaderMuting {
 
   mutating func mute(_ node: Int) { muted[node] += 1 }
 
-  /// Lifts one mute. Returns false if the node was not muted.
+  /// Ends one of the node's overlapping mutes. Returns false if the node was not muted.
   mutating func unmute(_ node: Int) -> Bool {
     guard muted[node] > 0 else { return false }
     muted[node] -= 1
@@ -74,7 +74,8 @@ struct LeaderMuting {
 }
 
 extension World {
-  /// Traces an event that a node emitted and mutes the node if a fault calls for it.
+  /// Adds a node's event to the trace. If a `muteNewLeaders` fault is active, an election or a
+  /// commit may cause the node's outgoing messages to be blocked.
   mutating func observe(_ event: NodeEvent, by node: Int) {
     record(9, UInt64(node), 0, "n\(node + 1): \(event)")
     switch event {
@@ -82,8 +83,8 @@ extension World {
       if let length = muting.nodeLeads(node, group) { mute(node, for: length) }
     case .committed(let group, _):
       if let length = muting.nodeCommits(node, group) { mute(node, for: length) }
-    // In an ap run, an error note means that a replica found an inconsistency. The exception is
-    // `APMonitor`'s note about clock skew, which clock faults are expected to cause.
+    // In an ap run, a logged error means that a replica found an inconsistency. The exception is
+    // the clock skew error, which clock faults are expected to cause.
     case .note(.error, let sentence)
     where options.profile.apSettings != nil && !sentence.hasPrefix("clock skew: refusing"):
       violate(.stableTime, "n\(node + 1) logged an error: \(sentence)")
@@ -101,7 +102,8 @@ extension World {
     schedule(.unmute(node: node), at: time + length)
   }
 
-  /// Lifts one mute and unblocks the node's links. Returns false if the node was not muted.
+  /// Ends one mute of a node and removes the blocks that it placed on the node's outgoing links.
+  /// Returns false if the node was not muted.
   @discardableResult
   mutating func unmute(_ node: Int) -> Bool {
     guard muting.unmute(node) else { return false }

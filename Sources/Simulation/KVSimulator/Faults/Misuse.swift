@@ -4,11 +4,12 @@ import KVWire
 
 /// Simulates a buggy client that reuses sequence numbers.
 ///
-/// Next to a client's request, it sends a different command with the same client ID and sequence
+/// Along with a client's request, it sends a different command with the same client ID and sequence
 /// number. The command that is applied first takes effect. The other must be refused and must not
 /// receive the first one's result.
 enum Misuse {
-  /// Stream ID bit that moves these requests to streams that no real client uses.
+  /// Bit set in the stream ID of these extra requests, so that they use streams that no real client
+  /// uses.
   static let streams: UInt32 = 1 << 31
 
   /// Returns a copy of the request that writes a different key of the same partition, or `nil` if

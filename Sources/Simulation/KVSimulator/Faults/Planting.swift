@@ -9,9 +9,9 @@ import KVNodeCore
 
 /// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
-  /// The valid values of `SimulationOptions.plant`, each with a profile that exposes the fault and
-  /// the checks that are expected to catch it. The fault does not count as caught if a different
-  /// check fails first. Empty in a build without planted faults.
+  /// The name of each planted fault, with a profile that exposes it and the checks that are
+  /// expected to catch it. The fault does not count as caught if a different check fails first.
+  /// Empty in a build without planted faults.
   package static var all: [(name: String, profile: String, checks: [Check])] {
     #if PlantedFaults
       return PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
@@ -81,8 +81,7 @@ package enum Planting {
       case .voteForgottenOnRestart: [.durability]
       case .persistedBeforeSync: [.durability, .sentBeforeDurable]
       case .voteWithoutComparingLogs, .commitOldTermByCounting: [.leaderCompleteness]
-      // Conflicting entries from two leaders of one term may be observed before the second leader
-      // is.
+      // Two leaders' conflicting entries may be noticed before the second leader itself is.
       case .electionWithoutMajority: [.electionSafety, .logMatching]
       case .votesTwice: [.oneVote]
       case .campaignsOnce, .campaignsBeforeDurable: [.liveness]
@@ -114,9 +113,9 @@ package enum Planting {
         .deleteLostOnRestart, .appliedTwice:
         [.stateMachineSafety, .readContent, .equalState]
       case .oneEffectLost: [.equalState]
-      // After a crash, there is a gap between the state's applied index and the start of the log.
+      // These bugs leave a gap between the applied state and the first log entry after a crash.
       case .compactedPastFlush, .installBeforeDurable, .neededSegmentRecycled: [.nodeStopped]
-      // The loss of entries that the node had acknowledged may be detected before its admission is.
+      // The node's lost entries may be noticed before the checks see that it was wrongly admitted.
       case .lostDiskAdmitted, .formsWithoutAsking: [.admission, .stateMachineSafety]
       case .linkNeverReconnects, .silentPeerUnnoticed: [.connection]
       case .linkWithoutBackoff: [.backoff]
@@ -131,7 +130,7 @@ package enum Planting {
       case .epochIgnored, .joinerNotFilled:
         [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
       case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
-      // A state that purges tombstones by age differs from a replay of its log.
+      // Purging tombstones by age also makes the state differ from a replay of its log.
       case .deletionForgottenByAge:
         [.acknowledgedWrite, .stableTime, .linearizability, .durability]
       case .committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst, .markAboveOpenWrite:
@@ -156,8 +155,8 @@ extension SimulationOptions {
       return fault.isPlanted(in: node) ? fault : nil
     }
 
-    /// The entry that a single-entry fault affects. It varies by seed and falls in the first
-    /// seconds of the run.
+    /// The log entry that is affected if the planted fault targets a single entry. It varies by
+    /// seed and is written in the first seconds of the run.
     fileprivate var plantedEntry: PlantedEntry {
       var random = SeededRandom(seed: seed &+ 0x0E11)
       return PlantedEntry(
@@ -166,15 +165,15 @@ extension SimulationOptions {
     }
   #endif
 
-  /// Enables the run's planted fault in a node's log, which outlives the node's processes.
+  /// Enables the run's planted fault in a node's log. The log object survives restarts of the node.
   func plant(in log: inout LogOptions, of node: NodeID) {
     #if PlantedFaults
       log.plantedFault = plantedFault(of: node)
     #endif
   }
 
-  /// Whether to check the links' internal invariants. They are skipped under a planted fault that a
-  /// different check must catch.
+  /// Whether to check the internal invariants of the connection state machines. The check is off if
+  /// a different check is meant to catch the run's planted fault.
   var checksLinks: Bool {
     #if PlantedFaults
       if plant == PlantedFault.helloAwaitedTooLong.rawValue { return true }

@@ -5,14 +5,16 @@ internal import KVBase
 /// Without slow nodes, the run consists of a cluster start, an idle period, a restart and a crash.
 /// With slow nodes, it lasts one minute and measures only traffic and false positives.
 package struct GossipMeasurement: Sendable {
-  /// This and the following durations are in milliseconds; `nil` if not reached within a minute.
+  /// Time from cluster start until every node sees all others as up. This and the following
+  /// durations are in milliseconds, and are `nil` if the state was not reached within a minute.
   package private(set) var start: UInt64?
   package private(set) var change: UInt64?
   package private(set) var firstSuspicion: UInt64?
   package private(set) var firstDown: UInt64?
   package private(set) var allDown: UInt64?
-  /// Messages per node and second while the cluster is idle. `bytes` has the same basis.
+  /// Messages sent per node per second while the cluster is idle.
   package private(set) var messages: Double
+  /// Bytes sent per node per second while the cluster is idle.
   package private(set) var bytes: Double
   package private(set) var falsePositives: Int
   private let nodes: Int

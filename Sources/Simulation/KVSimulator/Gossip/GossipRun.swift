@@ -209,8 +209,8 @@ package struct GossipRun {
     schedule(node)
   }
 
-  /// Sends a message. A lost datagram is dropped, but a message lost on a link is retransmitted
-  /// after TCP's minimum timeout.
+  /// Sends a message, subject to packet loss. A lost datagram is gone. A lost message on a TCP
+  /// connection is retransmitted after TCP's minimum timeout.
   private mutating func send(_ message: GossipOutputs.Message, from node: Int) {
     messages += 1
     bytes += message.payload.count
@@ -256,7 +256,8 @@ package struct GossipRun {
     }
   }
 
-  /// Whether every node considers every other node up. Valid only until a node is first stopped.
+  /// Whether every node considers every other node up. Only meaningful before any node has been
+  /// stopped.
   package var allKnowAll: Bool { upPairs == options.nodes * (options.nodes - 1) }
 
   package mutating func resetTrafficCounters() {

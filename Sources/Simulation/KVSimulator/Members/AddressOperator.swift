@@ -50,8 +50,8 @@ struct AddressOperator {
     }
   }
 
-  /// Delivers `arrival` to the foreign node if it is addressed to the node being impersonated.
-  /// Returns whether it was.
+  /// Redirects a network input to the other cluster's node while that node occupies the receiver's
+  /// address. Returns whether the input was redirected.
   mutating func intercept(_ arrival: Arrival, _ world: inout World) -> Bool {
     guard foreign != nil, case .node(next.index, let input) = arrival else { return false }
     foreign?.step(input, &world)

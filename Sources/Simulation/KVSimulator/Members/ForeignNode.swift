@@ -11,7 +11,7 @@ struct ForeignNode {
   private let index: Int
   private var core: NodeCore
   private let clock: SimulatedClock
-  /// The time in its own cluster's simulation at which the node started.
+  /// When this node started, on the timeline of its own cluster's simulation.
   private let startedAt: UInt64
   private let arrivedAt: UInt64
 

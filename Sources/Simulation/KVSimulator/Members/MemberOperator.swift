@@ -29,11 +29,13 @@ struct MemberOperator {
 
   private var interference: MoveInterference?
   private let onlyChange: MoveScenario?
-  /// Index of the node that `onlyChange` applies to.
+  /// Index of the node that joins, leaves or is replaced if the run makes a single membership
+  /// change.
   private let subject: Int
   private var hasStarted = false
   private var hasSeenAbort = false
-  /// Whether the scenario's abort or replacement after the join is still pending.
+  /// Whether the scenario still has to abort the move or replace a node, which it does after the
+  /// join.
   private var awaitsFollowUp: Bool
 
   init(_ nodes: [SimulatedNode], _ options: SimulationOptions) {

@@ -5,35 +5,37 @@ package enum MoveScenario: String, Sendable, CaseIterable {
   case join, remove, replace
   /// The joining node is removed as soon as a partition starts moving to it.
   case joinAndRemove = "join-remove"
-  /// The move to the joining node is aborted once its ap replicas are in the joint phase or its
-  /// Raft group is moving. Moves are resumed after the abort has completed.
+  /// A node joins, and the replica move to it is aborted midway: once the ap replicas are in the
+  /// joint phase or the Raft group is being reconfigured. Moves are resumed after the abort has
+  /// completed.
   case joinAndAbort = "join-abort"
-  /// A node is replaced after a join. Its new replicas replay whole logs entry by entry, including
-  /// earlier configurations that list the lost replicas.
+  /// A node joins, and then another node is replaced. The replacement replays whole logs entry by
+  /// entry, including old configurations that still list the lost replicas.
   case joinAndReplace = "join-replace"
 
   var addsNode: Bool { self != .remove && self != .replace }
   var removesNode: Bool { self == .remove || self == .joinAndRemove }
 }
 
-/// Repeats a membership change once for each combination of step and node, cutting that node's
-/// power at that step.
+/// Tests a power loss of every node at every step of a membership change, with one run for each
+/// combination.
 ///
-/// A run without faults finds the steps (`MoveSteps`). Runs are deterministic, so every later run
-/// is identical to it up to the crash. With five nodes and three replicas per partition, the
-/// crashed nodes include the meta group's leader, the moving group's leader, the joining node, the
-/// leaving node and an uninvolved node. Every run performs all simulation checks and must complete
-/// the change within a minute, leaving no data behind.
+/// A first run without faults finds the steps (`MoveSteps`). Runs are deterministic, so every later
+/// run is identical to the first up to the crash. With five nodes and three replicas per partition,
+/// the crashed nodes include the meta group's leader, the moving group's leader, the joining node,
+/// the leaving node and an uninvolved node. Every run performs all simulation checks and must
+/// complete the change within a minute, leaving no data behind.
 package struct MoveCrashSweep {
   private let options: SimulationOptions
   private let steps: [UInt64]
   /// The violations found in the run without a crash.
   package let violations: [Violation]
-  /// Whether the run without a crash lacked the snapshot or abort that the scenario is meant to
-  /// test.
+  /// Whether the scenario failed to trigger the snapshot or abort that it is meant to test, even in
+  /// the run without a crash.
   package let isVacuous: Bool
 
-  /// Performs the run without a crash. The seed also selects the node that leaves or is replaced.
+  /// Runs the membership change once without a crash, to find its steps. The seed also selects the
+  /// node that leaves or is replaced.
   package init(_ change: MoveScenario, isAp: Bool, seed: UInt64) throws {
     options = Self.options(change, isAp: isAp, seed: seed)
     let calm = try Simulation(options)
@@ -63,7 +65,8 @@ package struct MoveCrashSweep {
     return SimulationOptions(seed: seed, profile: profile, seconds: isAp ? 5 : 3)
   }
 
-  /// The crash numbers, one for each combination of step and node.
+  /// The valid arguments of `run(crash:keepsTrace:)`: one for each combination of a step of the
+  /// membership change and a node to crash.
   package var crashes: Range<Int> { 0..<steps.count * options.profile.nodes }
 
   package func run(crash: Int, keepsTrace: Bool) throws -> SimulationReport {

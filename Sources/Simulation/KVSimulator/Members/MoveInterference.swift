@@ -16,8 +16,8 @@ struct MoveInterference {
     guard !hasLoadEnded else { return nil }
     let member = map.members[Int(random.below(UInt64(map.members.count)))]
     let group = GroupID(UInt32(random.below(UInt64(map.replicaSets.count))))
-    // Abort more often in the `ready` stage. It is short, and the group's voters may already have
-    // changed.
+    // Abort more often while a move is in its last stage, `ready`. That stage is short, and it is
+    // worth testing because the group's voters may already have changed.
     let isTerminating = map.replicaSets.dropFirst().contains {
       $0.move?.stage == .ready && !$0.isMovingBack
     }

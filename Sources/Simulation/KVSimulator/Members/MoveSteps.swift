@@ -3,8 +3,10 @@ import KVLeaderless
 import KVLog
 import KVNodeCore
 
-/// Records the steps of a membership change. A step is a time at which a node starts a log write
-/// that contains more than client writes, or learns that such a write is durable.
+/// Records the steps of a membership change, at which `MoveCrashSweep` later injects crashes.
+///
+/// Each log write that contains more than client data gives two steps: the time when the node
+/// starts the write, and the time when it learns that the write is durable.
 struct MoveSteps {
   private(set) var times: [UInt64] = []
   private var isRecording = false

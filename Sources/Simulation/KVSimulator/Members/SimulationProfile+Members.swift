@@ -6,7 +6,8 @@ extension SimulationProfile {
   /// Like `members`, with an ap keyspace.
   package static var apMembers: SimulationProfile { ap.changingMembers(name: "ap-members") }
 
-  /// Saga transfers while their coordinator partitions and accounts move between nodes.
+  /// Sagas transfer amounts while the partitions that coordinate them or hold their accounts move
+  /// between nodes.
   package static var sagaMembers: SimulationProfile { sagas.changingMembers(name: "saga-members") }
 
   /// Three nodes have their disks replaced, under the faults of `cp`.
@@ -34,8 +35,8 @@ extension SimulationProfile {
     profile.name = name
     profile.nodes = nodes
     profile.changesMembers = true
-    // A `wipe` fault ends by returning the old disk, which a concurrent replacement would have
-    // fenced.
+    // A `wipe` fault ends by putting the old disk back. If the node had been replaced in the
+    // meantime, the cluster would refuse that disk.
     profile.faults.removeAll { $0.kind == .wipe }
     return profile
   }

@@ -16,7 +16,8 @@ struct LogThread {
 
   /// A sync in progress.
   struct Sync {
-    /// Number of the last persist that the sync covers. `end` is the log position after it.
+    /// Sequence number of the last log write that the sync covers. `end` is the log position after
+    /// that write.
     var number: UInt64
     var end: LogPosition
     var endsAt: UInt64
@@ -24,7 +25,7 @@ struct LogThread {
     var powerLossAt: UInt64?
   }
 
-  /// The result of a sync, with the number of the last persist that it covered.
+  /// The result of a sync, with the sequence number of the last log write that it covered.
   enum SyncEnd {
     case durable(UInt64, end: LogPosition)
     case failed(UInt64, StorageError)
@@ -56,7 +57,8 @@ struct LogThread {
     try log.compact(group, through: through)
   }
 
-  /// Releases each ap replica's log before the given position, which its flushed state covers.
+  /// Lets the log discard each ap partition's records before the given position. The flushed state
+  /// already contains their effects.
   mutating func release(
     _ positions: [(PartitionID, LogPosition)]
   ) throws(StorageError) {
@@ -109,7 +111,7 @@ struct LogThread {
   // MARK: Work
 
   /// Executes the queued work and starts a sync. Log reads complete after a disk delay. Returns
-  /// `nil` if a sync is already running or no persist was queued.
+  /// `nil` if a sync is already running or no write was queued.
   mutating func start(
     _ node: SimulatedNode.Life, _ disk: inout SimulatedDisk, _ random: inout SeededRandom,
     _ world: inout World
@@ -187,7 +189,8 @@ struct LogThread {
 
   // MARK: Crashes and restarts
 
-  /// Returns an empty log for the same node on a new disk. The old log can be reopened with `end`.
+  /// Returns an empty log for the same node on a new disk. This log stays intact, and calling `end`
+  /// on it reopens it.
   func emptied() throws(StorageError) -> LogThread { LogThread(try log.wiped()) }
 
   var endPosition: LogPosition { log.end }

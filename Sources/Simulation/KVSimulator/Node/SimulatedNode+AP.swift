@@ -8,7 +8,8 @@ import KVState
 
 /// Executes a node's ap outputs in the same way as the server's driver.
 extension SimulatedNode {
-  /// Executes the ap applies and reads. Returns true if the core received an input.
+  /// Executes the core's apply and read requests for ap partitions. Returns true if any result was
+  /// passed back to the core.
   func executeAPOutputs(
     _ carried: NodeOutputs, now: Now, _ world: inout World
   ) throws(StorageError) -> Bool {
@@ -36,8 +37,8 @@ extension SimulatedNode {
     return hasInput
   }
 
-  /// Applies ap entries. One call in eight simulates a cache miss for the records that they need.
-  /// Returns true if the core received an input.
+  /// Applies ap log entries to the state. One call in eight simulates a cache miss, so the entries
+  /// must wait for a disk read. Returns true if any result was passed back to the core.
   @discardableResult
   func apply(_ requests: [APApplyRequest], now: Now, _ world: inout World) -> Bool {
     do throws(StorageError) {
@@ -125,8 +126,8 @@ extension SimulatedNode {
     }
   }
 
-  /// Checks that log replay is deterministic. A replica that recovers to the same sequence number
-  /// as before the crash must hold the same records, even if some entries had to be applied again.
+  /// Checks that log replay is deterministic. A replica that recovers to the same log position as
+  /// before the crash must hold the same records, even if some entries had to be applied again.
   private func checkReplay(
     _ statuses: [APStatus], _ world: inout World
   ) throws(StorageError) {

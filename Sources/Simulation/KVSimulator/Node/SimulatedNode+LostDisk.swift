@@ -39,7 +39,8 @@ extension SimulatedNode {
   func loseDisk(_ world: inout World) -> Bool {
     guard lostDisk == nil, isRunning, knowsCluster else { return false }
     stop(losesPower: false, &world)
-    // A node creates partition replicas only after the cluster map has its data directory ID.
+    // The node has a partition replica only if the cluster map already contains its data directory
+    // ID. Without one, the cluster might not notice the wipe.
     guard log.recovered.count > 1 else { return false }
     do throws(StorageError) {
       let empty = try log.emptied()

@@ -23,8 +23,8 @@ extension SimulatedNode {
     }
   }
 
-  /// Examines a snapshot's state on the sender when it is opened, and on the receiver when it is
-  /// activated. Both must be identical.
+  /// Examines the state of a group when its sender opens a snapshot and when the receiver has
+  /// installed that snapshot. The two states must be identical.
   func checkState(after order: NodeOutputs.Snapshot, _ world: inout World) throws(StorageError) {
     switch order {
     case .open(_, let group): try checkState(of: group, isRead: false, &world)
@@ -60,7 +60,8 @@ extension SimulatedNode {
 }
 
 extension SimulatedNode {
-  /// Describes an unfinished saga, or data that a saga left at a key; `nil` if there is neither.
+  /// Describes an unfinished saga on this node, or state such as a write intent that a saga left on
+  /// a key. `nil` if there is neither.
   var sagaInProgress: String? {
     for (group, _) in state.machines.publishedIndexes() {
       if let found = state.machines.sagaInProgress(of: group) { return "in \(group) \(found)" }
@@ -143,7 +144,7 @@ extension SimulatedNode {
     }
   }
 
-  /// Checks, on one tick in eight, that no link has an expired deadline right after it was ticked.
+  /// Checks that a tick has handled all expired connection timeouts. Runs on one tick in eight.
   func checkDeadlines(_ world: inout World) {
     guard isRunning, world.options.checksLinks, world.time / 10_000_000 % 8 == 0,
       let broken = process.brokenLinkInvariant(now: now(world.time).instant, isAfterTick: true)

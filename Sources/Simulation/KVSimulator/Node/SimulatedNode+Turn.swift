@@ -8,7 +8,8 @@ import KVWire
 /// passes all queued inputs to the core and then executes the core's outputs.
 extension SimulatedNode {
   private static let maximumRounds = 1000
-  /// The cores' invariant checks scan all of their state, which is too slow for every iteration.
+  /// The cores' invariant checks scan all of their state, which is too slow to do in every event
+  /// loop iteration.
   private static let turnsPerInvariantCheck: UInt64 = 16
 
   // MARK: Inputs
@@ -20,7 +21,8 @@ extension SimulatedNode {
     scheduleTurn(&world)
   }
 
-  /// Delivers an input. Usually an iteration runs at once; sometimes inputs are left to accumulate.
+  /// Delivers an input to the event loop. Usually it is processed at once. Sometimes processing is
+  /// deferred, so that several inputs are handled in one iteration.
   func receive(_ input: consuming LoopInput, _ world: inout World) {
     guard isRunning else { return }
     process.turns.append(input)
@@ -94,7 +96,8 @@ extension SimulatedNode {
     return hasWork
   }
 
-  /// Stops the process once it has drained. Polls every 10 ms and stops it anyway at `giveUpAt`.
+  /// Stops the process once its graceful shutdown has drained. Polls every 10 ms, and stops the
+  /// process anyway at `giveUpAt`.
   func stopWhenDrained(giveUpAt: UInt64, _ world: inout World) {
     if process.core?.isDrained ?? true || world.time >= giveUpAt {
       if world.time < giveUpAt { world.observer.counts.cleanShutdowns += 1 }
@@ -132,7 +135,7 @@ extension SimulatedNode {
     finishTurn(now: now, &world)
     let turn = process.countTurn()
     if turn % Self.turnsPerInvariantCheck == 0 {
-      // Skip the core's own invariants under a planted fault, which the external checks must find.
+      // Skip the core's own assertions if a bug is planted: the external checks must find it.
       if world.options.plant == nil { process.checkInvariants() }
       if world.options.checksLinks, let broken = process.brokenLinkInvariant(now: now.instant) {
         world.violate(.linkInvariant, "\(id): \(broken)")
@@ -186,7 +189,8 @@ extension SimulatedNode {
 
   // MARK: Outputs
 
-  /// Executes outputs, starting with the log writes. Returns true if the core received an input.
+  /// Executes the core's outputs, log writes first. Returns true if a result was passed to the
+  /// core.
   private func execute(_ carried: NodeOutputs, now: Now, _ world: inout World) -> Bool {
     guard copies.restored == nil else { return executeOnCopy(carried, &world) }
     if !carried.persists.isEmpty || !carried.events.isEmpty {
@@ -258,7 +262,8 @@ extension SimulatedNode {
     world.drainNetwork()
   }
 
-  /// Fails on a GOAWAY for a protocol violation, because no simulated peer sends invalid data.
+  /// Reports a GOAWAY that alleges a protocol violation, since no simulated peer sends invalid
+  /// data.
   private func check(_ goaway: Bytes, _ world: inout World) {
     guard let goaway = try? Goaway(decoding: goaway), goaway.reason == .protocolViolation else {
       return
@@ -268,8 +273,8 @@ extension SimulatedNode {
 
   // MARK: State machines
 
-  /// Executes removals, creations and snapshot commands. Must run before applies and reads, which
-  /// may need a newly created or activated generation.
+  /// Executes replica removals, replica creations and snapshot commands. Must run before applies
+  /// and reads, which may need the state that was just created or installed.
   private func executeStateCommands(
     _ carried: NodeOutputs, _ world: inout World
   ) throws(StorageError) {
@@ -344,7 +349,7 @@ extension SimulatedNode {
   }
 
   private func resume(_ request: ApplyRequest, now: Now, _ world: inout World) {
-    // A snapshot may have replaced the state while the request was parked.
+    // A snapshot may have replaced the state while the request was waiting for a disk read.
     guard state.machines.isOpen(request.group, request.generation) else { return }
     do throws(StorageError) {
       _ = try apply([request], now: now, &world)
@@ -383,7 +388,7 @@ extension SimulatedNode {
 
   private func executeRemainingOutputs(_ carried: NodeOutputs, _ world: inout World) {
     if carried.flushState { flush(.retention, &world) }
-    // The identity may record the cluster ID only after the cluster map is durable.
+    // Save the cluster ID in the node's identity only after the cluster map has been flushed.
     if let id = carried.clusterID {
       learnedClusterID = id
       flush(.identity(id), &world)

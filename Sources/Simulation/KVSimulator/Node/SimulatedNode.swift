@@ -21,8 +21,8 @@ final class SimulatedNode {
   let index: Int
   let id: NodeID
   var configuration: NodeConfiguration
-  /// The cluster ID that this process has learned. It is stored in the node's identity after the
-  /// next flush.
+  /// The cluster ID that this process has learned. It is saved in the node's durable identity only
+  /// after the state store has been flushed.
   var learnedClusterID: UInt64?
   var random: SeededRandom
   var machine: SimulatedMachine
@@ -59,16 +59,16 @@ final class SimulatedNode {
 
   var life: Life { Life(index: index, number: process.life) }
   var isRunning: Bool { process.isRunning }
-  /// Whether the node has applied the first cluster map, either in this process or durably in an
-  /// earlier one.
+  /// Whether the node has applied the cluster's first cluster map, either in the current process or
+  /// durably before a restart.
   var knowsCluster: Bool { learnedClusterID != nil || configuration.clusterID != 0 }
 
   func now(_ time: UInt64) -> Now { machine.clock.now(at: time) }
 
   // MARK: Stopping
 
-  /// Kills the process. The state store loses a random suffix of its unflushed batches.
-  /// `LogThread.end` decides which log writes are lost.
+  /// Kills the process. The state store loses a random suffix of its unflushed write batches. After
+  /// a power loss, the log may also lose unsynced writes.
   func stop(losesPower: Bool, _ world: inout World) {
     guard isRunning else { return }
     if copies.restored == nil { saveRecordsBeforeStop(&world) }
@@ -105,7 +105,7 @@ final class SimulatedNode {
 
   // MARK: Starting
 
-  /// Starts the process, unless it is already running or is being held down.
+  /// Starts the process, unless it is already running or a fault or operator keeps it stopped.
   func start(_ world: inout World) {
     guard !isRunning, !process.isHeldDown else { return }
     process.beginLife()
@@ -159,8 +159,9 @@ final class SimulatedNode {
     scheduleTurn(&world)
   }
 
-  /// Returns the configuration to start with. A bootstrapped node must ignore its bootstrap
-  /// settings, so every second start uses different peers, partition count and replication factor.
+  /// Returns the configuration to start the process with. A bootstrapped node must ignore its
+  /// bootstrap settings. To test that, every second restart changes the peers, the partition count
+  /// and the replication factor.
   private func configurationAtStart(
     _ recovery: NodeRecovery, _ options: SimulationOptions
   ) -> NodeConfiguration {

@@ -11,7 +11,8 @@ struct SimulatedProcess {
   /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
-  /// Number of faults that keep the process down. It can start again when the last one ends.
+  /// Number of faults and operator actions that currently keep the process stopped. It can start
+  /// again when the count reaches 0.
   private var holds = 0
   var turns = TurnQueue()
   private var turnCount: UInt64 = 0

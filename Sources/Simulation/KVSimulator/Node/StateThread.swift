@@ -6,11 +6,12 @@ import KVState
 /// A node's state machines, and the work on them that runs outside the event loop: flushes and
 /// snapshots.
 struct StateThread {
-  /// The reason for a state flush, which determines the action after it.
+  /// The reason for flushing the state store. It determines the action that follows the flush.
   enum Flush: Sendable {
-    /// Allows the log to be compacted.
+    /// The flush allows the log to be compacted.
     case retention
-    /// Precedes storing this cluster ID in the node's identity.
+    /// The flush makes the cluster map durable, so that this cluster ID can then be saved in the
+    /// node's identity.
     case identity(UInt64)
     /// Makes a fully received snapshot durable.
     case installation(TransferID, GroupStatus)
@@ -18,7 +19,7 @@ struct StateThread {
 
   /// How a snapshot command completes.
   enum Completion {
-    /// Deliver this step to the core after a short disk delay.
+    /// The command completes after a short disk delay, and the core then receives this result.
     case step(TransferID, SnapshotStep)
     /// Run this flush; the command completes when the flush does.
     case flush(Flush)

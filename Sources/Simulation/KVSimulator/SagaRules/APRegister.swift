@@ -4,8 +4,8 @@ import KVSaga
 
 /// A model of one ap key that treats all of its replicas as a single store.
 ///
-/// The write with the latest version wins. At or below the stable time, new writes are rejected and
-/// tombstones are purged.
+/// The write with the latest version wins. The stable time is the time up to which all replicas
+/// agree. At or below it, new writes are rejected and tombstones are purged.
 struct APRegister {
   private static let replica = ReplicaID(node: NodeID(1))
 

@@ -53,7 +53,8 @@ struct ExpectedValue: CustomStringConvertible {
     for at in segments.indices { segments[at].additions.removeAll { $0.tag == tag } }
   }
 
-  /// Compensates an addition by adding its inverse, regardless of the writes in between.
+  /// Compensates a saga's addition by adding the negated amount, even if other writes have happened
+  /// since.
   mutating func compensateAddition(_ tag: Tag, _ delta: Int64) {
     if let at = segments.firstIndex(where: { $0.additions.contains { $0.tag == tag } }),
       at == segments.count - 1

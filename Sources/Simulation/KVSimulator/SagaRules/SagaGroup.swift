@@ -2,8 +2,8 @@ import KVBase
 import KVCommand
 import KVSaga
 
-/// A model of a participant group. It stores records as the real state machine would, runs
-/// `SagaParticipant` on them, and checks the results.
+/// A model of a Raft group that executes saga steps (a participant). It stores records as the real
+/// state machine would, runs `SagaParticipant` on them, and checks the results.
 struct SagaGroup {
   struct Key {
     var record: Record?
@@ -41,8 +41,8 @@ struct SagaGroup {
   private(set) var compensated: Set<ExpectedValue.Tag> = []
   private var ended: Set<SagaRun> = []
 
-  /// Applies a coordinator's watermark and checks that it covers none of the unfinished attempts in
-  /// `live`.
+  /// Applies a coordinator's watermark, which tells participants which saga attempts have finished.
+  /// Throws if the watermark includes one of the running attempts in `live`.
   mutating func note(_ watermark: SagaWatermark, of coordinator: GroupID, live: [SagaRun]) throws {
     guard watermarks.note(watermark, of: coordinator) else { return }
     if let passed = live.first(where: { watermarks.hasEnded($0) }) {

@@ -5,8 +5,8 @@ import KVSaga
 extension SagaRulesRun {
   package static let profile = "saga-rules"
 
-  /// Performs a mix of short and long runs from one seed. `seconds` is the number of runs, and
-  /// `plant` names a `SagaFault` to enable.
+  /// Performs a mix of short and long model runs from one seed. This profile has no simulated
+  /// clock, so `seconds` is used as the number of runs. `plant` names a `SagaFault` to enable.
   package static func report(seed: UInt64, seconds: UInt64, plant: String?) -> SimulationReport {
     #if PlantedFaults
       return SagaFault.$planted.withValue(plant.flatMap { SagaFault(rawValue: $0) }) {

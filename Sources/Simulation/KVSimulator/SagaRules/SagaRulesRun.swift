@@ -213,7 +213,8 @@ package struct SagaRulesRun {
     if coordinators.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) {
       wasStuck = true
     }
-    // Starvation is allowed if a saga needed an operator, because it may have blocked the others.
+    // Starvation is a violation unless some saga had to wait for an operator, which may have
+    // blocked the other sagas indefinitely.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
       throw SagaViolation("saga \(id) starved: it lost key conflicts for \(after.runs) attempts")
     }
@@ -221,8 +222,8 @@ package struct SagaRulesRun {
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
   }
 
-  /// Checks that a record survives an encoding round trip, because a restarted coordinator
-  /// continues from the stored bytes.
+  /// Checks that a saga record is unchanged by encoding and decoding. A restarted coordinator
+  /// relies on this, because it continues from the stored bytes.
   private func checkStored(_ record: SagaRecord) throws {
     var writer = ByteWriter()
     record.encode(into: &writer)

@@ -4,11 +4,11 @@ internal import KVLeaderless
 /// Does the work of one `APStates.apply` call: turns entries into changes to the replicas'
 /// in-memory state and into one batch for the store.
 ///
-/// **Blind writes.** A `lastWriteWins` version above the stable time replaces the stored record
-/// unless that record is newer, and `RecentKeys` has all versions above the stable time. Such a put
-/// needs only a table lookup and no read. All other records are merged with the stored record.
+/// **Blind writes.** `RecentKeys` has all versions above the stable time. For a `lastWriteWins` put
+/// above that time, a table lookup therefore shows whether the put is newer than the stored record,
+/// and no read is needed. All other records are merged with the stored record.
 struct APApplier<Store: StateStore> {
-  /// Where records may be read from. With `.memory`, an entry that needs a disk read is parked.
+  /// Where records may be read from. With `.memory`, an entry that needs a disk read is deferred.
   var tier = ReadTier.all
   /// Maximum number of keys in one replica's `RecentKeys`.
   var maxRecentKeys = 0
@@ -97,8 +97,9 @@ struct APApplier<Store: StateStore> {
     return true
   }
 
-  /// Call only at the end of an entry. Earlier, it would invalidate the check by `areReady`, and
-  /// the entry would be parked midway. Its first records would then be written and counted twice.
+  /// Empties `RecentKeys` if it is too large. Call only at the end of an entry, because `areReady`
+  /// relies on that table. Otherwise the entry could stop midway for a disk read, and the retry
+  /// would write and count its first records twice.
   private func forgetTooManyRecentKeys(_ state: inout APState) {
     if state.recent.weight > maxRecentKeys { state.forgetRecentKeys() }
   }
@@ -151,10 +152,10 @@ struct APApplier<Store: StateStore> {
 
   // MARK: Background tasks
 
-  /// Applies the result of a background task. Rows that are not purged now are found again later.
+  /// Applies the result of a background task. Records not purged now are found by a later task.
   mutating func apply(_ step: APBackgroundTask, to state: inout APState) {
-    // A record that changed since the task was created is in the table of recent keys, unless the
-    // stable time has advanced or the table was emptied.
+    // Do not purge a record that was rewritten during the task. `RecentKeys` shows such writes, but
+    // only if the stable time has not advanced and the table was not emptied.
     if step.stable == state.progress.stable, step.emptied == state.recent.emptied {
       for next in step.next where !state.isDropped(next.keyspace) {
         state.due.note(next.keyspace, next.time)
@@ -247,7 +248,7 @@ struct APApplier<Store: StateStore> {
     case .none:
       let stable = state.progress.stable
       guard var own = try find(name, incoming.record.policy, state, store) else { return false }
-      // An index row that is already due is removed by the background purge, with its record.
+      // If the old record is already due, the background purge removes its purge index entry.
       let due = PurgeTime(own).flatMap { $0.time > stable ? $0 : nil }
       own.trim(through: stable)
       let admitted =
@@ -332,7 +333,7 @@ struct APApplier<Store: StateStore> {
     return keys
   }
 
-  /// Writes a record. `before` is its current purge index row, if known.
+  /// Writes a record. `before` is the purge time of the record that it replaces, if known.
   private mutating func write(
     _ record: APRecord, _ incoming: Incoming, at position: Int?, before: PurgeTime?,
     _ state: inout APState

@@ -1,11 +1,11 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Disk reads for a replica's state that must not block the apply thread: finding the records that
-/// are due to be purged and, after a restart, rebuilding the table of recent keys. Another thread
-/// calls `find`, and the next `APStates.apply` uses the result.
+/// Disk reads for an ap replica that must not block the apply thread. The task finds the records
+/// that are due to be purged and, after a restart, rebuilds the table of recently written keys.
+/// Another thread calls `find`, and the next `APStates.apply` uses the result.
 struct APBackgroundTask: Sendable {
-  /// A purge index row that is due.
+  /// An entry of the store's purge index (see `PurgeSchedule`) that is due.
   struct Due: Sendable {
     var row: Bytes
     var name: KeyName
@@ -21,16 +21,17 @@ struct APBackgroundTask: Sendable {
 
   let partition: PartitionID
   private let key: StateKey
-  /// The replica's stable time when the task was created.
+  /// The replica's stable time when the task was created. Records due by then can be purged.
   let stable: HybridTime
   let emptied: Int
   let requested: [PurgeSchedule.Next]
-  /// The store key at which the scan for recent keys continues, or `nil` if no scan is needed.
+  /// The store key at which the scan for recently written keys continues, or `nil` if no scan is
+  /// needed.
   let scanCursor: Bytes?
 
   private(set) var isDone = false
   private(set) var due: [Due] = []
-  /// For each requested keyspace that has purge index rows left, when the next row is due.
+  /// The next purge time of each requested keyspace that still has records to purge.
   private(set) var next: [PurgeSchedule.Next] = []
   private(set) var recent: [Recent] = []
   /// Where the next task continues the scan, or `nil` if the scan is complete.

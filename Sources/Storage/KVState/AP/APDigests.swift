@@ -12,7 +12,7 @@ struct APDigests {
     return writer.checksum(from: 0)
   }
 
-  /// Returns the digest of a key and its record's versions after `floor`. Values are omitted,
+  /// Hashes a key and those versions of its record that are later than `floor`. Values are omitted,
   /// because a version uniquely identifies its value.
   mutating func digest(of name: KeyName, _ record: APRecord, after floor: HybridTime)
     -> RecordDigest
@@ -30,7 +30,8 @@ struct APDigests {
   }
 }
 
-/// The summary of a record that `RecentKeys` keeps in memory.
+/// The in-memory summary of a recently written record, which anti-entropy compares across replicas.
+/// See `RecentKeys`.
 struct RecentRecord {
   var slot: RecentSlot
   var digest: RecordDigest
@@ -39,11 +40,12 @@ struct RecentRecord {
   var due: PurgeTime?
   /// Size of the key and record, in bytes.
   var bytes: UInt32
-  /// For `siblings` only: the part of the record above the stable time, without values. Used to
-  /// recompute the slot and digest when the stable time advances.
+  /// For `siblings` only: the record's recent versions (above the stable time), without their
+  /// values. Used to recompute `slot` and `digest` when the stable time advances.
   var outline: APRecord?
 
-  /// Returns `nil` if the record has nothing above `floor`. `record` must be trimmed at `floor`.
+  /// Summarizes the versions later than `floor`, the replica's stable time. Returns `nil` if there
+  /// are none. `record` must already be trimmed at `floor`.
   init?(
     _ name: KeyName, hash: UInt64, _ record: APRecord, after floor: HybridTime,
     _ digests: inout APDigests
@@ -63,15 +65,16 @@ struct RecentRecord {
       }, seen: record.seen)
   }
 
-  /// Returns the summary after the stable time has advanced to `floor`, or `nil` if nothing remains
-  /// above it.
+  /// Returns this summary without the versions at or below `floor`, the replica's new stable time.
+  /// Returns `nil` if no version remains.
   func raised(
     to floor: HybridTime, _ name: KeyName, hash: UInt64, _ digests: inout APDigests
   ) -> RecentRecord? {
     guard let outline else { return version.time > floor ? self : nil }
     var raised = RecentRecord(
       name, hash: hash, outline.trimmed(through: floor), after: floor, &digests)
-    // These fields describe the whole record, so they cannot be derived from the outline.
+    // These fields describe the whole record. They cannot be recomputed from `outline`, which has
+    // only the recent versions.
     raised?.version = version
     raised?.due = due
     raised?.bytes = bytes
@@ -79,8 +82,8 @@ struct RecentRecord {
   }
 }
 
-/// The stable time at which a record can be purged, because it then has only tombstones and expired
-/// values.
+/// The time from which a record has only tombstones and expired values. The record can be purged
+/// once all replicas agree up to that time.
 struct PurgeTime: Equatable {
   var time: HybridTime
   var isDeletion: Bool
@@ -110,7 +113,7 @@ extension APRecord {
   /// The earliest timestamp after `floor` in `live` or `seen`, or `nil` if there is none.
   fileprivate func earliest(after floor: HybridTime) -> HybridTime? {
     var earliest = live.first { $0.version.time > floor }?.version.time
-    // `seen` is already trimmed, so it starts at or after the floor.
+    // `seen` is already trimmed, so it starts at or after `floor`.
     if let after = seen.earliest { earliest = min(earliest ?? after.next, after.next) }
     return earliest
   }

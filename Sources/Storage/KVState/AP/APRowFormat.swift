@@ -1,7 +1,7 @@
 package import KVBase
 
-/// The apply progress of an ap replica. Every batch writes it atomically with the data that it
-/// describes.
+/// How much of its log an ap replica has applied, and the replica's metadata at that point. Every
+/// write batch stores it atomically with the data that it describes.
 package struct APProgress: Hashable, Sendable {
   /// The number of tombstones stored in one keyspace.
   package struct TombstoneCount: Hashable, Sendable {
@@ -9,15 +9,15 @@ package struct APProgress: Hashable, Sendable {
     package var count: UInt64
   }
 
-  /// Sequence number of the last data record that is fully applied.
+  /// Sequence number of the last log record (`APEntries`) that is fully applied.
   package var sequence: UInt64 = 0
-  /// Number of entries of the next data record that are already applied.
+  /// Number of entries of the next log record that are already applied.
   package var entries: UInt32 = 0
   package var stable: HybridTime = .zero
   package var fence: HybridTime = .zero
   package var ceiling: HybridTime = .zero
   package var latest: HybridTime = .zero
-  /// The latest replica set epoch that the replica has joined. See `APEntry.join`.
+  /// The latest replica set epoch that the replica has adopted. See `APEntry.join`.
   package var joined = Epoch(0)
   /// Tombstone counts, sorted by keyspace. Keyspaces without tombstones are omitted.
   package var tombstones: [TombstoneCount] = []
@@ -34,15 +34,16 @@ package struct APProgress: Hashable, Sendable {
   }
 }
 
-/// Encodes the values of all of an ap replica's rows except records, which `APRecord` encodes. Each
-/// value starts with a format version byte.
+/// Encodes the metadata that an ap replica keeps in the store. User records are encoded by
+/// `APRecord`. Each value starts with a format version byte.
 ///
-/// - progress: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest, u64
-///   joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64 count
+/// - `APProgress`: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest,
+///   u64 joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64
+///   count
 /// - dropped keyspaces: as in `GroupMetaFormat`
-/// - hint header of a replica: u8 1, u64 since
-/// - hint for a key: u8 1, u32 bytes
-/// - purge index: u8 1, u8 flag for a tombstone
+/// - header of a replica's hints: u8 1, u64 `HintBacklog.since`
+/// - hint for a key: u8 1, u32 record size
+/// - purge index entry: u8 1, u8 flag for a tombstone
 package enum APRowFormat {
   package static let formatVersion: UInt8 = 1
 

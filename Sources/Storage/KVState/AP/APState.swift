@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// The in-memory state of one ap replica. It mirrors all of the replica's rows except the records.
+/// The in-memory state of one ap replica. It mirrors the replica's metadata in the store, but not
+/// the user records.
 struct APState {
   let partition: PartitionID
   let key: StateKey
@@ -10,8 +11,8 @@ struct APState {
   var hints: HintTable
   var recent: RecentKeys
   var due: PurgeSchedule
-  /// The store key at which the background scan that rebuilds `recent` continues. `nil` if the scan
-  /// is complete or was abandoned.
+  /// The store key at which the background scan for recently written keys continues. The scan
+  /// rebuilds `recent`. `nil` if the scan is complete or was abandoned.
   var scanCursor: Bytes?
 
   /// Whether a background task has been requested and its result is not applied yet.
@@ -20,7 +21,8 @@ struct APState {
   var isTouched = false
   var isDropChanged = false
 
-  /// The log position from which unapplied entries still need the log.
+  /// The position in the node's log after the last applied request. Entries that are not applied
+  /// yet come after it.
   var end: LogPosition?
   /// Requests that are waiting for records to be read from disk, followed by later requests.
   var waiting: [APApplyRequest] = []
@@ -43,8 +45,8 @@ struct APState {
 
   var knowsRecentKeys: Bool { recent.unknownThrough <= progress.stable }
 
-  /// Deletes all data. The apply position, the clock ceiling and the joined epoch are kept, because
-  /// they are guarantees that must outlive the data.
+  /// Deletes all data. The applied sequence number, the clock's upper bound (`ceiling`) and the
+  /// replica set epoch are kept, because they must never move back.
   mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
     batch.deleteRange(from: key.start(of: .record), to: key.end)
     var kept = APProgress()
@@ -61,16 +63,16 @@ struct APState {
     isTouched = true
   }
 
-  /// Starts a background scan of the store if the table of recent keys is incomplete, as it can be
-  /// on a newly copied replica.
+  /// Starts a background scan of the store if the table of recently written keys is incomplete, as
+  /// it can be on a newly copied replica.
   mutating func findRecentKeys() {
     guard !knowsRecentKeys, scanCursor == nil else { return }
     recent.removeAll(latest: progress.latest)
     scanCursor = key.start(of: .record)
   }
 
-  /// Empties the table of recent keys when it is full. Its contents must then be read from the
-  /// store again.
+  /// Empties the table of recently written keys. Called when the table is full. Its contents must
+  /// then be read from the store again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
     scanCursor = nil
@@ -100,8 +102,8 @@ struct APState {
     return APBackgroundTask(self, requested: requested)
   }
 
-  /// Finishes a batch by adding the changed metadata rows, so that they are written atomically with
-  /// the data that they describe.
+  /// Adds the changed metadata to a write batch, so that it is written atomically with the data
+  /// that it describes.
   mutating func writeRows<Batch: StateBatch>(into batch: inout Batch, scratch: inout RowScratch) {
     isTouched = false
     scratch.value.removeAll()
@@ -123,14 +125,14 @@ struct APState {
   ) throws(StorageError) -> APState {
     var state = try loadHead(partition, from: view)
     state.due = try PurgeSchedule(of: state.key, from: view)
-    // A scan for recent keys is needed only if some version is above the stable time.
+    // Scan for recently written keys only if there are writes that anti-entropy has not covered.
     state.recent = RecentKeys(unknownThrough: state.progress.latest)
     if !state.knowsRecentKeys { state.scanCursor = state.key.start(of: .record) }
     try state.loadHints(from: view)
     return state
   }
 
-  /// Loads only the progress and the dropped keyspaces.
+  /// Loads only the `APProgress` and the dropped keyspaces.
   static func loadHead<View: StateView>(
     _ partition: PartitionID, from view: View
   ) throws(StorageError) -> APState {

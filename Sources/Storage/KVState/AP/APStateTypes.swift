@@ -9,7 +9,8 @@ package struct APApplyRequest: Sendable {
   package var batches: [APEntries]
   /// Once all batches are applied, the replica needs the node's log only from this position on.
   package var end: LogPosition
-  /// Records read from disk for parked entries, which are applied before `batches`.
+  /// Records that were read from disk for earlier, waiting entries. The waiting entries are applied
+  /// before `batches`.
   var records: LookedUpRecords?
 
   package init(partition: PartitionID, batches: [APEntries], end: LogPosition) {
@@ -22,14 +23,14 @@ package struct APApplyRequest: Sendable {
 /// A summary of an ap replica's applied state.
 package struct APStatus: Sendable, Hashable {
   package var partition: PartitionID
-  /// Sequence number of the last data record that is fully applied.
+  /// Sequence number of the last log record (`APEntries`) that is fully applied.
   package var sequence: UInt64 = 0
   package var stable: HybridTime = .zero
   package var fence: HybridTime = .zero
   package var ceiling: HybridTime = .zero
   /// Upper bound for the timestamps of all versions merged so far.
   package var latest: HybridTime = .zero
-  /// The latest replica set epoch that the replica has joined. See `APEntry.join`.
+  /// The latest replica set epoch that the replica has adopted. See `APEntry.join`.
   package var joined = Epoch(0)
   /// Number of tombstones that have not been purged yet.
   package var tombstones = 0
@@ -37,12 +38,14 @@ package struct APStatus: Sendable, Hashable {
   package var hints: [HintBacklog] = []
   /// Keyspaces that had records after the log was replayed at node startup.
   package var keyspaces: [KeyspaceID] = []
-  /// Whether the table of recent keys is complete, so that `APQuery.sums` can return sums.
+  /// Whether the in-memory table of recently written keys is complete. If not, `APQuery.sums`
+  /// cannot return checksums for anti-entropy.
   package var knowsRecentKeys = true
 
   package init(partition: PartitionID) { self.partition = partition }
 
-  /// Whether the replica has no data, no write fence and no stable time.
+  /// Whether the replica has stored no write and has taken part in no anti-entropy round since it
+  /// was created or cleared.
   package var isBlank: Bool { latest == .zero && fence == .zero && stable == .zero }
 }
 
@@ -52,7 +55,8 @@ package struct HintBacklog: Sendable, Hashable {
   package var keys: Int
   /// Size of the hinted keys and their records, as of when each hint was last updated.
   package var bytes: Int
-  /// The latest merged timestamp at the time when the replica's first pending hint was stored.
+  /// The approximate time of the first hint: the replica's latest write timestamp when that hint
+  /// was stored.
   package var since: HybridTime
 
   package init(replica: ReplicaID, keys: Int, bytes: Int, since: HybridTime) {
@@ -84,8 +88,8 @@ package struct APApplyOutcome: Sendable {
   /// The new status of each partition that had anything applied.
   package var results: [APStatus] = []
   package var parked: [ParkedAPApply] = []
-  /// Partitions that need a background task. For each, call `APStates.runBackgroundTask` on another
-  /// thread, and then call `apply`, with or without requests. A partition is not listed again until
-  /// that is done. Tasks are returned only to callers that apply with the memory tier.
+  /// Partitions that need disk reads in the background. For each, call `APStates.runBackgroundTask`
+  /// on another thread, and then call `apply`, with or without requests. A partition is not listed
+  /// again until that is done. Always empty unless `apply` was called with `tier: .memory`.
   package var backgroundTasks: [PartitionID] = []
 }

@@ -19,9 +19,9 @@ extension APStates {
     return try APView(partition, store.makeView()).run(query)
   }
 
-  /// Reads one record without creating a store view, which would cost more than the read. If the
-  /// published stable time is unchanged across the read, it is the record's stable time. Otherwise
-  /// returns `nil`.
+  /// Fast path that reads one record without a store view, which would cost more than the read. The
+  /// record must be paired with the stable time that was in effect when it was read. Returns `nil`
+  /// if that time may have changed during the read, or if the record is not available in `tier`.
   private func read(
     _ partition: PartitionID, _ name: KeyName, _ policy: ConflictPolicy, _ tier: ReadTier
   ) throws(StorageError) -> APQueryResponse? {
@@ -44,7 +44,8 @@ extension APStates {
   }
 }
 
-/// Reads a replica's state from a store view, so that records and stable time are consistent.
+/// Reads a replica's state from a snapshot of the store, so that the records and the replica's
+/// metadata are from the same moment.
 struct APView<View: StateView> {
   private let key: StateKey
   private let view: View
@@ -80,7 +81,7 @@ struct APView<View: StateView> {
     return .record(try find(name) ?? APRecord(policy))
   }
 
-  /// Returns the key's trimmed record, or `nil` if it is absent or empty.
+  /// Returns the key's record without its purgeable data, or `nil` if nothing is left.
   private func find(_ name: KeyName) throws(StorageError) -> APRecord? {
     guard let stored = try view.get(key.record(name.keyspace, name.key)) else { return nil }
     let record = try APRecord(stored: stored, name).trimmed(through: stable)
@@ -162,8 +163,8 @@ struct APView<View: StateView> {
 
   private func digests(_ range: ScrubRange) throws(StorageError) -> APQueryResult {
     let all = key.records(of: range.keyspace)
-    // Always report the next keyspace. If another replica has dropped this one, the scrub skips the
-    // rest of it.
+    // Always report the next keyspace, even in a partial result. If another replica has dropped the
+    // current keyspace, the scrub skips the rest of it and needs to know where to continue.
     let nextKeyspace = try view.firstKeyspace(from: all.to, key)
     guard !dropped.contains(range.keyspace) else {
       return .digests(RangeSums([], next: nextKeyspace, isDropped: true))
@@ -186,7 +187,8 @@ struct APView<View: StateView> {
       sum.last = name.key
       sum.sum.add(digests.digest(of: name, record, after: .zero))
       open = sum
-      // Limit the response size, because adversarial keys could all be range boundaries.
+      // End a checksum range at each key whose hash is divisible by `recordsPerSum`. Limit the
+      // response size, because adversarial keys could all have such a hash.
       guard digests.hash(of: name) % UInt64(range.recordsPerSum) == 0, bytes < Limits.pageBytes
       else { return }
       bytes += name.key.count
@@ -200,8 +202,8 @@ struct APView<View: StateView> {
 }
 
 extension StateView {
-  /// Returns the first keyspace, from `row` on, in which the replica has records. Takes one seek,
-  /// regardless of the number of records.
+  /// Returns the first keyspace in which the replica has records at or after the store key `row`.
+  /// Takes one seek, regardless of the number of records.
   func firstKeyspace(from row: Bytes, _ key: StateKey) throws(StorageError) -> KeyspaceID? {
     let first = try firstRow(from: row, to: key.records(of: KeyspaceID(.max)).to)
     return try first.map { row throws(StorageError) in try StateKey.recordName(in: row).keyspace }

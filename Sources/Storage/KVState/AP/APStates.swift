@@ -32,11 +32,12 @@ package final class APStates<Store: StateStore> {
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   let published = Locked<[PartitionID: PublishedAPState]>([:])
   #if PlantedFaults
-    /// The planted fault to enable, which verifies that the checks detect it.
+    /// A deliberate bug to enable, to verify that the simulator's checks detect it.
     package var plantedFault: PlantedFault?
   #endif
 
-  /// Pass a `recentKeyLimit` below the production value to make the tables of recent keys overflow.
+  /// `recentKeyLimit` is the total number of recently written keys to track in memory. Pass a lower
+  /// value than the default to test overflow.
   package init(store: Store, recentKeyLimit: Int = Limits.recentKeys) {
     self.store = store
     self.recentKeyLimit = recentKeyLimit
@@ -75,8 +76,9 @@ package final class APStates<Store: StateStore> {
 
   // MARK: Applying
 
-  /// Applies entries of several partitions. An entry that needs a record outside `tier` is parked.
-  /// Throws `.misuse` if there is a gap in the sequence numbers.
+  /// Applies entries of several partitions. If an entry needs a record that cannot be read in
+  /// `tier` (for example, from memory), its partition is returned in `parked`. Throws `.misuse` if
+  /// there is a gap in the sequence numbers.
   package func apply(
     _ requests: [APApplyRequest], tier: ReadTier
   ) throws(StorageError) -> APApplyOutcome {
@@ -97,7 +99,7 @@ package final class APStates<Store: StateStore> {
       let partition = states[slot: slot].partition
       if !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
     }
-    // Only startup replay may block on disk reads, and it does not dispatch background tasks.
+    // Only log replay at startup uses another tier, and it does not run background tasks.
     if tier == .memory { scheduleTasks(&outcome) }
     return outcome
   }
@@ -152,8 +154,8 @@ package final class APStates<Store: StateStore> {
     return true
   }
 
-  /// Writes the batch. Concurrent readers must not pair a record with the wrong stable time, so a
-  /// change of the stable time is published both before and after the store is written.
+  /// Writes the batch to the store. Concurrent readers must not pair a record with the wrong stable
+  /// time. If that time changes, `published` is therefore updated both before and after the write.
   private func write(_ slots: [Int]) throws(StorageError) {
     let touched = slots.filter { states[slot: $0].isTouched }
     guard !touched.isEmpty else { return applier.end() }
@@ -186,9 +188,9 @@ package final class APStates<Store: StateStore> {
     }
   }
 
-  /// Returns, for each partition, the log position from which unapplied entries need the log.
-  /// Capture the positions before flushing the store; after the flush, the log before them can be
-  /// released. Call on the apply thread.
+  /// Returns, for each partition, the log position up to which its entries are applied. Capture the
+  /// positions before flushing the store. After the flush, the log before them can be discarded.
+  /// Call on the apply thread.
   package func releasePositions() -> [(PartitionID, LogPosition)] {
     states.groups.indices.compactMap { slot in
       let partition = states[slot: slot].partition
@@ -206,7 +208,8 @@ package final class APStates<Store: StateStore> {
     steps.withLock { $0[partition] = step }
   }
 
-  /// Applies the results of finished background tasks, and returns the slots of their partitions.
+  /// Applies the results of finished background tasks. Returns the indexes of their partitions in
+  /// `states`.
   private func applyFinishedTasks() -> [Int] {
     guard !runningTasks.isEmpty else { return [] }
     let done = steps.withLock { steps in
@@ -236,17 +239,21 @@ package final class APStates<Store: StateStore> {
 
   // MARK: Recent keys
 
-  /// Returns the digest sums of recent keys, or `.sums(nil)` if the table of recent keys is
-  /// incomplete or the sums do not fit in one message. Call on the apply thread.
+  /// Returns the anti-entropy checksums of the recently written keys, one per bucket. Returns
+  /// `.sums(nil)` if the table of those keys is incomplete or the checksums do not fit in one
+  /// message. Call on the apply thread.
   func recentSums(_ partition: PartitionID, through: HybridTime) -> APQueryResponse {
     let state = states[GroupID(partition: partition)] ?? APState(partition)
     let sums = state.knowsRecentKeys ? state.recent.sums(through: through) : nil
     return APQueryResponse(.sums(sums), stable: state.progress.stable)
   }
 
-  /// Returns the recent keys in `slots` with their digests. Returns `.sums(nil)` if they do not fit
-  /// in one message or the table has become incomplete, so that anti-entropy does not mistake
-  /// forgotten keys for equal ones. Call on the apply thread.
+  /// Returns the recently written keys in the given anti-entropy buckets, with their digests. Call
+  /// on the apply thread.
+  ///
+  /// Returns `.sums(nil)` if the keys do not fit in one message or their table has become
+  /// incomplete. With a partial list, anti-entropy would assume that the omitted keys are equal on
+  /// all replicas.
   func recentKeyDigests(_ partition: PartitionID, _ slots: [RecentSlot]) -> APQueryResponse {
     let state = states[GroupID(partition: partition)] ?? APState(partition)
     let known = state.knowsRecentKeys ? state.recent.outlines(slots) : nil
@@ -259,7 +266,7 @@ package final class APStates<Store: StateStore> {
 struct PublishedAPState: Sendable {
   var stable: HybridTime
   var dropped: KeyspaceIDSet
-  /// Whether a write is in progress, so that the store may still reflect the previous stable time.
+  /// Whether a write to the store is in progress. If so, the store may not reflect `stable` yet.
   var isChanging: Bool
   var changes: UInt64
 }

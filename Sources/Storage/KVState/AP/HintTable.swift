@@ -1,9 +1,9 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// In-memory index of the hints stored for other replicas. The hinted keys are rows in the store.
-/// This table detects duplicates and tracks the totals, so a key that is written a thousand times
-/// counts as one hint.
+/// In-memory index of the hints stored for other replicas. The hinted keys themselves are in the
+/// store. This table detects duplicates and tracks the totals, so a key that is written a thousand
+/// times counts as one hint.
 struct HintTable {
   private struct Keyspace {
     /// Record size in bytes, by key hash. Two keys with the same hash count as one.

@@ -1,5 +1,6 @@
-/// A hash index of array positions, using open addressing with linear probing. Removal shifts later
-/// elements back (backward-shift deletion), so lookups never have to skip deleted cells.
+/// A hash table of indexes into a separate array, using open addressing with linear probing.
+/// Removal shifts later elements back (backward-shift deletion), so lookups never have to skip
+/// deleted cells.
 struct NameIndex {
   private struct Cell {
     var hash: UInt64 = 0
@@ -15,7 +16,7 @@ struct NameIndex {
     Int(truncatingIfNeeded: hash) & (cells.count - 1)
   }
 
-  /// Returns the position that has this hash and satisfies `isSame`.
+  /// Returns the array index that is stored under `hash` and satisfies `isSame`, if any.
   func find(_ hash: UInt64, _ isSame: (Int) -> Bool) -> Int? {
     guard count > 0 else { return nil }
     var at = idealCell(hash)
@@ -26,7 +27,7 @@ struct NameIndex {
     return nil
   }
 
-  /// Inserts a position, which must not be in the index yet.
+  /// Stores an array index under `hash`. The array index must not be in the table yet.
   mutating func insert(_ hash: UInt64, _ position: Int) {
     if (count + 1) * 4 > cells.count * 3 { grow() }
     store(Cell(hash: hash, position: Int32(position)))
@@ -45,7 +46,7 @@ struct NameIndex {
     for cell in old where cell.position >= 0 { store(cell) }
   }
 
-  /// Removes a position, which must be in the index.
+  /// Removes an array index, which must be stored under `hash`.
   mutating func remove(_ hash: UInt64, _ position: Int) {
     var hole = idealCell(hash)
     while cells[hole].position != Int32(position) { hole = (hole + 1) & (cells.count - 1) }

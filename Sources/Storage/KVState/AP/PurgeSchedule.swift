@@ -2,16 +2,16 @@ internal import KVBase
 internal import KVLeaderless
 
 /// Tracks when the next tombstone or expiring value of each keyspace is due to be purged. A record
-/// is due when the replica's stable time reaches its purge time. It is then invisible to readers
-/// and can be removed from the store.
+/// is due when the replica's stable time (up to which all replicas agree) reaches its purge time.
+/// It is then invisible to readers and can be removed from the store.
 ///
-/// The store has one purge index row for each such record, ordered by keyspace and time. A record
-/// can be overwritten without its index row being removed, so the record is checked again before it
-/// is purged.
+/// The store has a *purge index* with one row for each such record, ordered by keyspace and time. A
+/// record can be overwritten without its index row being removed, so the record is checked again
+/// before it is purged.
 struct PurgeSchedule {
   struct Next: Sendable {
     var keyspace: KeyspaceID
-    /// No index row of the keyspace is due before this time.
+    /// Nothing in the keyspace is due to be purged before this time.
     var time: HybridTime
   }
 
@@ -29,7 +29,7 @@ struct PurgeSchedule {
     }
   }
 
-  /// Returns the keyspace and time of the first purge index row in the range.
+  /// Returns the keyspace and due time of the first entry in this range of the store's purge index.
   static func first<View: StateView>(
     from: Bytes, to: Bytes, _ view: View
   ) throws(StorageError) -> Next? {
@@ -61,7 +61,7 @@ struct PurgeSchedule {
 
   func isAnyDue(at stable: HybridTime) -> Bool { next.contains { $0.time <= stable } }
 
-  /// Removes and returns the keyspaces that have rows due at or before `stable`.
+  /// Removes and returns the keyspaces that have records due to be purged at or before `stable`.
   mutating func take(through stable: HybridTime) -> [Next] {
     let due = next.filter { $0.time <= stable }
     next.removeAll { $0.time <= stable }

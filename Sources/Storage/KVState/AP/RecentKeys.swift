@@ -1,14 +1,15 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// In-memory table of a replica's keys that have versions above its stable time, with a digest sum
-/// for each slot. Replicas can differ only in these keys, so an anti-entropy round compares the
-/// sums and then only a few keys.
+/// In-memory table of a replica's recently written keys: those with versions above the stable time,
+/// up to which all replicas agree. Replicas can differ only in these keys. The keys are grouped
+/// into buckets (`RecentSlot`) with one checksum each, so an anti-entropy round compares the
+/// checksums and then only a few keys.
 ///
 /// **Completeness.** The table has every key that changed since the table was last emptied. Earlier
 /// versions are at or below `unknownThrough`. The table is therefore complete once the stable time
-/// reaches `unknownThrough`, or once a scan has added the missing keys. In any case, a key that is
-/// not in the table has no version above both the stable time and `unknownThrough`.
+/// reaches `unknownThrough`, or once a scan has added the missing keys. In any case, if a key is
+/// not in the table, each of its versions is at or below one of these two times.
 ///
 /// When the table is full, it is emptied and becomes incomplete.
 struct RecentKeys {
@@ -16,7 +17,7 @@ struct RecentKeys {
     var name: KeyName
     var hash: UInt64
     var record: RecentRecord
-    /// Links of the list of elements in the same slot, or -1 at either end.
+    /// Indexes of the neighbors in the bucket's doubly linked list, or -1 at either end.
     var previous: Int32 = -1
     var next: Int32 = -1
 
@@ -38,11 +39,11 @@ struct RecentKeys {
   private var nameBytes = 0
   private var elements: [Element] = []
   private var free: [Int32] = []
-  /// Sorted by ID. Empty slots are removed once there are many of them.
+  /// The buckets, sorted by ID. Empty buckets are removed once there are many of them.
   private var slots: [Slot] = []
   private var emptySlots = 0
 
-  /// Keys that are missing from the table have no version later than this time.
+  /// Upper bound for the timestamps of the keys that are missing from the table.
   private(set) var unknownThrough: HybridTime
   /// Number of times that the table has been emptied.
   private(set) var emptied = 0
@@ -74,7 +75,7 @@ struct RecentKeys {
     }
   #endif
 
-  /// Marks the table as complete.
+  /// Marks the table as complete: it now has every recently written key.
   mutating func complete() { unknownThrough = .zero }
 
   /// Empties the table. `latest` is an upper bound for the versions of all removed keys.
@@ -86,8 +87,9 @@ struct RecentKeys {
 
   // MARK: Updates
 
-  /// Sets the summary for a key, or removes the key if `record` is `nil` because nothing is left
-  /// above the stable time. `position` is the result of looking up the key.
+  /// Sets the summary of a key's record, or removes the key if `record` is `nil` (the key has no
+  /// recent versions). `position` is the key's current index in the table, or `nil` if it is
+  /// absent.
   mutating func set(
     _ name: KeyName, hash: UInt64, at position: Int?, to record: RecentRecord?
   ) {
@@ -142,10 +144,10 @@ struct RecentKeys {
     if slots[at].first < 0 { emptySlots += 1 }
   }
 
-  // MARK: Slots
+  // MARK: Buckets
 
-  /// Returns the index of the first slot at or after `id`. Searches from the end, because most
-  /// changes are in the latest second.
+  /// Returns the index of the first bucket at or after `id`. Searches from the end, because buckets
+  /// are sorted by time and most changes are in the latest second.
   private func firstSlot(from id: RecentSlot) -> Int {
     var high = slots.count
     var width = 16
@@ -161,7 +163,7 @@ struct RecentKeys {
     return low
   }
 
-  /// Returns the index of the slot, inserting an empty slot if it does not exist.
+  /// Returns the index of the bucket `id`, inserting an empty bucket if it does not exist.
   private mutating func slotForInsertion(_ id: RecentSlot) -> Int {
     var at = firstSlot(from: id)
     if at < slots.count, slots[at].id == id { return at }
@@ -175,8 +177,9 @@ struct RecentKeys {
     return at
   }
 
-  /// Advances the stable time to `floor`. Removes the keys that have no later version, and
-  /// reassigns the remaining affected keys to their new slots.
+  /// Called when anti-entropy has confirmed all writes up to `floor`. Removes the keys that have no
+  /// later version. For the other keys with versions up to `floor`, recomputes the bucket and
+  /// digest.
   mutating func raise(to floor: HybridTime, _ digests: inout APDigests) {
     let after = RecentSlot(second: floor.seconds + 1, bucket: 0)
     var changed: [Int] = []
@@ -209,8 +212,8 @@ struct RecentKeys {
 
   // MARK: Queries
 
-  /// Returns the sums of the slots up to the second of `through`, or `nil` if they do not fit in
-  /// one message.
+  /// Returns the checksum of each nonempty bucket up to the second that contains `through`. Returns
+  /// `nil` if the checksums do not fit in one message.
   func sums(through: HybridTime) -> [SlotSum]? {
     let sums = slots.prefix { $0.id.second <= through.seconds }.filter { $0.first >= 0 }.map {
       SlotSum($0.id, $0.sum)
@@ -218,7 +221,8 @@ struct RecentKeys {
     return sums.count * Self.sumBytes <= Limits.pageBytes ? sums : nil
   }
 
-  /// Returns the keys and digests in these slots, or `nil` if they do not fit in one message.
+  /// Returns the keys in the buckets `ids` with their digests, or `nil` if they do not fit in one
+  /// message.
   func outlines(_ ids: [RecentSlot]) -> [KeyDigest]? {
     var outlines: [KeyDigest] = []
     var bytes = 0

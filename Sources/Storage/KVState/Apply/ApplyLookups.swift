@@ -1,23 +1,24 @@
 package import KVBase
 
-/// Schedules the disk reads for parked applies. A few groups read at a time, and the others wait in
-/// a queue. A group has at most one parked apply, unless a snapshot has replaced its state. In that
-/// case the records read for the old state are discarded when they arrive.
+/// Schedules the disk reads that deferred log entries (`ParkedApply`) are waiting for. A few groups
+/// read at a time, and the others wait in a queue. A group has at most one parked apply, unless a
+/// snapshot has replaced its state. In that case the records read for the old state are discarded
+/// when they arrive.
 ///
-/// The total memory for these reads is bounded. The keys of each parked apply are split into parts.
-/// From the moment a part starts until the group's entries are resumed, it is charged the maximum
-/// size that it can return.
+/// The keys of each parked apply are split into parts that are read in parallel. To bound the total
+/// memory, each part is charged the maximum size that it can return. The charge lasts from the
+/// start of the read until the group's entries are resumed.
 package struct ApplyLookups: Sendable {
   private struct Reading: Sendable {
     var request: ApplyRequest
-    /// Number of parts that are still being read.
+    /// Number of subsets of the request's keys that reader threads have not returned yet.
     var parts: Int
-    /// Bytes charged against the node's lookup limit.
+    /// Memory reserved for these reads, in bytes. It counts against `Limits.nodeLookupBytes`.
     let bytes: Int
   }
 
-  /// Maximum size of one part. `StateMachines.lookUp` stops after the record that reaches its
-  /// limit, so a part can exceed that limit by one value.
+  /// The most bytes that one `StateMachines.lookUp` call can return. The call stops after the
+  /// record that reaches its limit, so it can exceed that limit by one value.
   private static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
 
   private var waiting: [ParkedApply] = []
@@ -27,8 +28,8 @@ package struct ApplyLookups: Sendable {
 
   package mutating func append(_ parked: ParkedApply) { waiting.append(parked) }
 
-  /// Returns the next parked request to read for, with its keys split into parts, or `nil` if none
-  /// can start now.
+  /// Returns the next waiting request whose disk reads can start, or `nil` if there is none. Its
+  /// keys are split into `parts` that can be read in parallel.
   package mutating func next() -> (request: ApplyRequest, parts: [ArraySlice<Bytes>])? {
     guard reading.count < Limits.applyLookupGroups,
       let at = waiting.firstIndex(where: { parked in
@@ -47,7 +48,8 @@ package struct ApplyLookups: Sendable {
     return (request, parts)
   }
 
-  /// Records the result of one part. Returns the request if all of its parts have now been read.
+  /// Adds the records from one finished disk read. Returns the group's request once all of its
+  /// reads have finished.
   package mutating func received(
     _ records: LookedUpRecords, for group: GroupID
   ) -> ApplyRequest? {

@@ -12,17 +12,18 @@ internal import KVSaga
 /// group that had entries adds its own rows to the batch.
 struct BatchApplier<Store: StateStore> {
   private var batch = Store.Batch()
-  /// Slots of the groups that have rows to write, without duplicates.
+  /// Indexes (in `GroupSlots`) of the groups that applied entries in this batch, without
+  /// duplicates.
   private(set) var touched: [Int] = []
   private var requests: [ApplyRequest] = []
   private var writes = BatchWrites()
   private var scratch = RowScratch()
   private var digestScratch = ByteWriter(capacity: 1024)
-  /// The tier that records may be read from. With `.memory`, an entry whose record is not in memory
-  /// is parked.
+  /// Where records may be read from. With `.memory`, an entry whose record is only on disk is
+  /// deferred (`ParkedApply`).
   private var tier = ReadTier.all
-  /// The record that the current entry depends on, if it was read before the entry changed
-  /// anything.
+  /// The record that the current entry depends on, if `isReady` has read it in advance.
+  /// `.some(nil)` means that the record does not exist.
   private var prefetchedRecord: Record??
   /// A decoded command, with its decoded `SagaEntry` if it is a saga command.
   private struct Decoded {
@@ -130,7 +131,7 @@ struct BatchApplier<Store: StateStore> {
   }
 
   /// Reads the record that a command depends on, before the command changes anything. Returns false
-  /// if the record is not available in the permitted tier.
+  /// if the command must wait because the record is only on disk.
   private mutating func isReady(
     _ command: Decoded?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
   ) throws(StorageError) -> Bool {
@@ -158,8 +159,8 @@ struct BatchApplier<Store: StateStore> {
     return (keyspace, key)
   }
 
-  /// Returns the unapplied entries of a request and the keys of the records that the first of them
-  /// need.
+  /// Defers the unapplied entries of a request. Collects the keys of the records that they depend
+  /// on, up to `Limits.applyLookups`, so that those can be read from disk.
   private mutating func park(
     _ request: ApplyRequest, after applied: Int, _ state: GroupState
   ) throws(StorageError) -> ParkedApply {

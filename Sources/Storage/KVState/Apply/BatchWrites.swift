@@ -32,12 +32,13 @@ struct BatchWrites {
   /// Records the write of a mutation that did not read its record.
   mutating func note(_ position: Position) { unindexed.append(position) }
 
-  /// Records the write of a mutation that has already looked up its key in this batch.
+  /// Records the write of a mutation that read its record first. A `nil` record means a delete.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
     latest[Target(group: group, keyspace: keyspace, key: key)] = .some(record)
   }
 
-  /// Returns this batch's latest write to a key, or `.none` if the batch has not written the key.
+  /// Returns this batch's latest write to a key: `.some(nil)` for a delete, or `.none` if the batch
+  /// has not written the key.
   mutating func lookup(
     _ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, in requests: [ApplyRequest]
   ) throws(WireError) -> Record?? {

@@ -18,18 +18,19 @@ internal import KVCommand
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// The store keys to read; at most `Limits.applyLookups`.
+  /// The store keys of the records that must be read from disk; at most `Limits.applyLookups`.
   package let keys: [Bytes]
 }
 
-/// The outcome of `applyInMemory`: a result for each request that had entries applied, and a
-/// `ParkedApply` for each request that has entries left.
+/// The outcome of `applyInMemory`. `results` covers the entries that were applied, and `parked`
+/// holds the entries that must wait for a disk read. A request can appear in both.
 package struct ApplyOutcome: Sendable {
   package var results: [ApplyResult] = []
   package var parked: [ParkedApply] = []
 }
 
-/// Records that were read from disk for parked entries, indexed by store key.
+/// Records that were read from disk for entries that are waiting to be applied, indexed by store
+/// key.
 package struct LookedUpRecords: Sendable {
   /// The stored bytes, or `nil` if the record is absent. Used only for lookups, never iterated.
   private var records: [Bytes: Bytes?] = [:]
@@ -46,8 +47,9 @@ package struct LookedUpRecords: Sendable {
 }
 
 extension StateMachines {
-  /// Reads the records of parked entries from disk. Stops at the memory limit, but reads at least
-  /// one record; the remaining keys are requested again later. May be called on any thread.
+  /// Reads from disk the records that waiting entries depend on. Stops at the memory limit, but
+  /// reads at least one record; the remaining keys are requested again later. May be called on any
+  /// thread.
   package func lookUp(_ keys: ArraySlice<Bytes>) throws(StorageError) -> LookedUpRecords {
     var found = LookedUpRecords()
     var bytes = 0
@@ -64,8 +66,8 @@ extension StateMachines {
     return found
   }
 
-  /// Whether this generation of the group is open, so that entries can be applied to it. Call on
-  /// the apply thread.
+  /// Whether `generation` is the live copy of the group's state, so that entries can be applied to
+  /// it. Call on the apply thread.
   package func isOpen(_ group: GroupID, _ generation: Generation) -> Bool {
     groups[group]?.generation == generation
   }

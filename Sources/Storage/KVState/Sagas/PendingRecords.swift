@@ -9,8 +9,9 @@ struct PendingRecord {
   var record: Record?
 }
 
-/// Reads the values that sagas have written under their locks from a view of the store. Each value
-/// is stored in the key's saga state row (see `SagaTable`).
+/// Reads the uncommitted values that sagas have written to keys that they have locked. Such a value
+/// is stored with the key's write intents (see `SagaTable`), and the key's own record stays
+/// unchanged.
 struct PendingRecords<View: StateView> {
   private let view: View
   private let stateKey: StateKey
@@ -20,7 +21,8 @@ struct PendingRecords<View: StateView> {
     self.stateKey = stateKey
   }
 
-  /// Returns `.none` if the key has no pending write.
+  /// Returns the key's uncommitted saga write: `.some(nil)` for a delete, or `.none` if there is no
+  /// such write.
   func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record?? {
     let name = SagaRowName.of(keyspace, key)
     guard let stored = try view.get(stateKey.record(.sagaState, name)) else { return nil }

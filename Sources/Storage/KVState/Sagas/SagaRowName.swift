@@ -11,7 +11,7 @@ enum SagaRowName {
     case floor = 4
   }
 
-  /// The key of the row that holds the write intents on a user key.
+  /// The key under which the sagas' write intents on a user key are stored.
   static func of(_ keyspace: KeyspaceID, _ key: Bytes) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.key.rawValue)
@@ -20,7 +20,8 @@ enum SagaRowName {
     return writer.take()
   }
 
-  /// The key of the row that holds a coordinator partition's watermark of ended sagas.
+  /// The key under which a coordinator partition's watermark is stored. The watermark tells which
+  /// of that partition's sagas have ended.
   static func ofWatermark(_ coordinator: GroupID) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.watermark.rawValue)
@@ -28,7 +29,7 @@ enum SagaRowName {
     return writer.take()
   }
 
-  /// The key of the row that holds the state of one step.
+  /// The key under which a participant stores the state of one saga step.
   static func of(_ run: SagaRun, _ number: Int) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.step.rawValue)

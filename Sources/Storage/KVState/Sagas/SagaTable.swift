@@ -10,11 +10,11 @@ package struct SagaUpdates: Sendable {
   package var records: [SagaRecord] = []
   /// Responses to send to the coordinator partitions of sagas that use keys in this group.
   package var responses: [SagaResponse] = []
-  /// Coordinator partitions that have step rows in this group, or `nil` if the list is unchanged.
+  /// Coordinator partitions for whose sagas this group still stores steps; `nil` if unchanged.
   package var trackedCoordinators: [GroupID]?
   /// Participant groups that have asked which of this group's sagas have ended.
   package var reminders: [GroupID] = []
-  /// Coordinator partitions that have responded to a reminder.
+  /// Coordinator partitions that have answered this group's query about which sagas have ended.
   package var respondedCoordinators: [GroupID] = []
 
   package init() {}
@@ -49,14 +49,14 @@ struct SagaTable {
   }
 
   private var coordinator: SagaCoordinator
-  /// Write intents by key. Used only for lookups.
+  /// The sagas' write intents, by key.
   private var keys: [Target: SagaKey] = [:]
-  /// Step rows by coordinator partition, attempt and step number.
+  /// The stored state of each step, by coordinator partition, saga run and step number.
   private var steps: [GroupID: [SagaRun: [Int: SagaRow]]] = [:]
   private var watermarks = SagaWatermarks()
-  /// Whether the set of coordinator partitions with step rows must be reported again.
+  /// Whether the next update must include `trackedCoordinators`.
   private var haveCoordinatorsChanged = false
-  /// Total size of the values kept for compensation and of the values written under locks.
+  /// Total bytes of the old values saved for compensation and of the uncommitted new values.
   private var retainedValueBytes = 0
   private var changes: [Change] = []
   private var updates = SagaUpdates()
@@ -92,7 +92,7 @@ struct SagaTable {
     set(marked, at: target)
   }
 
-  /// Removes the write intents on the keys of a dropped keyspace. The step rows are kept.
+  /// Removes the write intents on the keys of a dropped keyspace. The steps' state is kept.
   mutating func drop(_ keyspace: KeyspaceID) {
     for target in keys.keys where target.keyspace == keyspace { set(nil, at: target) }
   }
@@ -133,8 +133,8 @@ struct SagaTable {
     let body: SagaResponse.Body
     switch message.body {
     case .step(let age, let attempt):
-      // Only limit compensatable steps. Sagas past their pivot must be able to continue, or the
-      // stored values would never be released.
+      // If saved values use too much memory, reject only new compensatable steps. Sagas past their
+      // pivot step must be able to finish, or the memory would never be released.
       let isFull =
         retainedValueBytes >= Limits.sagaSavedValueBytes && message.operation.role == .compensatable
         && steps[run.coordinator]?[run]?[number] == nil
@@ -170,8 +170,8 @@ struct SagaTable {
     change(SagaRowName.of(run, number)) { row.encode(into: &$0) }
   }
 
-  /// Closes the step rows of an attempt that has ended, because its steps can no longer be
-  /// compensated.
+  /// Marks the steps of an ended saga run as final and drops their saved values, because they can
+  /// no longer be compensated.
   private mutating func close(_ run: SagaRun) {
     for (number, row) in (steps[run.coordinator]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
       var closed = row
@@ -180,7 +180,7 @@ struct SagaTable {
     }
   }
 
-  /// Advances a coordinator partition's watermark and deletes the step rows of ended attempts.
+  /// Records which of a coordinator partition's saga runs have ended, and deletes their steps.
   private mutating func advanceWatermark(_ watermark: SagaWatermark, of coordinator: GroupID) {
     guard watermarks.note(watermark, of: coordinator) else { return }
     change(SagaRowName.ofWatermark(coordinator)) { watermark.encode(into: &$0) }
@@ -196,13 +196,13 @@ struct SagaTable {
     haveCoordinatorsChanged = true
   }
 
-  /// Handles a coordinator partition's response to a reminder.
+  /// Handles a coordinator partition's answer to the query about which of its sagas have ended.
   mutating func ended(_ watermark: SagaWatermark, of coordinator: GroupID) {
     advanceWatermark(watermark, of: coordinator)
     updates.respondedCoordinators.append(coordinator)
   }
 
-  /// Handles a reminder from a participant that still stores step rows of this group's sagas.
+  /// Handles a query from a participant group that asks which of this group's sagas have ended.
   mutating func reminded(by group: GroupID) { updates.reminders.append(group) }
 
   // MARK: Coordinator
@@ -320,7 +320,7 @@ struct SagaTable {
 // MARK: Loading
 
 extension SagaTable {
-  /// Loads the saga state of a generation from a view of the store.
+  /// Loads a group's saga state from a view of the store.
   static func load<View: StateView>(
     _ key: StateKey, from view: View
   ) throws(StorageError) -> SagaTable {

@@ -13,8 +13,8 @@ package struct CachedResult: Hashable, Sendable {
 /// The state that a group keeps for one client, so that the client's retries take effect once.
 package struct Session: Sendable {
   package let client: ClientID
-  /// The highest acknowledgement watermark that the client has sent. Results below it are
-  /// discarded, and commands below it are rejected. `UInt64.max` if the client has ended the
+  /// The lowest sequence number whose result the client still needs. Lower results are discarded,
+  /// and commands with a lower number are rejected. `UInt64.max` if the client has ended the
   /// session.
   package private(set) var lowestUnacknowledged: UInt64
   /// Index of this client's most recent entry.
@@ -25,7 +25,8 @@ package struct Session: Sendable {
   private(set) var batchResults: [CachedResult] = []
   /// Whether the current batch changed this session.
   var isChanged = false
-  /// Whether this session differs from its stored row. The missing changes are in the journal.
+  /// Whether the session has changes that are stored only in the `SessionJournal`, and not yet
+  /// under the session's own key.
   var isDirty = false
 
   init(
@@ -41,8 +42,8 @@ package struct Session: Sendable {
   static let ended = UInt64.max
 
   /// Eviction priority; the lowest rank is evicted first. Ended sessions come first, then the least
-  /// recently used. Log time never decreases, so ordering by entry index is the same as ordering by
-  /// log time, and it has no ties.
+  /// recently used. Recency is measured by log index, which gives the same order as the entries'
+  /// timestamps but has no ties.
   var evictionRank: UInt64 {
     lastUse.rawValue | (lowestUnacknowledged == Self.ended ? 0 : 1 << 63)
   }
@@ -78,8 +79,8 @@ package struct Session: Sendable {
     isChanged = false
   }
 
-  /// Returns the position of the first result at or above `sequence`. Checks the end first, because
-  /// most lookups are for a new sequence number.
+  /// Returns the array index of the first result at or above `sequence`. Checks the end first,
+  /// because most lookups are for a new sequence number.
   private func position(of sequence: UInt64) -> Int {
     guard let last = results.last, last.sequence >= sequence else { return results.count }
     var low = 0
@@ -92,7 +93,8 @@ package struct Session: Sendable {
   }
 }
 
-/// The changes that one batch made to a session, as stored in the session journal.
+/// The changes that one apply batch made to a client session. `SessionJournal` stores these instead
+/// of rewriting the whole session.
 package struct SessionChange: Hashable, Sendable {
   package var client: ClientID
   package var lowestUnacknowledged: UInt64

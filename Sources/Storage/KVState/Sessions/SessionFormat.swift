@@ -1,9 +1,10 @@
 package import KVBase
 internal import KVCommand
 
-/// The encodings of a session row and of a session change in the journal.
+/// The two stored forms of a client session: the whole session, and the change that one apply batch
+/// made to it (see `SessionJournal`).
 ///
-/// Session row: u8 version 2, u64 lowest unacknowledged sequence (`UInt64.max` if the session has
+/// Whole session: u8 version 2, u64 lowest unacknowledged sequence (`UInt64.max` if the session has
 /// ended), u64 index of its last use, u32 count, then for each result in ascending sequence order:
 /// u64 sequence, u64 fingerprint of the command, result.
 ///
@@ -62,8 +63,8 @@ package enum SessionFormat {
   /// Encoded size of a session change without its results.
   static let changeHeaderSize = 36
 
-  /// Encodes the current batch's changes to the session: its acknowledgement watermark, its last
-  /// use, and the new results that are still unacknowledged.
+  /// Encodes the current batch's changes to the session: its lowest unacknowledged sequence number,
+  /// its last use, and the new results that are still unacknowledged.
   package static func encodeChange(_ session: Session, into writer: inout ByteWriter) {
     let countOffset = writer.count + 32
     unsafe writer.append(fixed: changeHeaderSize) { head in

@@ -1,26 +1,32 @@
 internal import KVBase
 internal import KVCommand
 
-/// Persists a group's progress and client sessions.
+/// Persists a group's applied index and client sessions.
 ///
-/// Writing a session row for every client in every batch would account for half of the bytes that a
-/// small put writes. Instead, a batch stores its session changes in its progress row, and the
-/// session rows are written only at checkpoints. A group's progress rows form a ring of slots: each
-/// batch uses the next slot, and a checkpoint uses the first. The row with the highest index is the
-/// current one. The rows after `sessionsThrough` form the journal, which is replayed at startup.
+/// Each session has its own row (key-value pair) in the store. Rewriting that row in every batch
+/// would account for half of the bytes that a small put writes. Instead, each batch writes one
+/// *progress row*, which holds the applied index and the batch's session changes. The session rows
+/// are updated only at occasional checkpoints.
+///
+/// A group has a fixed number of keys, called slots, for its progress rows. Each batch uses the
+/// next slot, and a checkpoint uses the first. The row with the highest applied index is the
+/// current one. The rows after `sessionsThrough` form the *journal*, which is replayed at startup.
 struct SessionJournal {
-  /// Number of progress rows per group, and so the maximum number of batches between checkpoints.
+  /// Number of store keys that a group's batches use in rotation for their applied index and
+  /// session changes. When all are used, a checkpoint writes the changed sessions in full.
   private static let slots: UInt8 = 128
 
-  /// Slot of the current progress row. The initial value makes the first batch a checkpoint.
+  /// Which of the rotating keys the latest batch wrote. The initial value makes the first batch a
+  /// checkpoint.
   private var slot = SessionJournal.slots - 1
-  /// The session rows are up to date through this index.
+  /// The log index of the last checkpoint, at which all changed sessions were written in full.
   private var sessionsThrough = LogIndex.zero
-  /// Clients whose sessions differ from their stored rows, without duplicates.
+  /// Clients whose sessions have changed since they were last written in full, without duplicates.
   private var dirty: [ClientID] = []
 
-  /// Adds a batch's progress row and, at a checkpoint, the session rows. Then clears the per-batch
-  /// change tracking in `sessions`.
+  /// Adds the applied index and this batch's session changes to the batch. At a checkpoint, writes
+  /// all changed sessions in full instead of only their changes. Then clears the per-batch change
+  /// tracking in `sessions`.
   mutating func write<Batch: StateBatch>(
     _ progress: GroupProgress, _ sessions: inout SessionTable, key: StateKey,
     into batch: inout Batch, scratch: inout RowScratch
@@ -29,7 +35,8 @@ struct SessionJournal {
       guard let position = sessions.index(of: client) else { continue }
       if sessions.markDirty(at: position) { dirty.append(client) }
     }
-    // The journal cannot record an eviction, so an eviction forces a checkpoint.
+    // An eviction cannot be encoded as a session change, so it forces a checkpoint, which deletes
+    // the stored session.
     let isCheckpoint = slot + 1 >= Self.slots || !sessions.evicted.isEmpty
     if isCheckpoint {
       writeRows(&sessions, key, into: &batch, scratch: &scratch)
@@ -69,8 +76,9 @@ struct SessionJournal {
     dirty.removeAll(keepingCapacity: true)
   }
 
-  /// Finds the current progress row in `rows`, which must not be empty, and replays the journal
-  /// into `sessions`. `sessions` must already contain the stored session rows.
+  /// Restores the state at startup and returns the latest `GroupProgress`. `sessions` must contain
+  /// the sessions as of the last checkpoint; the later changes are replayed into it. `rows` are the
+  /// group's stored `ProgressRow` values and must not be empty.
   mutating func restore(
     _ rows: [(suffix: Bytes, value: Bytes)], _ sessions: inout SessionTable
   ) throws(WireError) -> GroupProgress {
@@ -100,7 +108,7 @@ struct SessionJournal {
   }
 }
 
-/// Reusable buffers for encoding a row's key and value.
+/// Reusable buffers for encoding a key and a value for the state store.
 struct RowScratch {
   var key = ByteWriter(capacity: 256)
   var value = ByteWriter(capacity: 256)

@@ -6,29 +6,31 @@ struct SessionUse {
   var stamp: SessionStamp
   var fingerprint: UInt64
   var index: LogIndex
-  /// The group's log time as of this entry.
+  /// The group's log time (the latest leader timestamp in its log) as of this entry.
   var logTimeMilliseconds: UInt64
 }
 
 /// The decision whether to execute a command that belongs to a client session.
 enum Admission {
-  /// Execute the command. `position` is the session's position in the table.
+  /// Execute the command. `position` is the session's array index in the `SessionTable`.
   case execute(position: Int)
   /// Do not execute the command, because it is a retry or is rejected. Return this result instead.
   case respond(CommandResult)
 }
 
 /// The client sessions of one group, and which of them the current batch changed. The table depends
-/// only on the group's entries, so it is identical on all replicas.
+/// only on the group's entries, so it is identical on all replicas. Each client ID contains the
+/// client's creation time. The table's clock is *log time*, the latest leader timestamp in the
+/// group's log.
 ///
 /// For each command, the caller calls `admit`. If the command is admitted, the caller executes it
 /// and caches its result. At the end of a batch, `SessionJournal` writes the changes and calls
 /// `batchEnded`.
 ///
 /// **A retry never takes effect twice.** A client in the table gets the result cached in its
-/// session. A client that is not in the table is either new or was evicted. Eviction raises the
-/// session floor to the evicted client's creation time, so a client created after the floor was
-/// never evicted and must be new.
+/// session. A client that is not in the table is either new or was evicted. To tell the two apart,
+/// the table keeps a *floor* that is at least the creation time of every evicted client. A client
+/// created after the floor was never evicted and must be new.
 ///
 /// **No client is locked out.** The floor never passes log time, because a session whose creation
 /// time is ahead of log time is not evicted. Such sessions may fill only part of the table
@@ -36,9 +38,11 @@ enum Admission {
 /// just above the floor or at log time is therefore admitted, and a rejection reports that time
 /// (`renewAt`).
 struct SessionTable {
-  /// The session floor. Unknown clients created at or before this time are rejected.
+  /// A client without a session that was created at or before this time is rejected as expired,
+  /// because its session may have been evicted.
   var floorMilliseconds: UInt64 = 0
-  /// Sorted, and parallel to `sessions`, so that a search reads only this array.
+  /// The sorted client IDs, parallel to `sessions`. They are a separate array so that a binary
+  /// search reads only the IDs.
   private(set) var clients: [ClientID] = []
   private(set) var sessions: [Session] = []
   /// Each session's `Session.evictionRank`, parallel to `sessions`, so that choosing a session to
@@ -66,7 +70,7 @@ struct SessionTable {
 
   var count: Int { clients.count }
 
-  /// The position of the first client at or above `client`.
+  /// Returns the index in `clients` of the first ID at or above `client`.
   func position(of client: ClientID) -> Int {
     var low = 0
     var high = clients.count
@@ -77,7 +81,7 @@ struct SessionTable {
     return low
   }
 
-  /// Returns the position of the client's session, or `nil` if it has none.
+  /// Returns the array index of the client's session, or `nil` if it has none.
   func index(of client: ClientID) -> Int? {
     let position = position(of: client)
     return position < clients.count && clients[position] == client ? position : nil
@@ -90,7 +94,8 @@ struct SessionTable {
 
   // MARK: Commands
 
-  /// Checks a command's session stamp, and discards the results that the stamp acknowledges.
+  /// Decides from a command's client ID and sequence number whether to execute it. Also discards
+  /// the cached results that the command acknowledges.
   mutating func admit(_ use: SessionUse) -> Admission {
     let stamp = use.stamp
     guard let position = index(of: stamp.client) else { return admitUnknown(use) }
@@ -118,7 +123,8 @@ struct SessionTable {
     let stamp = use.stamp
     let created = stamp.client.createdMilliseconds
     let logTime = use.logTimeMilliseconds
-    // A creation time that is above the floor and, if possible, not ahead of log time.
+    // The creation time that a rejected client should use for a new ID. It is late enough not to
+    // count as expired and, if possible, not in the future.
     let renewAt = max(floorMilliseconds &+ 1, logTime)
     guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
@@ -134,8 +140,8 @@ struct SessionTable {
     return .execute(position: insert(session))
   }
 
-  /// Caches the result of a command that was admitted at `position`. Caches nothing if the command
-  /// expired its own session.
+  /// Caches the result of a command whose session had the array index `position` when it was
+  /// admitted. Caches nothing if the command expired its own session.
   mutating func cache(_ result: CommandResult, of use: SessionUse, admittedAt position: Int) {
     var position = position
     if position >= clients.count || clients[position] != use.stamp.client {
@@ -147,7 +153,8 @@ struct SessionTable {
         sequence: use.stamp.sequence, fingerprint: use.fingerprint, result: result))
     resultCount += 1
     noteChange(position)
-    // Clients that were killed never acknowledge their results, so enforce a total limit.
+    // Evict sessions if too many results are cached in total. Clients that were killed never
+    // acknowledge theirs.
     while resultCount > resultLimit {
       guard evictFirst(asOf: use.logTimeMilliseconds) else { return }
     }
@@ -160,17 +167,18 @@ struct SessionTable {
     noteUse(position, at: index, acknowledgingBelow: Session.ended)
   }
 
-  /// Evicts the clients created at or before `time`, capped at log time, and raises the floor to
-  /// that time.
+  /// Evicts the clients created at or before `time`, and rejects such clients from now on. `time`
+  /// is capped at `logTimeMilliseconds`, the latest timestamp in the group's log.
   mutating func expire(throughMilliseconds time: UInt64, logTimeMilliseconds: UInt64) {
     let time = min(time, logTimeMilliseconds)
     floorMilliseconds = max(floorMilliseconds, time)
     for position in (0..<countCreated(through: time)).reversed() { evict(position) }
   }
 
-  /// Evicts the lowest-ranked session whose creation time is not ahead of log time. Returns false
-  /// if there is none. A linear search is acceptable: scanning 4,096 contiguous numbers takes a few
-  /// microseconds, and only a new client waits for it.
+  /// Evicts the session with the lowest `Session.evictionRank` among the clients created at or
+  /// before `logTime`. Returns false if there is none. A linear search is acceptable: scanning
+  /// 4,096 contiguous numbers takes a few microseconds, and it is needed only for a new client or
+  /// when too many results are cached.
   private mutating func evictFirst(asOf logTime: UInt64) -> Bool {
     let end = countCreated(through: logTime)
     guard end > 0 else { return false }
@@ -180,8 +188,8 @@ struct SessionTable {
     return true
   }
 
-  /// Raises the floor to the evicted client's creation time, so that the client cannot be mistaken
-  /// for a new one.
+  /// Removes a session. Raises `floorMilliseconds` to the client's creation time, so that the
+  /// client is rejected as expired instead of being mistaken for a new one.
   private mutating func evict(_ position: Int) {
     let client = clients.remove(at: position)
     resultCount -= sessions.remove(at: position).results.count
@@ -216,7 +224,8 @@ struct SessionTable {
 
   // MARK: Persistence
 
-  /// Marks a session as differing from its stored row. Returns false if it was already marked.
+  /// Marks a session as changed since it was last stored in full. Returns false if it was already
+  /// marked.
   mutating func markDirty(at position: Int) -> Bool {
     guard !sessions[position].isDirty else { return false }
     sessions[position].isDirty = true
@@ -243,8 +252,8 @@ struct SessionTable {
     }
   #endif
 
-  /// Replays a journal change that the session rows do not include yet. Returns the session's
-  /// position.
+  /// At startup, applies a change that was recorded after the session was last stored in full.
+  /// Returns the session's array index.
   mutating func replay(_ change: SessionChange) throws(WireError) -> Int {
     let position =
       index(of: change.client)
@@ -267,7 +276,7 @@ struct SessionTable {
     return position
   }
 
-  /// Inserts a session and returns its position.
+  /// Inserts a session and returns its array index.
   mutating func insert(_ session: Session) -> Int {
     let position = position(of: session.client)
     clients.insert(session.client, at: position)

@@ -1,8 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// The header of a snapshot: the group's status without the generation, which is local to each
-/// node.
+/// The header of a snapshot: the group's replicated metadata. It corresponds to `GroupStatus`
+/// without the generation number, which is local to each node.
 package struct SnapshotHeader: Hashable, Sendable {
   package var progress: GroupProgress
   package var configuration: GroupConfiguration
@@ -19,8 +19,8 @@ package struct SnapshotChunk: Sendable {
   package var term: Term
   /// The chunk's number, starting at 0.
   package var sequence: UInt32
-  /// Chained hash of the preceding chunks. It prevents mixing chunks from different reads of the
-  /// state.
+  /// Chained hash of the preceding chunks. It prevents the receiver from mixing chunks of two
+  /// different snapshots.
   package var digestBefore: UInt64
   /// Present only in the first chunk.
   package var header: SnapshotHeader?
@@ -171,13 +171,13 @@ package enum SnapshotFormat {
 }
 
 /// The point at which reading a snapshot continues. Encoding: u8 version 1, u32 sequence of the
-/// next chunk, u64 number of preceding records, u64 digest of the preceding chunks, then the suffix
-/// of the next chunk's first key.
+/// next chunk, u64 number of preceding records, u64 digest of the preceding chunks, then the next
+/// chunk's first store key without its prefix (`StateKey.suffix`).
 struct SnapshotCursor {
   var sequence: UInt32 = 0
   var recordCount: UInt64 = 0
   var digest: UInt64 = 0
-  /// Empty at the start of the snapshot.
+  /// The store key to continue from, without its prefix. Empty at the start of the snapshot.
   var suffix = Bytes()
 
   init() {}

@@ -9,8 +9,8 @@ package final class SnapshotReader<View: StateView> {
   private let view: View
   private let key: StateKey
   private let header: SnapshotHeader
-  /// Sessions are read from this table, in client order, because the stored session rows may lack
-  /// changes that are in the journal.
+  /// The client sessions, which are sent in client order. They are not scanned from the store like
+  /// records, because a stored session may lack its latest changes (see `SessionJournal`).
   private let sessions: SessionTable
   #if PlantedFaults
     var plantedFault: PlantedFault?
@@ -73,8 +73,8 @@ package final class SnapshotReader<View: StateView> {
     return header
   }
 
-  /// Appends sessions starting at `suffix`. Returns the suffix of the first session that did not
-  /// fit, if any.
+  /// Appends sessions, starting at the key `suffix` (a store key without its prefix). Returns the
+  /// key of the first session that did not fit, if any.
   private func appendSessions(
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
@@ -99,8 +99,8 @@ package final class SnapshotReader<View: StateView> {
     return nil
   }
 
-  /// Appends records starting at `suffix`. Returns the suffix of the first record that did not fit,
-  /// if any.
+  /// Appends records, starting at the key `suffix` (a store key without its prefix). Returns the
+  /// key of the first record that did not fit, if any.
   private func appendRecords(
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
@@ -143,7 +143,8 @@ extension StateMachines {
         #endif
         return reader
       }
-      // Retry if the generation was switched in the meantime. Otherwise, required rows are missing.
+      // The view lacks the state. That is expected if a snapshot replaced it in the meantime, so
+      // retry. Otherwise the store has lost data.
       let after = published.withLock { $0[group] }
       guard after?.generation != seen.generation else {
         throw .damaged("the state of \(group), generation \(seen.generation), is missing")

@@ -1,13 +1,13 @@
 package import KVBase
 package import KVCommand
 
-/// A canonical copy of one group's state as of one entry, row by row. Replicas that applied the
-/// same entries produce identical bytes, regardless of their generation and of whether their
-/// sessions are in session rows or still in the journal.
+/// A canonical copy of one group's state as of one log entry, as a list of key-value rows. Replicas
+/// that applied the same entries produce identical bytes, regardless of how they store the state
+/// locally (generation number, pending session changes).
 ///
-/// As in a Raft snapshot, each row is identified by the part of its key after the generation. The
-/// order is progress, configuration, dropped keyspaces, cluster map, sessions, records. Intended
-/// for external checks, because it reads the entire state.
+/// As in a Raft snapshot, each row is identified by its store key without the node-local prefix.
+/// The order is progress, configuration, dropped keyspaces, cluster map, sessions, records.
+/// Intended for external checks, because it reads the entire state.
 package struct StateSnapshot: Hashable, Sendable {
   package struct Row: Hashable, Sendable {
     package var suffix: Bytes
@@ -15,7 +15,7 @@ package struct StateSnapshot: Hashable, Sendable {
   }
 
   package let index: LogIndex
-  /// Sorted by suffix.
+  /// The state's key-value pairs, sorted by key.
   package let rows: [Row]
 
   init<View: StateView>(_ state: GroupState, _ view: View) throws(StorageError) {

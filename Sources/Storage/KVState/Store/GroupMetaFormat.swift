@@ -1,7 +1,7 @@
 package import KVBase
 internal import KVCommand
 
-/// How far a group's log has been applied. Every apply batch writes this row together with the data
+/// How far a group's log has been applied. Every apply batch stores this atomically with the data
 /// that it describes.
 package struct GroupProgress: Hashable, Sendable {
   package var index: LogIndex = .zero
@@ -13,19 +13,21 @@ package struct GroupProgress: Hashable, Sendable {
   package init() {}
 }
 
-/// A progress row, including its part of the session journal (`SessionJournal`).
+/// The value that each apply batch stores for a group: how far the log has been applied, and the
+/// changes that the batch made to client sessions (see `SessionJournal`).
 package struct ProgressRow: Hashable, Sendable {
   package var progress: GroupProgress
-  /// The session rows are up to date through this index.
+  /// The log index at which the sessions were last stored in full. Changes after it must be
+  /// replayed at startup.
   package var sessionsThrough: LogIndex
   package var changes: [SessionChange]
 }
 
-/// The encodings of the meta rows' values. Each starts with a version byte.
+/// The encodings of a group's metadata in the state store. Each starts with a version byte.
 ///
-/// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor; then the
-///   journal: u64 index through which the session rows are up to date, u32 count, and the session
-///   changes that this batch made (`SessionFormat`)
+/// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor (all from
+///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
+///   and the session changes that this batch made (`SessionFormat`)
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -33,7 +35,7 @@ package enum GroupMetaFormat {
   package static let formatVersion: UInt8 = 2
 
   package static func encode(_ progress: GroupProgress, into writer: inout ByteWriter) {
-    // Use a single append for speed, because every batch writes this row for each of its groups.
+    // Use a single append for speed, because every batch encodes this for each of its groups.
     unsafe writer.append(fixed: 41) { row in
       unsafe row.storeBytes(of: formatVersion, as: UInt8.self)
       unsafe row.storeBytes(of: progress.index.rawValue.bigEndian, toByteOffset: 1, as: UInt64.self)
@@ -57,7 +59,7 @@ package enum GroupMetaFormat {
     return progress
   }
 
-  /// Encodes a progress row up to its session changes. The caller appends the `changeCount`
+  /// Encodes a `ProgressRow` without its session changes. The caller then appends `changeCount`
   /// changes.
   package static func encode(
     _ progress: GroupProgress, sessionsThrough: LogIndex, changeCount: Int,
@@ -81,7 +83,7 @@ package enum GroupMetaFormat {
     return ProgressRow(progress: progress, sessionsThrough: through, changes: changes)
   }
 
-  /// Format version of the dropped keyspaces row. Version 1 was a list of IDs.
+  /// Format version of the stored set of dropped keyspaces. Version 1 was a list of IDs.
   private static let droppedVersion: UInt8 = 2
 
   package static func encode(dropped: KeyspaceIDSet, into writer: inout ByteWriter) {

@@ -39,7 +39,8 @@ struct OrderedMap: Sendable {
   }
 
   private mutating func split(_ leaf: Int) {
-    // Keys are often inserted in order, so splitting the last leaf leaves it nearly full.
+    // Keys are often inserted in ascending order, so keep the last leaf full when it splits. Other
+    // leaves split in half.
     let kept = leaf == leaves.count - 1 ? Self.leafLimit : Self.leafLimit / 2
     let moved = Array(leaves[leaf][kept...])
     leaves[leaf].removeSubrange(kept...)

@@ -2,7 +2,8 @@ package import KVBase
 package import KVCommand
 
 /// The encoding of a stored record: u8 version 1, u64 key version (the index of the entry that
-/// wrote it), u64 expiry in milliseconds of log time (0: none), then the user's value.
+/// wrote it), u64 expiry in milliseconds (0: none), then the user's value. The expiry refers to the
+/// timestamps in the group's log.
 package enum RecordFormat {
   package static let formatVersion: UInt8 = 1
   package static let headerSize = 17

@@ -1,8 +1,8 @@
 package import KVBase
 internal import KVLeaderless
 
-/// Builds and parses the keys of the state store (format 1). All integers are big-endian, so that
-/// byte order matches numeric order:
+/// Builds and parses the keys of the state store (format 1). A key with its value is called a row.
+/// All integers are big-endian, so that byte order matches numeric order:
 ///
 /// | bytes | field |
 /// | --- | --- |
@@ -16,17 +16,19 @@ internal import KVLeaderless
 /// | 8, or 12 + … | hint: u64 replica; for a hinted key also u32 keyspace, user key |
 /// | 12 + … | due: u32 keyspace, u64 time, user key |
 ///
-/// An ap replica uses its partition's group ID and a single generation, and has no session rows. A
-/// cp replica has no hint rows and no due rows.
+/// The plane is `c` for a cp replica and `a` for an ap replica. The generation numbers the
+/// installed copies of a replica's state. A due row schedules the purge of a record. An ap replica
+/// uses its partition's group ID and a single generation, and has no session rows. A cp replica has
+/// no hint rows and no due rows.
 ///
 /// Each replica's state is one contiguous key range. The part of a key after the generation is its
 /// suffix. Snapshots contain only suffixes, because generations differ between nodes. The plane
 /// letter also serves as the format version: a new layout must use a new letter.
 package struct StateKey: Hashable, Sendable {
-  /// Size of the part of a key that precedes the suffix.
+  /// Size in bytes of the key prefix, which identifies the replica and the copy of its state.
   package static let prefixSize = 9
-  /// Maximum size of a record's suffix. The longest is the saga state row for a user key, which
-  /// also contains that key's keyspace.
+  /// Maximum size of a record's key without the prefix. The longest is the key of a saga's write
+  /// intents, which embeds a user key and that key's keyspace.
   package static let longestSuffix = 10 + Limits.keyBytes
 
   package enum Kind: UInt8, Sendable {
@@ -37,7 +39,8 @@ package struct StateKey: Hashable, Sendable {
     case due = 5
   }
 
-  /// The rows of kind `meta`. `GroupMetaFormat` and `APRowFormat` encode their values.
+  /// The kinds of metadata that a replica stores. `GroupMetaFormat` and `APRowFormat` encode the
+  /// values.
   package enum MetaRow: UInt8, Sendable, CaseIterable {
     case progress = 1
     case configuration = 2
@@ -63,7 +66,8 @@ package struct StateKey: Hashable, Sendable {
     generation = Generation(1)
   }
 
-  /// The encoded plane, group and generation.
+  /// The bytes that all keys of this copy of the replica's state start with: plane (cp or ap),
+  /// group and generation.
   package var prefix: [UInt8] {
     var writer = ByteWriter(capacity: Self.prefixSize)
     unsafe writer.append(fixed: Self.prefixSize) { unsafe storePrefix(in: $0) }
@@ -76,7 +80,7 @@ package struct StateKey: Hashable, Sendable {
     unsafe bytes.storeBytes(of: generation.rawValue.bigEndian, toByteOffset: 5, as: UInt32.self)
   }
 
-  /// Parses the group and generation from the key of a cp row.
+  /// Parses the prefix of a store key that belongs to a cp replica.
   package init(cpRow row: Bytes) throws(WireError) {
     var reader = ByteReader(row)
     guard try reader.read(UInt8.self) == Plane.cp.rawValue else {
@@ -85,7 +89,7 @@ package struct StateKey: Hashable, Sendable {
     self.init(GroupID(try reader.read(UInt32.self)), Generation(try reader.read(UInt32.self)))
   }
 
-  /// The key range of all rows of a cp group, across all generations.
+  /// The key range of all data of a cp group, including every copy (generation) of its state.
   package static func range(of group: GroupID) -> (from: Bytes, to: Bytes) {
     (
       Bytes(StateKey(group, Generation(0)).prefix),
@@ -93,32 +97,34 @@ package struct StateKey: Hashable, Sendable {
     )
   }
 
-  /// The key ranges of all cp and ap rows of a partition.
+  /// The key ranges of a partition's cp data and ap data.
   package static func ranges(of partition: PartitionID) -> [(from: Bytes, to: Bytes)] {
     [range(of: GroupID(partition: partition)), StateKey(partition).range]
   }
 
-  /// The key range of all rows of this generation.
+  /// The range of all keys with this prefix, which hold one copy of a replica's state.
   package var range: (from: Bytes, to: Bytes) { (Bytes(prefix), end) }
 
-  /// A key that sorts after every row of this generation.
+  /// A key that sorts after all keys with this prefix.
   package var end: Bytes { Bytes(prefix + [0xFF]) }
 
-  /// A key that sorts before every row of `kind`.
+  /// A key that sorts before all of the replica's keys of `kind`.
   package func start(of kind: Kind) -> Bytes { Bytes(prefix + [kind.rawValue]) }
 
   package func meta(_ row: MetaRow) -> Bytes {
     Bytes(prefix + [Kind.meta.rawValue, row.rawValue])
   }
 
-  /// The key of one progress row. Successive batches write the slots in rotation.
+  /// A key under which a batch stores the applied index. Successive batches rotate through the
+  /// `slot` numbers (see `SessionJournal`).
   package func progress(slot: UInt8) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 3)
     appendProgress(slot: slot, to: &writer)
     return writer.take()
   }
 
-  /// Appends a progress row's key to a reusable writer. Every batch needs this key.
+  /// Like `progress(slot:)`, but appends the key to a reusable writer, because every batch needs
+  /// it.
   func appendProgress(slot: UInt8, to writer: inout ByteWriter) {
     unsafe writer.append(fixed: Self.prefixSize + 3) { bytes in
       unsafe storePrefix(in: bytes)
@@ -172,8 +178,8 @@ package struct StateKey: Hashable, Sendable {
     return KeyName(KeyspaceID(key.load(UInt32.self, at: start)), userKey(in: key))
   }
 
-  /// The key of the row that stores since when `replica` has had pending hints. It sorts before the
-  /// replica's other hint rows.
+  /// The key that stores the time since which `replica` has had pending hints. It sorts before the
+  /// keys of the hints themselves.
   package func hints(for replica: ReplicaID) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 9)
     appendHint(replica, to: &writer)
@@ -188,7 +194,7 @@ package struct StateKey: Hashable, Sendable {
     return writer.take()
   }
 
-  /// The key range of all hint rows for `replica`.
+  /// The key range of all hints for `replica`.
   package func hints(of replica: ReplicaID) -> (from: Bytes, to: Bytes) {
     let from = hints(for: replica)
     return (from, Self.end(ofRowsWith: from))
@@ -199,8 +205,8 @@ package struct StateKey: Hashable, Sendable {
     return (from, Self.end(ofRowsWith: from))
   }
 
-  /// Returns a key that sorts after all keys with the given `prefix`. The prefix must start with
-  /// the plane byte.
+  /// Returns a key that sorts after all keys with the given `prefix`. The prefix must start like
+  /// every store key, with the letter `c` or `a`.
   private static func end(ofRowsWith prefix: Bytes) -> Bytes {
     var end = prefix.array
     while end.last == .max { end.removeLast() }
@@ -214,8 +220,8 @@ package struct StateKey: Hashable, Sendable {
     writer.append(replica.rawValue)
   }
 
-  /// Parses a hint row's suffix into the target replica and, if the row is for a specific key, that
-  /// key.
+  /// Parses the key of a hint, given without its prefix. Returns the replica that the hint is for,
+  /// and the hinted key. The hinted key is `nil` for the entry that `hints(for:)` names.
   static func hint(inSuffix suffix: Bytes) throws(WireError) -> (ReplicaID, KeyName?) {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
@@ -228,8 +234,8 @@ package struct StateKey: Hashable, Sendable {
     return (replica, KeyName(keyspace, reader.readRest()))
   }
 
-  /// The key of a due row, which marks a record that becomes empty once the replica's stable time
-  /// reaches `time`.
+  /// The key that schedules an ap record for purging. The record becomes empty once the stable time
+  /// (up to which all replicas agree) reaches `time`.
   package func due(_ keyspace: KeyspaceID, _ time: HybridTime, _ key: Bytes) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 13 + key.count)
     writer.append(raw: prefix)
@@ -240,7 +246,7 @@ package struct StateKey: Hashable, Sendable {
     return writer.take()
   }
 
-  /// The key range of all due rows of a keyspace.
+  /// The key range of all scheduled purges in a keyspace.
   package func due(_ keyspace: KeyspaceID) -> (from: Bytes, to: Bytes) {
     let from = due(keyspace, .zero, Bytes())
     return (from, Self.end(ofRowsWith: from[0..<Self.prefixSize + 5]))
@@ -257,7 +263,7 @@ package struct StateKey: Hashable, Sendable {
     return (KeyName(keyspace, reader.readRest()), time)
   }
 
-  /// Returns the part of a key after the plane, group and generation.
+  /// Returns a store key without its node-local prefix. Snapshots contain keys in this form.
   package static func suffix(of key: Bytes) -> Bytes { key[min(prefixSize, key.count)..<key.count] }
 
   /// Extracts the user key from a key of kind `record`.
@@ -265,7 +271,7 @@ package struct StateKey: Hashable, Sendable {
     key[min(prefixSize + 5, key.count)..<key.count]
   }
 
-  /// Extracts the client ID from a suffix of kind `session`.
+  /// Extracts the client ID from a session's key, given without its prefix.
   package static func client(inSuffix suffix: Bytes) throws(WireError) -> ClientID {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
@@ -278,8 +284,8 @@ package struct StateKey: Hashable, Sendable {
     return client
   }
 
-  /// Validates a suffix received from another node. Throws unless it is a record's suffix with a
-  /// valid key length.
+  /// Validates a store key, without its prefix, that another node sent. Throws unless it is a
+  /// record's key of a valid length.
   package static func checkRecord(suffix: Bytes) throws(WireError) {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)

@@ -31,19 +31,18 @@ package protocol StateBatch {
   var isEmpty: Bool { get }
 }
 
-/// Bulk-loads rows in key order, more cheaply than batches can. Only one thread at a time may use a
-/// loader, and that thread may block on file I/O.
+/// Bulk-loads key-value pairs in key order, more cheaply than batches can. Only one thread at a
+/// time may use a loader, and that thread may block on file I/O.
 ///
-/// Loaded rows are not ordered with respect to batches: after a crash they may be present while an
-/// earlier batch of other keys is missing. They are durable after the `flush` that follows
-/// `ingest`.
+/// Loaded data is not ordered with respect to batches: after a crash it may be present while an
+/// earlier batch of other keys is missing. It is durable after the `flush` that follows `ingest`.
 package protocol StateLoader: AnyObject {
-  /// Adds a row. Keys must be in ascending order. The rows are not visible in the store until
+  /// Adds a key-value pair. Keys must be in ascending order. Nothing is visible in the store until
   /// `ingest`.
   func append(key: Bytes, value: Bytes) throws(StorageError)
-  /// Atomically adds the rows to the store.
+  /// Atomically adds the appended pairs to the store.
   func ingest() throws(StorageError)
-  /// Discards the rows that have not been ingested.
+  /// Discards the pairs that have not been ingested.
   func discard()
 }
 
@@ -73,7 +72,7 @@ package protocol StateStore: AnyObject {
   /// True while writes would be stalled or slowed. Callers must apply backpressure to proposals
   /// until it is false.
   var isUnderPressure: Bool { get }
-  /// Approximate size of the rows with `from` ≤ key < `to`. Rows that are not yet in files may be
+  /// Approximate size of the data with `from` ≤ key < `to`. Data that is not yet in files may be
   /// omitted.
   func approximateBytes(from: Bytes, to: Bytes) -> Int
 }

@@ -52,7 +52,7 @@ package struct ClusterStatus: Sendable {
   package var unresponsive: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
 
   /// The size of one replica of `group`, in bytes. Uses the smallest nonzero size that a voter
-  /// reports, because other voters may still hold overwritten values.
+  /// reports, because the files of the other voters may still contain overwritten values.
   func bytes(of group: GroupID) -> UInt64 {
     let voters = view.map.members.live(of: view.map.replicaSet(of: group)?.voters ?? [])
     return voters.compactMap { report(of: $0.node)?.replicas.bytes(of: group) }.filter { $0 > 0 }
@@ -79,7 +79,7 @@ package struct ClusterStatus: Sendable {
   }
 
   /// Describes how long ago the other nodes lost their connection to `node`. Uses the shortest time
-  /// reported, because a node that never connected to it reports a misleadingly long time.
+  /// reported, because a node that has never connected to `node` reports a misleadingly long time.
   private func lastSeen(_ node: NodeID) -> String {
     var shortest: (by: NodeID, milliseconds: UInt64)?
     for row in rows {
@@ -94,9 +94,9 @@ package struct ClusterStatus: Sendable {
     } ?? ""
   }
 
-  /// If another node has refused `node` because of its data directory, returns an explanation;
-  /// simply restarting `node` would not help. Otherwise returns `nil`. `reports` are the other
-  /// nodes' reports.
+  /// Explains why the cluster refuses `node`, or returns `nil` if no report in `reports` shows a
+  /// refusal. A node is refused if it has the wrong data directory, so simply restarting it would
+  /// not help.
   package static func refusal(of node: NodeID, _ reports: [NodeReport]) -> String? {
     let refusing = reports.first { report in
       report.peers.contains { $0.node == node && $0.link == .refused }

@@ -45,8 +45,8 @@ package struct MovesListing: ClusterListing {
       let group = GroupID(UInt32(at))
       let (bytes, to) = (status.bytes(of: group), set.incoming.map(\.node))
       let arrived = to.map { status.report(of: $0)?.replicas.bytes(of: group) ?? 0 }.min() ?? bytes
-      // Before copying starts, and during an abort, any data on the target node is left over from
-      // an earlier replica.
+      // Show no progress before copying starts or during an abort. Any data on the target node is
+      // then left over from an earlier replica.
       let isCopying = set.move?.stage != .announced && !set.isMovingBack
       // Sizes are estimates, so progress is capped at 99% until the move ends.
       return Row(
@@ -69,7 +69,8 @@ package struct MovesListing: ClusterListing {
       + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s per node."
   }
 
-  /// The conditions that block moves and need an operator.
+  /// Messages about the conditions that block replica moves until an operator acts: moves are
+  /// paused, or a required node is down.
   package var obstacles: [String] {
     (map.movePolicy.isPaused ? ["Moves are paused; run 'kvctl moves resume' to continue."] : [])
       + plan.blockedMoveAdvice(for: status.unresponsive)

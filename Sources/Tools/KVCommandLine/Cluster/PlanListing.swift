@@ -6,9 +6,9 @@ internal import KVWire
 /// The output of `kvctl plan`: the replicas that a membership change would move, the estimated
 /// duration, and the risks.
 package struct PlanListing: ClusterListing {
-  /// The estimated fixed cost of a move, apart from copying data. It covers the proposals in the
-  /// meta group and the partition's group. `stagedMoveMilliseconds` also covers the stages of an ap
-  /// move.
+  /// The estimated duration of one replica move, excluding the time to copy data. It covers the
+  /// Raft proposals in the meta group and in the partition's group. `stagedMoveMilliseconds`
+  /// applies if the cluster has had ap keyspaces, whose moves have extra stages.
   private static let moveMilliseconds: UInt64 = 500
   private static let stagedMoveMilliseconds: UInt64 = 3000
 
@@ -16,7 +16,8 @@ package struct PlanListing: ClusterListing {
   private let map: ClusterMap
   private let forecast: MoveForecast
 
-  /// `map` is the cluster map of `status` with the proposed change applied.
+  /// Creates the plan for a membership change. `map` is the cluster map as it would be after the
+  /// change.
   package init(_ status: ClusterStatus, after map: ClusterMap) {
     self.status = status
     self.map = map
@@ -50,8 +51,8 @@ package struct PlanListing: ClusterListing {
     return max(1, rates.reduce(0, +) / UInt64(rates.count))
   }
 
-  /// The estimated duration: the time for the busiest receiver to copy its data at the current
-  /// rate, or the total fixed cost of the moves if that is longer.
+  /// The estimated duration of all moves. It is the longer of two times: the time that the busiest
+  /// receiver needs to copy its data, and the time that the moves take apart from copying.
   var milliseconds: UInt64 {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
@@ -60,11 +61,12 @@ package struct PlanListing: ClusterListing {
       batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
   }
 
-  /// The members that did not respond. A node that was added but has not joined yet is assumed to
-  /// start, so it does not count as down.
+  /// The members that did not respond. A node that was added but has not joined yet is excluded,
+  /// because the plan assumes that it will be started.
   private var down: [NodeID] { status.unresponsive.filter { map.member($0)?.isExpected == false } }
 
-  /// The redundancy of each group during the change, indexed by group ID.
+  /// The number of live replicas and of voters that each group has during the change, indexed by
+  /// group ID.
   private var redundancy: [Redundancy] { forecast.redundancy(without: down) }
 
   /// The reason why the change is unsafe, or `nil` if it is safe.
@@ -80,9 +82,9 @@ package struct PlanListing: ClusterListing {
       + "\(before.copies), because too few nodes would remain"
   }
 
-  /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. Draining is unsafe
-  /// if a group would lose its majority with `node`, the drained nodes and the unresponsive nodes
-  /// all stopped.
+  /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. The check assumes
+  /// that `node` and all drained or unresponsive nodes are stopped. Every group must still have a
+  /// majority.
   package static func objection(toDraining node: NodeID, _ status: ClusterStatus) -> String? {
     let map = status.view.map
     let down = map.members.filter {
@@ -99,7 +101,8 @@ package struct PlanListing: ClusterListing {
       + "\(worst.voters) replicas live, \(worst.majority) needed"
   }
 
-  /// Returns advice for each of `nodes` that blocks a move by being down.
+  /// Returns advice for the operator about each of the unresponsive `nodes` that a replica move is
+  /// waiting for.
   package func blockedMoveAdvice(for nodes: [NodeID]) -> [String] {
     nodes.compactMap { node in
       let count = moves.count { $0.needs.contains(node) }
@@ -113,8 +116,8 @@ package struct PlanListing: ClusterListing {
     }
   }
 
-  /// Returns the commands that cancel the join of `node`. If too few nodes would remain, the
-  /// commands first cancel the removal of a leaving node.
+  /// Returns the `kvctl` commands that cancel the join of `node`. If that would leave too few
+  /// nodes, the first command brings back a node that is being removed.
   private func cancelJoinCommands(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
     guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,

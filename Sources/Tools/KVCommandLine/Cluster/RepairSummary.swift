@@ -1,7 +1,7 @@
 package import KVBase
 package import KVWire
 
-/// The totals of all steps of a `kvctl repair` run.
+/// The totals of a `kvctl repair` run, summed over all key ranges that it compared.
 package struct RepairSummary: Sendable {
   private let isDryRun: Bool
   private var total = RepairStep()
@@ -11,8 +11,9 @@ package struct RepairSummary: Sendable {
 
   package var compared: Int { Int(clamping: total.compared) }
 
-  /// The exit code. Unreachable nodes take precedence over undecided records, because rerunning the
-  /// repair reports those records again.
+  /// The exit code: 5 if a node was unreachable, and otherwise 1 if some records could not be
+  /// repaired automatically. Unreachable nodes come first, because the repair must then be rerun,
+  /// which reports those records again.
   package var exitCode: ExitCode {
     guard total.absent.isEmpty else { return .unavailable }
     return total.undecided == 0 ? .ok : .other
@@ -28,8 +29,9 @@ package struct RepairSummary: Sendable {
     total.absent.sort()
   }
 
-  /// Adds a step whose key range is about to be compared again. Only its repairs and traffic are
-  /// counted, because the repeated step reports the remaining differences again.
+  /// Adds the results for a key range that is about to be compared again. Only the repaired records
+  /// and the traffic are counted, because the next comparison reports the remaining differences
+  /// again.
   package mutating func addBeforeRepetition(_ step: RepairStep) {
     total.differing += step.repaired
     total.repaired += step.repaired

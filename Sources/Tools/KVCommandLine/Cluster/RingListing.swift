@@ -5,9 +5,9 @@ internal import KVWire
 /// The output of `kvctl ring`: which nodes hold which partitions, as a diagram with one row per
 /// node or as a table with one row per partition.
 package struct RingListing: ClusterListing {
-  /// The number of partitions per line of the diagram. `markDistance` is the number of partitions
-  /// between two labels on its scale.
+  /// The number of partitions per line of the ring diagram.
   private static let lineLength = 64
+  /// The number of partitions between two labels on the diagram's scale.
   private static let markDistance = 8
 
   private let status: ClusterStatus

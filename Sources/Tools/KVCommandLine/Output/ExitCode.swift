@@ -13,6 +13,7 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
   case unavailable = 5
   /// A timeout expired or the outcome is unknown.
   case unknown = 6
+  /// A node denied permission for the request.
   case notAuthorised = 7
   /// The saga was compensated.
   case compensated = 8

@@ -1,7 +1,8 @@
 /// A latency histogram with log-linear buckets. A bucket is at most 1/64 as wide as its values, so
 /// the error is at most 1.6% and memory use is constant.
 package struct Histogram: Sendable {
-  /// Values up to 63 have a bucket each. Above that, each power of two (octave) has 64 buckets.
+  /// The number of powers of two from 2^6 to 2^63. Each is divided into 64 buckets. Values below 64
+  /// have one bucket each.
   private static let octaves = 58
   private var counts = [UInt64](repeating: 0, count: 64 * (octaves + 1))
   package private(set) var count: UInt64 = 0

@@ -1,5 +1,5 @@
-/// A block of text on standard error that is redrawn in place. Prints nothing if standard error is
-/// not a terminal.
+/// Several lines of text on standard error that are redrawn in place. Prints nothing if standard
+/// error is not a terminal.
 package struct LiveText: Sendable {
   /// The maximum height. Lines that have scrolled off a 24-line terminal cannot be erased.
   private static let maximumLines = 22

@@ -1,5 +1,5 @@
-/// A text table with aligned columns and no trailing spaces. Elastic columns are truncated to fit
-/// the table into `width`, which defaults to 80 characters.
+/// A text table with aligned columns and no trailing spaces. If the table is wider than `width` (80
+/// characters by default), the columns marked as elastic are truncated.
 package struct Table: Sendable {
   package struct Column: Sendable {
     var title: String
@@ -40,7 +40,7 @@ package struct Table: Sendable {
     return lines.joined(separator: "\n") + "\n"
   }
 
-  /// Narrows the widest elastic columns until the table fits, but not below 8 characters each.
+  /// Narrows the widest truncatable columns until the table fits, but not below 8 characters each.
   private func shrink(_ widths: inout [Int]) {
     var excess = widths.reduce(0, +) + 2 * (columns.count - 1) - width
     while excess > 0 {

@@ -14,8 +14,8 @@ package struct ImportFailures: Sendable {
     }
   }
 
-  /// A line that has started but has not been reported, because it or an earlier line is still in
-  /// progress.
+  /// An input line whose result has not been reported yet, because that line or an earlier one is
+  /// still being imported.
   private struct Entry {
     var number: Int
     var end: (line: [UInt8]?, problem: Problem?)?
@@ -37,8 +37,9 @@ package struct ImportFailures: Sendable {
 
   package mutating func begin(_ number: Int) { entries.append(Entry(number: number)) }
 
-  /// Records the result of a line and returns the messages that can now be printed in order.
-  /// `problem` is `nil` if the line did not fail.
+  /// Records the result of importing line `number`. `problem` is `nil` if the line did not fail.
+  /// Returns the error messages that can be printed now; messages are held back until all earlier
+  /// lines have finished.
   package mutating func end(
     _ number: Int, _ line: [UInt8]?, _ problem: Problem?
   ) -> [String] {

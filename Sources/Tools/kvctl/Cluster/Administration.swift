@@ -14,8 +14,8 @@ struct Administration {
     "declare the node's disk permanently lost, so that replica moves do not wait for the node")
 
   private static let pollInterval = Duration.milliseconds(250)
-  /// A status query that takes longer than this has probably hit a stalled node, because a stopped
-  /// node refuses connections sooner.
+  /// If a status query takes longer than this, a node is probably stalled rather than stopped. A
+  /// stopped node refuses the connection, so the query would have failed sooner.
   private static let hangTime = Duration.milliseconds(900)
   private static let longestStall = Duration.seconds(5)
 

@@ -204,8 +204,8 @@ enum ClusterCommands {
     return found
   }
 
-  /// Returns the status reports of `nodes`, skipping those in `silent`. The reports show whether a
-  /// silent node was refused by its peers.
+  /// Returns the status reports of `nodes`, skipping the unresponsive nodes in `silent`. The
+  /// reports show whether the cluster has refused one of the unresponsive nodes.
   private static func reports(
     of nodes: [NodeID], but silent: [NodeID], _ context: Context
   ) async -> [NodeReport] {

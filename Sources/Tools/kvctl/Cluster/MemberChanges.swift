@@ -137,8 +137,8 @@ enum MemberChanges {
       "Node \(node.rawValue) is active and will hold and lead its share of the partitions.")
   }
 
-  /// Returns the cluster status, or throws if the meta group has no majority and the cluster map
-  /// therefore cannot change. `--force` skips the check, because nodes that this client cannot
+  /// Returns the cluster status. Throws if the meta group has no majority, because the cluster map
+  /// cannot change without one. `--force` skips the check, because nodes that this client cannot
   /// reach may still be up.
   private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
     let status = try await cluster.confirmedStatus()

@@ -43,7 +43,8 @@ enum MembersCommand {
     ])
     for member in members { table.add(member.cells) }
     var lines: [String] = []
-    // The observer is the first node that responded. That node's own row comes from the next one.
+    // Name the nodes whose view the table shows. The first node that responded reports on all
+    // others, and the second node reports on the first.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
       let itself = first == second ? "" : " (\(first) as seen by \(second))"
@@ -67,7 +68,8 @@ enum MembersCommand {
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))
   }
 
-  /// A member's row, with its liveness as seen by the first other node that responded.
+  /// One line of the members table. The member's liveness comes from the first other node that
+  /// responded.
   private struct Row {
     var node: MemberRecord
     var own: NodeReport?

@@ -92,8 +92,8 @@ enum RepairCommands {
           repeat {
             progress.update(count: summary.compared, share: done)
             var step = try await self.step(keyspace, partition, after, &progress)
-            // A response lists a limited number of undecided records, so repeat the step until none
-            // is left to restore.
+            // A response lists only some of the records that need restoring. Compare the same key
+            // range again until none is left.
             while restores, step.records.contains(where: { !$0.held.found.values.isEmpty }) {
               summary.addBeforeRepetition(step)
               for record in step.records where !record.held.found.values.isEmpty {

@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVCommandLine
 
-/// Counts the import lines that have the same key as the previous line, which is how `export`
-/// writes siblings.
+/// Detects siblings (several values of one key) in an import. `export` writes siblings on
+/// consecutive lines, so this type counts the lines that repeat the previous line's key.
 struct ImportedSiblings: Hashable, Sendable {
   private(set) var count = 0
   private var last: Bytes?

@@ -1,16 +1,17 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Drives the anti-entropy rounds that raise a partition's stable time T. The first replica of the
-/// set runs one round at a time, and only while all replicas are reachable.
+/// Drives the anti-entropy rounds of a partition. A round reconciles all writes up to a time T and
+/// then makes T the *stable time*, up to which all replicas agree. The first replica of the set
+/// runs one round at a time, and only while all replicas are reachable.
 ///
 /// 1. *Prepare*: Each replica reports its low-water mark, a time below all writes that it is still
 ///    coordinating. T is the minimum, rounded down to a whole second.
-/// 2. *Fence*: Each replica stops accepting updates at or below T from coordinators, and returns
-///    digest sums of its records up to T.
-/// 3. *Exchange*: For slots whose sums differ, the driver compares the keys. For keys that differ,
-///    it merges the whole records and sends the result to each replica that lacks part of it. This
-///    step never deletes data.
+/// 2. *Fence*: Each replica stops accepting updates at or below T from coordinators. It groups its
+///    recently written keys into buckets (`RecentSlot`) and returns a checksum per bucket up to T.
+/// 3. *Exchange*: For buckets whose checksums differ, the driver compares the keys. For keys that
+///    differ, it merges the whole records and sends the result to each replica that lacks part of
+///    it. This step never deletes data.
 /// 4. *Commit*: When all replicas have confirmed that the records are durable, T becomes the stable
 ///    time.
 ///
@@ -50,7 +51,8 @@ struct AntiEntropyDriver: Sendable {
     case fetching(HybridTime, ReplicaResponses<FetchedRecords>)
     /// Waiting for these replicas to acknowledge the records that they were sent.
     case transferring(HybridTime, [ReplicaID])
-    /// A replica cannot list all of its recent keys, so `ScrubDriver` compares all records instead.
+    /// Waiting for `ScrubDriver` to compare all records, because a replica cannot list all of its
+    /// recently written keys.
     case scrubbing(HybridTime)
   }
 
@@ -65,11 +67,12 @@ struct AntiEntropyDriver: Sendable {
   /// ID of the last transfer of records to any replica. IDs are never reused.
   private var transferID: UInt64 = 0
   private var replicas: [ReplicaID] = []
-  /// Slots and keys that differ between replicas and have not been processed yet.
+  /// Work left in this round: key buckets whose checksums differ between replicas, and keys whose
+  /// digests differ.
   private var slots: [RecentSlot] = []
   private var names: [KeyName] = []
-  /// The slots whose keys are being listed, and the number of slots per request. That number is
-  /// reduced if a replica's keys do not fit in one message.
+  /// The key buckets in the current `list` request, and the number of buckets per request. That
+  /// number is reduced if a replica's keys do not fit in one message.
   private var listed: [RecentSlot] = []
   private var slotsAtOnce = Self.maxSlotsAtOnce
   private var startedAt = Instant.zero
@@ -84,8 +87,8 @@ struct AntiEntropyDriver: Sendable {
   mutating func begin(
     _ number: UInt64, _ replicas: [ReplicaID], now: Instant
   ) -> [Action] {
-    // Always use a new ID, even if the clock has not advanced. A late response to the previous
-    // round must not match this round, because its sender fenced and summed up to a lower T.
+    // Always use a new ID, even if the clock has not advanced. A late response from the previous
+    // round must not match, because it covers writes only up to that round's earlier target time.
     round = max(number, round + 1)
     transferID = max(transferID, round & Transfer.numberMask)
     self.replicas = replicas
@@ -104,19 +107,22 @@ struct AntiEntropyDriver: Sendable {
 
   /// Abandons the current round if it has timed out or a replica is unreachable.
   mutating func tick(isWhole: Bool, now: Instant) {
-    // No timeout applies during a scrub. The scrub reports its own failure, and may have to wait
-    // for the scrubs of other partitions.
+    // The round does not time out while it waits for a full comparison (a scrub). The scrub reports
+    // its own failure, and may have to wait for the scrubs of other partitions.
     let isLate = roundAwaitingScrub == nil && now - progressedAt > Self.timeout
     guard !isIdle, !isWhole || isLate else { return }
     phase = .idle
   }
 
-  /// The ID of the current round if it is waiting for a scrub, otherwise `nil`.
+  /// The ID of the current round if it is waiting for a scrub (a comparison of all records),
+  /// otherwise `nil`.
   var roundAwaitingScrub: UInt64? { if case .scrubbing = phase { round } else { nil } }
 
-  /// Handles the end of a scrub. If `isEqual` is true, every replica durably has all writes from
-  /// before the write fence, and the round commits. Otherwise the round is abandoned. A scrub that
-  /// was started for an earlier round is ignored, because it did not cover this round's writes.
+  /// Handles the end of the scrub (a comparison of all records) that this round was waiting for.
+  ///
+  /// If `isEqual` is true, every replica has durably stored all writes up to the round's target
+  /// time, and the round commits. Otherwise the round is abandoned. A scrub that was started for an
+  /// earlier round is ignored, because it did not cover this round's writes.
   mutating func scrubEnded(_ round: UInt64, isEqual: Bool, now: Instant) -> [Action] {
     guard case .scrubbing(let through) = phase, round == self.round else { return [] }
     progressedAt = now
@@ -135,9 +141,9 @@ struct AntiEntropyDriver: Sendable {
 
   /// Handles a replica's response in the current round.
   ///
-  /// - Parameter stable: The sender's stable time.
-  /// - Parameter floor: The driver's stable time. The round continues only if the new T is above
-  ///   it.
+  /// - Parameter stable: The sender's stable time, up to which all replicas already agree.
+  /// - Parameter floor: This replica's stable time. The round is abandoned if it cannot raise that
+  ///   time.
   mutating func receive(
     _ message: AntiEntropyMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
     now: Instant
@@ -164,7 +170,7 @@ struct AntiEntropyDriver: Sendable {
       guard lists.values.count == replicas.count else { return [] }
       names = Self.differing(lists.values.map(\.value))
       return proceed(through)
-    // The replica's keys in the requested slots do not fit in one message.
+    // In response to `list`, this means that the replica's keys do not fit in one message.
     case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
     case (.fetching(let through, var held), .fetched(_, let records, let count)):
       held.add(FetchedRecords(records: records, count: count, stable: stable), of: replica)
@@ -215,7 +221,8 @@ struct AntiEntropyDriver: Sendable {
     return left.isEmpty ? proceed(through) : []
   }
 
-  /// Fetches the next keys or lists the next slots. Commits the round if none are left.
+  /// Sends the round's next request: fetches the records of keys that differ, or lists the keys of
+  /// buckets that differ. Commits the round if no differences are left.
   private mutating func proceed(_ through: HybridTime) -> [Action] {
     // Use a new ID, so that late or duplicate responses to the previous request are ignored.
     round += 1
@@ -232,8 +239,8 @@ struct AntiEntropyDriver: Sendable {
     return commit(through)
   }
 
-  /// Merges the records of the keys that all responses cover, and sends each replica the merged
-  /// records that it lacks.
+  /// Merges the fetched records, and sends each replica the merged records that it lacks. Keys that
+  /// some response did not cover are left for the next fetch.
   private mutating func sendMerged(_ held: ReplicaResponses<FetchedRecords>, _ through: HybridTime)
     -> [Action]
   {
@@ -263,8 +270,8 @@ struct AntiEntropyDriver: Sendable {
 
   // MARK: Finding differences
 
-  /// Returns the slots that are missing on a replica or whose sums differ. Each input list is
-  /// sorted by slot.
+  /// Returns the key buckets that are missing on a replica or whose checksums differ. `sums` has
+  /// one list per replica, sorted by bucket.
   private static func differing(_ sums: [[SlotSum]]) -> [RecentSlot] {
     elementsThatDiffer(sums, by: { $0.slot < $1.slot }, isEqual: { $0.sum == $1.sum }).map(\.slot)
   }

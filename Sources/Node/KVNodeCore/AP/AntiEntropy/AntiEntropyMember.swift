@@ -1,17 +1,18 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// A replica's role in anti-entropy. It responds to the requests of the driver, and schedules
-/// rounds if this replica is the driver.
+/// A replica's role in anti-entropy. It responds to the replica that drives the rounds, and
+/// schedules the rounds if it is the driving replica itself.
 struct AntiEntropyMember: Sendable {
-  /// A driver's request for this replica's low-water mark.
+  /// A `prepare` request that this replica has not answered yet. The response is the replica's
+  /// low-water mark, a time below all of its unfinished writes.
   struct MarkRequest: Sendable {
     var round: UInt64
     var to: ReplicaID
     /// The replica set epoch that the round belongs to. See `MoveMember`.
     var epoch: Epoch
     /// The hybrid clock when the request arrived. The response waits until `HybridClock.mark`
-    /// reaches this time, so that the reported mark is not far in the past.
+    /// reaches this time, because it would otherwise report a time far in the past.
     var requestedAt: HybridTime
   }
 
@@ -19,9 +20,8 @@ struct AntiEntropyMember: Sendable {
   private static let interval = TimeAmount.seconds(2)
   private static let urgentInterval = TimeAmount.milliseconds(250)
 
-  /// Interval between rounds when there are no writes. Rounds are still needed because values
-  /// expire, and because this replica is not notified of writes that another replica failed to
-  /// deliver.
+  /// Interval between rounds when there are no writes. Rounds are still needed to purge expired
+  /// values, and to find writes that never reached this replica.
   private static let idleInterval = TimeAmount.seconds(600)
 
   var pendingMark: MarkRequest?
@@ -29,8 +29,8 @@ struct AntiEntropyMember: Sendable {
   private var nextAt = Instant.zero
   private var wereAllReachable = false
 
-  /// Handles a request from the round's driver. Returns an action that the replica must run
-  /// immediately, if any.
+  /// Handles a request from the replica that drives the anti-entropy round. Returns an action that
+  /// this replica must run immediately, if any.
   mutating func handleRequest(
     _ message: AntiEntropyMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
     _ log: inout APLog,
@@ -54,11 +54,12 @@ struct AntiEntropyMember: Sendable {
     }
   }
 
-  /// Returns the pending low-water mark response and its recipient, or `nil` if none is ready.
+  /// Returns the response to the pending `prepare` request and its recipient, or `nil` if no
+  /// response is ready.
   ///
-  /// The mark is below every unfinished write that this replica coordinates, and no future version
-  /// will be below it, even after a crash. The response therefore waits until the clock's own mark,
-  /// which is bounded by the durable ceiling, has reached the time of the request.
+  /// The response is a low-water mark. All unfinished and future writes that this replica
+  /// coordinates have later timestamps, even after a crash. The response is ready once `mark`, the
+  /// time up to which the clock can guarantee this, has reached the arrival time of the request.
   mutating func takeMark(
     _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
   ) -> (AntiEntropyMessage, ReplicaID)? {
@@ -70,8 +71,11 @@ struct AntiEntropyMember: Sendable {
     return (.mark(round: hinted.round, lowest), hinted.to)
   }
 
-  /// Whether a round is needed: there are writes above the stable time, or a peer has reconnected
-  /// and this replica may have missed writes, or the last round was long ago.
+  /// Whether an anti-entropy round is needed, for one of these reasons:
+  ///
+  /// - There are writes that no round has covered (`latest` > `stable`).
+  /// - A peer has reconnected, so this replica may have missed writes.
+  /// - The last round was long ago.
   func isDue(
     _ latest: HybridTime, stable: HybridTime, _ peers: borrowing PeerTable, now: Instant
   ) -> Bool {

@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// The result of comparing one key range across replicas. The range's boundaries are keys at which
-/// the digest sums of all replicas can be split.
+/// The result of comparing the replicas' checksums for one key range during a scrub. The range is
+/// chosen so that no replica's checksum straddles its boundaries.
 struct ComparedRange: Hashable, Sendable {
   /// The last key of the range, or `nil` for the end of the keyspace.
   var through: Bytes?
@@ -11,9 +11,11 @@ struct ComparedRange: Hashable, Sendable {
   /// The largest number of records that any replica has in the range.
   var records: UInt64
 
-  /// Aligns and compares the replicas' digest sums, up to the last key that all responses cover.
-  /// Returns at least one range. Boundary keys are chosen by hash, so replicas share nearly all of
-  /// them. If a boundary is not shared, the adjacent ranges are combined.
+  /// Compares the replicas' per-range checksums, up to the last key that all responses cover.
+  /// Returns at least one range.
+  ///
+  /// Each replica chooses its range boundaries by key hash, so replicas share nearly all of them.
+  /// If a boundary is not shared, the ranges on both sides of it are combined.
   static func all(_ answers: [RangeSums]) -> [ComparedRange] {
     let end = answers.compactMap(\.through).min()
     var bounds = answers.flatMap { $0.sums.map(\.last) }
@@ -41,8 +43,8 @@ struct ComparedRange: Hashable, Sendable {
     }
     // No replica has any record after the last boundary.
     if end == nil { ranges.append(ComparedRange(through: nil, isEqual: true, records: 0)) }
-    // If the replicas share no boundary, report one unequal range, which is then compared per
-    // record.
+    // If the replicas share no boundary, report the whole range as unequal. The scrub then compares
+    // it record by record.
     return ranges.isEmpty ? [ComparedRange(through: end, isEqual: false, records: 0)] : ranges
   }
 

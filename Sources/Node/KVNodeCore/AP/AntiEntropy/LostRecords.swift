@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Raises an alarm when reads find that a node is missing a record from before the stable time that
-/// another replica has.
+/// Raises an alarm when a read finds that a node has lost data: the node lacks a record that
+/// another replica has, although anti-entropy has already reconciled writes of that age.
 struct LostRecords: Sendable {
   /// Minimum interval between two alarms about the same nodes.
   private static let alarmInterval = TimeAmount.seconds(60)

@@ -7,8 +7,8 @@ internal import KVLeaderless
 /// the limit if it missed the writes that superseded siblings but received the writes that added
 /// more. Data left by another software version can also exceed it.
 ///
-/// An oversized record stays on its replica. In a frame it would close the connection between two
-/// nodes, and in the log it would stop a node, and both would happen repeatedly.
+/// An oversized record is never sent. It would make the receiver close the connection, or stop when
+/// it appends the record to its log, and every retry would do the same.
 struct OversizedRecords: Sendable {
   /// Minimum interval between two alarms.
   private static let alarmInterval = TimeAmount.seconds(60)
@@ -45,7 +45,8 @@ extension APMessage.Body {
     }
   }
 
-  /// Total encoded size in bytes of the message's records that could be oversized.
+  /// Total encoded size in bytes of the stored records in this message. Used to detect oversized
+  /// records. An `update` is not counted.
   var recordBytes: Int {
     if case .readAnswer(_, let record) = self { return record?.encodedSize ?? 0 }
     return records.reduce(0) { $0 + $1.record.encodedSize }

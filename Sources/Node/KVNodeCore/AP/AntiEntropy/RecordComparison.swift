@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVLeaderless
 internal import KVWire
 
-/// Compares the records of one key across replicas that have the same stable time.
+/// Compares the replicas' records of one key during a scrub. All replicas must have the same stable
+/// time, up to which their records are expected to agree.
 struct RecordComparison: Sendable {
   private let name: KeyName
   private let stable: HybridTime
@@ -29,18 +30,20 @@ struct RecordComparison: Sendable {
       }
   }
 
-  /// Whether the replicas differ in versions above the stable time, which a merge can reconcile.
+  /// Whether the replicas differ in recent versions (those above the stable time). A merge can
+  /// reconcile such differences.
   var isMergeable: Bool { records.contains { later($0) != later(records[0]) } }
 
-  /// Returns the record without its live versions at or below the stable time.
+  /// Returns the record with only its recent values, those above the stable time.
   private func later(_ record: APRecord) -> APRecord {
     var later = record
     later.live.removeAll { $0.version.time <= stable }
     return later
   }
 
-  /// Builds the report for the operator: the newest data at or below the stable time, and which
-  /// nodes have it.
+  /// Builds the operator's report for a difference that a merge cannot resolve. Only values at or
+  /// below the stable time are considered. The report shows the newest of them and lists the nodes
+  /// that have it and the nodes that do not.
   func undecided(_ answers: ReplicaResponses<FetchedRecords>) -> UndecidedRecord {
     let earlier = records.map { $0.live.filter { $0.version.time <= stable } }
     var most = 0

@@ -3,27 +3,27 @@ internal import KVCommand
 internal import KVLeaderless
 internal import KVWire
 
-/// Scrubs one keyspace of a partition: compares all of its records across replicas, including those
-/// below the stable time, which anti-entropy rounds no longer examine. The caller requests the
-/// scrub step by step, and no state is kept between steps.
+/// Scrubs one keyspace of a partition: compares all of its records across replicas. Anti-entropy
+/// rounds, in contrast, examine only writes above the stable time, up to which all replicas should
+/// already agree. The caller requests the scrub step by step, and no state is kept between steps.
 ///
-/// 1. *Sum*: Each replica returns digest sums for its next records, by key range. Ranges with equal
-///    sums are finished.
+/// 1. *Sum*: Each replica returns a checksum per key range for its next records. Ranges with equal
+///    checksums need no further work.
 /// 2. *List*: For a range that differs, each replica returns one digest per record.
 /// 3. *Fetch*: Each replica returns its records for the keys that differ.
 /// 4. *Transfer*: Each replica is sent the merged records that it lacks.
 ///
-/// **Differences that a merge must not resolve.** After stable time T is committed, all replicas
-/// agree up to T, and a value that is missing below T counts as deleted. If a replica has lost
-/// records at or below T, a merge would therefore delete them everywhere. `APRecord.lost`
-/// distinguishes such a loss from a deletion. Lost values are left unchanged on all replicas and
-/// reported, so that an operator can rewrite or delete them.
+/// **Differences that a merge must not resolve.** A value that is missing at or below the stable
+/// time counts as deleted. If a replica has lost such records, a merge would therefore delete them
+/// everywhere. `APRecord.lost` distinguishes such a loss from a deletion. Lost values are left
+/// unchanged on all replicas and reported, so that an operator can rewrite or delete them.
 struct ScrubDriver: Sendable {
   /// An action for the replica to execute. Responses carry the ID of their request.
   enum Action: Sendable {
     case sum(UInt64, ScrubRange, [ReplicaID])
     case fetch(UInt64, [KeyName], [ReplicaID])
-    /// Send merged records to a replica. `stable` is the stable time at which they were read.
+    /// Send merged records to a replica. `stable` is the replicas' stable time when the records
+    /// were read, and must be sent with them.
     case transfer(UInt64, [KeyedRecord], ReplicaID, stable: HybridTime)
     case done(RepairStep)
     /// The step failed because these replicas did not respond in time.
@@ -37,12 +37,12 @@ struct ScrubDriver: Sendable {
     case fetching(ReplicaResponses<FetchedRecords>)
     /// Waiting for these replicas to acknowledge the records that they were sent.
     case transferring([ReplicaID])
-    /// Waiting until `dueAt`.
+    /// Waiting for the rate limit, or before a retry.
     case pausing
   }
 
-  /// The sorted keys of a range that differs. All of them are finished when `names` is empty. Until
-  /// then, the keys up to `finishedThrough` are finished.
+  /// The sorted keys of a range whose checksums differ between replicas. `finishedThrough` records
+  /// how far the range has been compared while some keys remain to be fetched.
   private struct Listed: Sendable {
     var keys: [Bytes]
     var through: Bytes?
@@ -53,10 +53,12 @@ struct ScrubDriver: Sendable {
   private static let listedAtOnce = 256
   private static let keysAtOnce = 64
   private static let timeout = TimeAmount.seconds(2)
-  /// Target duration of a step. Short steps let the caller see progress.
+  /// Target duration of one scrub step (one request from the caller). Short steps let the caller
+  /// see progress.
   private static let stepLength = TimeAmount.milliseconds(500)
-  /// How often a fetch is repeated if the responses have different stable times. This happens
-  /// because replicas commit a new stable time at slightly different moments.
+  /// Maximum number of times that a fetch is repeated because the responses have different stable
+  /// times and cannot be compared. Replicas learn the result of an anti-entropy round at slightly
+  /// different moments.
   private static let attempts = 5
   private static let retryPause = TimeAmount.milliseconds(20)
 
@@ -70,7 +72,8 @@ struct ScrubDriver: Sendable {
   private var names: [KeyName] = []
   private var attempt = 0
   private var step = RepairStep()
-  /// After the last step of a keyspace, the next keyspace in which any replica has records.
+  /// The next keyspace in which any replica has records. Valid once the current keyspace has been
+  /// fully compared.
   private(set) var nextKeyspace: KeyspaceID?
   private var startedAt = Instant.zero
   private var progressedAt = Instant.zero
@@ -79,7 +82,7 @@ struct ScrubDriver: Sendable {
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
-  /// Starts a step.
+  /// Starts one step of the scrub, which compares the records after the key `command.after`.
   ///
   /// - Parameter number: A request ID higher than those of all previous steps.
   /// - Parameter replicas: The reachable replicas, including `own`.
@@ -203,7 +206,7 @@ struct ScrubDriver: Sendable {
     }
     while let range = ranges.first {
       guard range.isEqual else {
-        // End an overdue step only after it has made some progress.
+        // End a step that has used up its time, but only after it has made some progress.
         if isOver, step.next != command.after { break }
         number += 1
         phase = .listing(ReplicaResponses())
@@ -268,8 +271,8 @@ struct ScrubDriver: Sendable {
       step.differing += 1
       let isUndecidable = comparison.isUndecidable
       if isUndecidable { step.add(comparison.undecided(answers)) }
-      // Replicate versions above the stable time even if older data is in dispute, because an
-      // anti-entropy round will commit a stable time beyond them.
+      // Merge the recent versions even if the replicas disagree about older data. An anti-entropy
+      // round will declare those versions present on all replicas.
       guard comparison.isMergeable, let record else { continue }
       merged.append(record.record)
       if !isUndecidable { repaired += 1 }
@@ -313,7 +316,7 @@ struct ScrubDriver: Sendable {
   }
 
   private mutating func charge(records: UInt64, now: Instant) {
-    // Idle time does not accumulate as credit.
+    // Time in which the scrub was idle does not allow a later burst above the rate limit.
     dueAt =
       max(dueAt, now)
       + TimeAmount(nanoseconds: records * 1_000_000_000 / Limits.scrubRecordsPerSecond)

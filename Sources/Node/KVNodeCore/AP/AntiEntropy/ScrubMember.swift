@@ -2,17 +2,20 @@ internal import KVBase
 internal import KVLeaderless
 internal import KVWire
 
-/// Runs the scrubs that a replica drives, one step at a time, either for a client's repair request
-/// or for an anti-entropy round. Side effects are returned as `ReplicaAction`s.
+/// Runs the scrubs (comparisons of all records across replicas) that this replica drives, one step
+/// at a time. A scrub serves either a client's repair request or an anti-entropy round. Side
+/// effects are returned as `ReplicaAction`s.
 struct ScrubMember: Sendable {
   private enum Purpose: Sendable {
     case client(Caller, absent: [NodeID])
     case round
   }
 
-  /// Progress of a scrub for an anti-entropy round. The scrub visits, in ID order, every keyspace
-  /// in which any replica has records. This node may not know all of those keyspaces, and after the
-  /// round any record that a replica still lacks counts as deleted.
+  /// Progress of a scrub that runs for an anti-entropy round.
+  ///
+  /// The scrub visits, in ID order, every keyspace in which any replica has records, even one that
+  /// this node does not know. None may be skipped, because after the round any record that a
+  /// replica still lacks counts as deleted.
   private struct RoundScrub: Sendable {
     var round: UInt64
     /// Starts at the system keyspace, which has no records, to discover the first real keyspace.
@@ -56,8 +59,8 @@ struct ScrubMember: Sendable {
     begin(command, set, reached, now: now, &node, &actions)
   }
 
-  /// Advances the current step, or starts the next step for `round`, the anti-entropy round that is
-  /// waiting for a scrub.
+  /// Advances the scrub step in progress. If there is none and an anti-entropy round (`round`) is
+  /// waiting for a scrub, starts the next step of that scrub.
   mutating func tick(
     round: UInt64?, _ set: QuorumSet, now: Now, _ node: inout APSharedState,
     _ actions: inout [ReplicaAction]
@@ -148,8 +151,8 @@ struct ScrubMember: Sendable {
       step.clock = node.clock.read(physical: now.wallMilliseconds)
       return actions.append(.reply(caller, .repair(step)))
     }
-    // Undecided records do not block the round. They are below the stable time, and the round only
-    // covers later writes.
+    // Differences that a merge cannot resolve (`undecided`) do not block the anti-entropy round.
+    // They concern old data, and the round covers only writes above the stable time.
     guard step.repaired + step.undecided == step.differing else {
       return endRound(isEqual: false, &actions)
     }
@@ -171,7 +174,8 @@ struct ScrubMember: Sendable {
   }
 
   private mutating func endRound(isEqual: Bool, _ actions: inout [ReplicaAction]) {
-    // The round may have been abandoned since the scrub started. Its driver checks the round ID.
+    // The anti-entropy round may have been abandoned since the scrub started. `AntiEntropyDriver`
+    // detects that by the round ID.
     if let scrub { actions.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }
     scrub = nil
   }

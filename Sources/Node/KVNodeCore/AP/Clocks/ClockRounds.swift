@@ -14,9 +14,9 @@ struct ClockRounds: Sendable {
     var round: UInt64
   }
 
-  /// The number and start time of the latest round. Numbering starts at a random value, so that a
-  /// response to a query from before a restart, with an outdated clock reading, does not match a
-  /// current round.
+  /// The number and start time of the latest round of clock queries. Numbering starts at a random
+  /// value. Otherwise a response to a query from before a restart could match a current round and
+  /// supply an outdated clock reading.
   private var lastRound: UInt64
   private var startedAt = Instant.zero
   private var isRequested = false
@@ -24,7 +24,8 @@ struct ClockRounds: Sendable {
 
   init(_ random: inout SeededRandom) { lastRound = random.next() >> 16 }
 
-  /// Requests a new round and returns its number. The round starts after this call.
+  /// Requests a round of clock queries and returns its number. The round starts after this call, so
+  /// its responses are newer than the request.
   mutating func requestRound() -> UInt64 {
     isRequested = true
     return lastRound + 1

@@ -3,29 +3,30 @@ internal import KVLeaderless
 
 /// Decides whether the node can trust its wall clock, and corrects readings that are too far ahead.
 ///
-/// A `HybridClock` never decreases. If it followed a brief forward jump of the wall clock, this
-/// node's versions, its clock ceiling and its clients would all move ahead with it. Other nodes
-/// would reject their timestamps until real time caught up.
+/// A `HybridClock` never decreases. If it followed a brief forward jump of the wall clock, the jump
+/// would persist in this node's new versions, in its log and in its clients' clocks. Other nodes
+/// would reject those timestamps until real time caught up.
 ///
 /// After the wall clock has been compared with other nodes' clocks, `ClockOffsets` provides the
 /// correction. Before that, a starting node checks the wall clock against the time found on its
 /// disk. A wall clock close to that time is trusted immediately. One that is far ahead (the node
 /// was down for long, or the clock is wrong) is not trusted until the comparison completes or the
 /// node appears to be isolated. A large forward jump at run time triggers the same validation as a
-/// start.
+/// restart.
 struct ClockValidator: Sendable {
   /// How long a correction is cached while the wall clock advances normally, so that it is not
   /// recomputed for every message.
   private static let cacheDuration = TimeAmount.milliseconds(100)
-  /// A wall clock that shifts by more than this many milliseconds against the monotonic clock is
-  /// considered to have been set.
+  /// If the wall clock shifts against the monotonic clock by more than this many milliseconds, it
+  /// is assumed to have been adjusted, and the cached correction is recomputed.
   private static let slack: UInt64 = 2
   private static let maxForwardJump = Int64(Limits.clockOffset.milliseconds)
   /// How long to wait for other nodes' clocks before assuming that this node is isolated.
   private static let comparisonTimeout = TimeAmount.seconds(2)
 
-  /// The reference time in milliseconds, and the instant at which validation started. At startup
-  /// the reference is the initial hybrid clock. After a jump it is the wall clock without the jump.
+  /// The time that an unvalidated wall clock is checked against, in milliseconds, and the instant
+  /// at which validation started. At startup the reference is the hybrid clock recovered from disk.
+  /// After a forward jump it is the wall clock without the jump.
   private var referenceTime: UInt64
   private var validationStart: Instant?
   /// Whether the wall clock has been compared with other nodes' clocks, or no other node is

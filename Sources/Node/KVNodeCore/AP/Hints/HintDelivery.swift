@@ -56,8 +56,8 @@ struct HintDelivery: Sendable {
       let at = position(of: backlog.replica)
       switch targets[at].phase {
       case .idle: break
-      // Let the current lookup finish. Its result misses concurrent writes, so `changed` must not
-      // be reset.
+      // Let the current lookup finish. Restarting would reset `changed`, the only record of the
+      // writes that the lookup misses.
       case .lookingUp: continue
       case .sent: guard now - targets[at].since > Self.timeout else { continue }
       }
@@ -113,7 +113,8 @@ struct HintDelivery: Sendable {
   mutating func endLookup(_ replica: ReplicaID) {
     let at = position(of: replica)
     guard targets[at].after != nil else { return end(at) }
-    // Start over with the skipped oversized records, but only after the timeout.
+    // The end of the hints is reached. Retry the oversized records that were skipped, but only
+    // after `timeout`.
     targets[at].after = nil
     targets[at].phase = .sent(transfer: 0, [], [])
   }

@@ -2,16 +2,18 @@ internal import KVBase
 internal import KVCommand
 internal import KVState
 
-/// A replica's role in a move of its partition. The replica durably *joins* an epoch of the replica
-/// set, and from then on ignores coordinators with an older epoch.
+/// A replica's role in a move of its partition. The replica *joins* an epoch (version) of the
+/// replica set: it stores the epoch durably, and from then on ignores coordinators with an older
+/// epoch.
 ///
 /// The replica also joins the epoch that ends a move, before it takes part in an anti-entropy round
-/// of that epoch. Replicas that have left may lack records below that round's stable time, so they
-/// must never adopt it. A replica that has joined no longer communicates with them, even if it
-/// restarts with an older cluster map.
+/// of that epoch. Such a round raises the stable time without the replicas that have left. They may
+/// lack records below that time, so they must never adopt it. A replica that has joined no longer
+/// communicates with them, even if it restarts with an older cluster map.
 struct MoveMember: Sendable {
-  /// Delay before joining a new epoch. It gives other nodes time to receive the cluster map, so
-  /// that their operations in progress are not disrupted.
+  /// Delay before the replica starts to reject coordinators that use the previous replica set. It
+  /// gives other nodes time to receive the cluster map, so that their operations in progress are
+  /// not disrupted.
   private static let grace = TimeAmount.milliseconds(200)
 
   private var epoch = Epoch(0)
@@ -19,7 +21,7 @@ struct MoveMember: Sendable {
   private var isJoinRequested = false
   private var joined: (epoch: Epoch, since: HybridTime)?
 
-  /// Returns the epoch to join now, if any.
+  /// Returns the replica set epoch that the replica should now record in its log, if any.
   mutating func join(_ set: QuorumSet, joined: Epoch, now: Instant) -> Epoch? {
     guard Self.isDue(set, joined: joined) else { return nil }
     if epoch != set.epoch {
@@ -38,8 +40,9 @@ struct MoveMember: Sendable {
       || !takesPart(in: set.epoch, joined: joined)
   }
 
-  /// Whether a replica may take part in anti-entropy rounds of `epoch`. A replica that has never
-  /// joined an epoch may, because it has never been in a joint phase.
+  /// Whether a replica may take part in anti-entropy rounds of the replica set `epoch`. It must
+  /// have durably adopted that epoch or a later one (`joined`). A replica that has never adopted
+  /// any epoch may also take part, because it has never been in the joint phase of a move.
   static func takesPart(in epoch: Epoch, joined: Epoch) -> Bool {
     joined >= epoch || joined == Epoch(0)
   }

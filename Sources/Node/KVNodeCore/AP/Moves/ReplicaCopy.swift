@@ -5,10 +5,10 @@ internal import KVWire
 
 /// Copies a partition's data to a new replica page by page, normally from a single source replica.
 ///
-/// The sources' stable time T is frozen during the copy (`QuorumSet.canAdvanceStable`), so every
-/// page is complete up to T, regardless of when it was read. Later writes that the source lacks are
-/// delivered by the anti-entropy rounds of the joint phase. If T advances anyway, the copy
-/// restarts.
+/// The stable time T, up to which all replicas agree, is frozen during the copy
+/// (`QuorumSet.canAdvanceStable`). Every page is therefore complete up to T, regardless of when it
+/// was read. Later writes that the source lacks are delivered by anti-entropy in the move's joint
+/// phase. If T advances anyway, the copy restarts.
 struct ReplicaCopy: Sendable {
   private struct Source: Sendable {
     var replica: ReplicaID
@@ -49,8 +49,8 @@ struct ReplicaCopy: Sendable {
   ) -> [ReplicaAction] {
     guard !isDone, let first = reached.first else { return [] }
     guard var source else {
-      // Start with the system keyspace. It has no records, but the response reveals the source's
-      // stable time.
+      // Start with the system keyspace. It has no records, but the response carries the source's
+      // stable time, up to which the copy will be complete.
       source = Source(replica: first, range: Self.range(of: .system))
       // Clear any data from an earlier copy, because it may have been superseded since.
       return [.append(.clear, then: nil)] + requestPage(now: now)
@@ -67,7 +67,8 @@ struct ReplicaCopy: Sendable {
       self.source = source
       return proceed(keyspaces, now: now)
     }
-    // Try the next replica. Any replica with the same stable time has the data that the copy needs.
+    // Try the next replica. Replicas agree up to their stable time, so any replica with the same
+    // stable time has the data that the copy needs.
     source.replica = position.map { reached[($0 + 1) % reached.count] } ?? first
     source.requestedAt = now
     source.timeout = min(source.timeout * 2, .seconds(8))
@@ -94,8 +95,9 @@ struct ReplicaCopy: Sendable {
     operation == self.operation && source?.requestedAt != nil
   }
 
-  /// Handles a received page. `clock` is the source's hybrid clock, which is an upper bound for the
-  /// source's write fence.
+  /// Handles a page received from the source replica. `clock` is the source's hybrid clock. It
+  /// becomes the new replica's write fence (older updates are rejected), because the source's own
+  /// fence cannot be later.
   mutating func pageReceived(
     _ records: [KeyedRecord], more: Bool, stable: HybridTime, clock: HybridTime
   ) -> [ReplicaAction] {
@@ -131,8 +133,8 @@ struct ReplicaCopy: Sendable {
       return requestPage(now: now)
     }
     isDone = true
-    // The replica now has all data up to the source's stable time, and `source.fence` is at least
-    // as late as the source's write fence.
+    // The copy is complete. Adopt the source's stable time, because the replica now has all data up
+    // to it. Also reject old updates at least as far as the source does (`source.fence`).
     return [
       .append(.fence(source.fence), then: nil),
       .append(.commit(source.stable ?? .zero), then: nil), .append(.join(epoch), then: nil),

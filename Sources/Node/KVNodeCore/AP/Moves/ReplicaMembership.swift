@@ -13,8 +13,8 @@ struct ReplicaMembership: Sendable {
   private(set) var hasLeft = false
   private var member = MoveMember()
   private var copy: ReplicaCopy
-  /// The rate limit ticket of the last received page, and whether the request for the next page is
-  /// being delayed.
+  /// Rate limiting of the initial copy: the ticket for the last received page, and whether the
+  /// request for the next page is being delayed.
   private var ticket = ReceiveBudget.Ticket()
   private var isCopyDelayed = false
 
@@ -39,12 +39,15 @@ struct ReplicaMembership: Sendable {
 
   // MARK: Accepting requests
 
-  /// Whether the node's cluster map is older than the epoch that the replica joined before a crash.
+  /// Whether the node's cluster map is older than the replica set epoch in the replica's log. This
+  /// can happen after a crash.
   private func hasStaleMap(_ status: APStatus) -> Bool { status.joined > set.epoch }
 
   func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }
 
-  /// Whether the replica should process `message`, given its current state and joined epoch.
+  /// Whether the replica should process `message`. It ignores all messages while it is copying or
+  /// its cluster map is stale. It also ignores requests after it has left the partition, and
+  /// requests with an outdated epoch.
   func accepts(
     _ message: APMessage, _ status: APStatus, _ node: borrowing APSharedState
   ) -> Bool {
@@ -52,16 +55,16 @@ struct ReplicaMembership: Sendable {
     return serves(status) && message.epoch >= node.enforced(status.joined)
   }
 
-  /// Whether a replica move can explain why the sender's stable time is above this replica's write
-  /// fence. During a move, the other replicas may have run an anti-entropy round without this
-  /// replica before it learned of the change.
+  /// Whether a replica move can explain that the sender completed an anti-entropy round without
+  /// this replica. During a move, the others may have switched to the new replica set before this
+  /// replica learned of the change.
   func isExplainedByMove(_ message: APMessage) -> Bool {
     message.epoch > set.epoch || set.isJoint || hasLeft
   }
 
   // MARK: Moves
 
-  /// Whether this replica has to copy data or join an epoch for a replica move.
+  /// Whether a replica move requires this replica to copy data or to record a new epoch.
   func hasWork(_ status: APStatus) -> Bool {
     set.isCopying || MoveMember.isDue(set, joined: status.joined)
   }
@@ -81,8 +84,8 @@ struct ReplicaMembership: Sendable {
     return copy.tick(keyspaces, reached, now: now)
   }
 
-  /// Handles a page of the copy and returns the resulting actions. Returns `nil` if `message` is
-  /// not the awaited page.
+  /// Handles a page of data that a new replica has requested for its initial copy, and returns the
+  /// resulting actions. Returns `nil` if `message` is not the awaited page.
   mutating func receivePage(
     _ message: APMessage, now: Now, _ node: inout APSharedState, _ budget: inout ReceiveBudget
   ) -> [ReplicaAction]? {

@@ -11,8 +11,9 @@ struct APReads: Sendable {
   private var scans: PendingTable<ScanOperation>
   /// Lost records that reads have detected, to be reported to the operator.
   var losses = LostRecords()
-  /// The current `QuorumSet.quorumEpoch`. Reads from an earlier epoch fail and must be retried,
-  /// because their responses may miss writes that only the current replicas have.
+  /// The epoch in which the partition's quorum requirements last changed. Reads that started in an
+  /// earlier epoch fail and must be retried, because their responses may miss writes that only the
+  /// current replicas have.
   var quorumEpoch = Epoch(0)
 
   init(_ random: inout SeededRandom) {
@@ -27,7 +28,7 @@ struct APReads: Sendable {
     keys.count + Limits.multiGetKeys >= Limits.apOperations || groups.isFull || scans.isFull
   }
 
-  /// This replica's share of the node's `ReadUsage`.
+  /// The memory and other resources that this replica's pending reads hold.
   var usage: ReadUsage {
     ReadUsage(
       unrequestedKeys: groups.numbers.reduce(0) { $0 + (groups[$1]?.unrequested ?? 0) },
@@ -36,7 +37,7 @@ struct APReads: Sendable {
   }
 
   /// Starts a read and returns the queries for the local replica `own`, which is always read first.
-  /// `room` is the node-wide resource usage, in this method and all others.
+  /// In all methods of this type, `room` tracks the resources that reads hold across the node.
   mutating func begin(
     _ request: APRequest, _ own: ReplicaID, caller: Caller, needed: Int, now: Instant,
     _ room: inout ReadUsage
@@ -103,13 +104,15 @@ struct APReads: Sendable {
     let held = keys[number]?.heldBytes ?? 0
     guard let lacking = keys[number]?.add(answer, set) else { return [] }
     room.heldBytes += (keys[number]?.heldBytes ?? 0) - held
-    // Fast path for the common case. The code below copies the operation.
+    // Fast path for the common case, in which no repair is needed. It avoids copying the
+    // `ReadOperation`.
     if lacking.isEmpty, keys[number]?.isMergedAndIntact ?? false { return [] }
     guard let read = keys[number] else { return [] }
     if !read.damaged.isEmpty { losses.found(read.damaged.map(\.node)) }
     guard lacking.isEmpty else { return Self.writeBack(read, number, to: lacking) }
     guard replica == set.own, read.merged == nil else { return [] }
-    // A session read queries all replicas if the local record is older than the session's version.
+    // At level `session`, query all replicas if the local record is older than the version that the
+    // client last saw.
     let asksAll = read.request.level == .session || set.isJoint
     let count = asksAll ? set.count : read.needed - 1
     return (keys[number]?.queryMore(count, number, set, peers) ?? []).map { .send($0, to: $1) }
@@ -121,8 +124,9 @@ struct APReads: Sendable {
     guard let merged = read.merged else { return [] }
     let records = [KeyedRecord(read.name, merged.record)]
     let transfer = Transfer.read(operation: number).number
-    // Send the stable time of the responses, not the current one. Versions that arrived in between
-    // are not in the merged record and would count as superseded.
+    // Send the stable time from the responses, not the current one. The receiver treats versions at
+    // or below that time as superseded if the record lacks them. With the current time, it would
+    // discard versions that arrived after the responses.
     return replicas.map { replica in
       .send(.merge(transfer: transfer, records), to: replica, stable: merged.stable)
     }
@@ -230,8 +234,8 @@ struct APReads: Sendable {
         questions += read.queryMore(set.count, number, set, peers)
         keys[number] = read
       }
-      // Query lagging replicas again. By now they have received the commit that they were missing,
-      // or this request carries it.
+      // Query again the replicas whose responses were too far behind to be merged. They have
+      // probably caught up by now, and otherwise the request itself carries the newer stable time.
       questions += read.requeryLagging(number)
       let unconfirmed = keys[number]?.repairsToRetry(now: now) ?? []
       actions += Self.writeBack(read, number, to: unconfirmed)

@@ -11,8 +11,8 @@ struct ReplicaResponses<Value: Sendable>: Sendable {
   }
 }
 
-/// A replica's response to a fetch: its records for the first `count` requested keys, and its
-/// stable time.
+/// A replica's response to a `fetch` in anti-entropy or a scrub. It has the records for the first
+/// `count` requested keys, and the replica's stable time when they were read.
 struct FetchedRecords: Sendable {
   var records: [KeyedRecord]
   var count: Int
@@ -49,7 +49,8 @@ struct FetchedRecords: Sendable {
     guard let policy = held.compactMap({ $0.record(of: name) }).first?.policy else { return nil }
     var merged = APRecord(policy)
     var stable: HybridTime?
-    // Include replicas that have no record, because their stable time covers purged tombstones.
+    // Include replicas that have no record. They may have purged a tombstone, and their stable time
+    // then marks the deleted value as superseded.
     for held in held {
       let record = held.record(of: name) ?? APRecord(policy)
       merged =
@@ -60,8 +61,9 @@ struct FetchedRecords: Sendable {
   }
 }
 
-/// Compares lists from several replicas. Returns one element for each sort key that is missing from
-/// a list or whose elements are not all equal.
+/// Finds the differences between the replicas' lists. Elements are matched by their sort key
+/// (`isBefore`). Returns one element for each key that is missing from a list or whose elements are
+/// not all equal.
 func elementsThatDiffer<Element>(
   _ lists: [[Element]], by isBefore: (Element, Element) -> Bool,
   isEqual: (Element, Element) -> Bool

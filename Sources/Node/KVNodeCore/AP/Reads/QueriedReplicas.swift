@@ -30,7 +30,7 @@ struct QueriedReplicas: Sendable {
     return next
   }
 
-  /// Returns the queried replicas that are not in `answered` if a retransmission is due.
+  /// If a retransmission is due, returns the queried replicas that are not in `answered`.
   mutating func dueForRetry(_ answered: [ReplicaID], now: Instant) -> [ReplicaID] {
     guard !replicas.isEmpty else { return [] }
     guard let due = repeatAt else {

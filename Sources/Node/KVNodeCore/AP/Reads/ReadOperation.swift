@@ -6,7 +6,7 @@ internal import KVWire
 struct ReadResponse: Sendable {
   var replica: ReplicaID
   var record: APRecord
-  /// The replica's stable time when it read the record.
+  /// The replica's stable time (up to which all replicas agree) when it read the record.
   var stable: HybridTime
   /// The replica's hybrid clock, which never decreases.
   var clock = HybridTime.zero
@@ -24,13 +24,14 @@ struct ReadResponse: Sendable {
     return all
   }
 
-  /// Returns the versions in this response that the other replica must have lost.
+  /// Returns the versions in this response that are missing from `other` because of data loss.
   fileprivate func lost(by other: ReadResponse) -> [Version] {
     record.lost(by: other.record, floor: stable, otherFloor: other.stable)
   }
 
-  /// Whether this response has a value that is missing from `merged`, which has a higher stable
-  /// time. From such a response it is impossible to tell whether the value was deleted or lost.
+  /// Whether this response is too outdated to use. That is the case if its stable time is lower
+  /// than that of `merged`, and it has an old value that `merged` lacks. Such a response cannot
+  /// show whether the value was deleted or lost.
   fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
@@ -56,7 +57,7 @@ struct ReadResponse: Sendable {
   }
 
   /// The version to report to the client: the latest live version, otherwise the latest superseded
-  /// version, otherwise the stable time.
+  /// version. If the record has neither, a version is made from the replica's stable time.
   var version: Version {
     record.live.last?.version ?? record.seen.latestVersion
       ?? Version(time: stable, replica: ReplicaID(rawValue: 0))
@@ -123,7 +124,7 @@ struct ReadOperation: Sendable {
   let request: APRequest
   let name: KeyName
   let needed: Int
-  /// The `QuorumSet.quorumEpoch` in which the read started.
+  /// The epoch of the quorum requirements when the read started. See `QuorumSet.quorumEpoch`.
   let quorumEpoch: Epoch
   let caller: ReadCaller
   let startedAt: Instant
@@ -134,12 +135,14 @@ struct ReadOperation: Sendable {
   /// Replicas that were sent the merged record for read repair.
   private(set) var repaired: [ReplicaID] = []
   private var repeatAt: Instant
-  /// Replicas that lack a value from before the stable time that another replica has.
+  /// Replicas that appear to have lost data. Each lacks a value that another replica has and that
+  /// anti-entropy should already have replicated.
   private(set) var damaged: [ReplicaID] = []
-  /// Replicas that must be queried again because their stable time or clock was too far behind.
+  /// Replicas that must be queried again because their responses were too outdated to use (their
+  /// stable time or clock was behind).
   private(set) var behind: [ReplicaID] = []
-  /// The coordinator's initial record. Replicas with the same record confirm that instead of
-  /// sending it.
+  /// The record that the coordinator read locally. A replica with the same record confirms that
+  /// instead of sending it.
   private(set) var known: APRecord?
   /// Bytes of values held in memory while the read waits for other replicas.
   private(set) var heldBytes = 0
@@ -163,8 +166,7 @@ struct ReadOperation: Sendable {
   /// Whether the local response has arrived and responses from other replicas are needed. A session
   /// read needs them if the local record is too old.
   var waitsForOthers: Bool { own != nil && (needed > 1 || merged == nil) }
-  /// Whether enough replicas have responded and none of them has lost data from before the stable
-  /// time.
+  /// Whether enough replicas have responded and none of them appears to have lost data.
   var isMergedAndIntact: Bool { merged != nil && damaged.isEmpty }
 
   /// Returns requests for up to `count` reachable replicas that have not been queried yet.
@@ -260,8 +262,8 @@ struct ReadOperation: Sendable {
     guard let merged else { return [] }
     var lacking: [ReplicaID] = []
     for answer in answers {
-      // Only check that the response contains the merged record. Anything newer in the response is
-      // left for the next read.
+      // A replica needs repair only if it lacks part of the merged record. If its response has
+      // newer data, that data is left for the next read.
       var both = answer
       both.merge(merged)
       if damaged.contains(answer.replica) {

@@ -17,12 +17,13 @@ struct ScanOperation: Sendable {
   let range: RecordRange
   let keysOnly: Bool
   let needed: Int
-  /// The `QuorumSet.quorumEpoch` in which the scan started.
+  /// The epoch of the quorum requirements when the scan started. See `QuorumSet.quorumEpoch`.
   let quorumEpoch: Epoch
   let caller: Caller
   let startedAt: Instant
   private var pages: [Page] = []
-  /// Uses a longer timeout than a single-key read, because a page takes longer to read.
+  /// The other replicas that were queried. The timeout is longer than for a single-key read,
+  /// because a page takes longer to read.
   private var queried = QueriedReplicas(timeout: .seconds(1))
   /// Bytes of records held in memory while the scan waits for other replicas' pages.
   private(set) var heldBytes = 0

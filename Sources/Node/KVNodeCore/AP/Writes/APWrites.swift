@@ -41,7 +41,7 @@ struct APWrites: Sendable {
   var waitingBytes: Int { awaitingTimestamp.reduce(0) { $0 + (open[$1]?.requestBytes ?? 0) } }
 
   /// Returns the earliest timestamp of any write in flight or reserved version, or `nil` if there
-  /// is none. The replica's low-water mark must stay below it.
+  /// is none. Anti-entropy must not block updates at or after this timestamp yet.
   mutating func earliestInFlight(now: Instant) -> HybridTime? {
     let sent = open.numbers.compactMap { number in
       open[number].flatMap { $0.wasSent ? $0.version.time : nil }
@@ -49,8 +49,8 @@ struct APWrites: Sendable {
     return [sent, reserved.earliest(now: now)].compactMap { $0 }.min()
   }
 
-  /// Extends the reservation when a write with a reserved version arrives, because the write may
-  /// not be able to start yet. A version at or below the write fence can no longer be renewed.
+  /// Extends the reservation of a version when its write arrives, because the write may have to
+  /// wait. It is too late if replicas already reject that version (at or below `fence`).
   mutating func renew(_ versioning: APRequest.Versioning, fence: HybridTime, now: Instant) {
     guard case .preassigned(let version) = versioning, version.time > fence else { return }
     reserved.renew(version, now: now)
@@ -96,7 +96,8 @@ struct APWrites: Sendable {
     let count = left.live.count + pending.count
     let bytes = left.valueBytes + pending.bytes + added
     let limit = Limits.siblingBytes(ofReplicas: set.count)
-    // Always allow shrinking an oversized record, which clients can only resolve piece by piece.
+    // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
+    // part of such a record at a time.
     let isRemedy = record.encodedSize > Limits.recordBytes && bytes < record.valueBytes
     guard isRemedy || count < Limits.siblings && bytes <= limit else {
       remove(waiting: number, &node)
@@ -121,7 +122,7 @@ struct APWrites: Sendable {
     awaitingTimestamp = []
     for number in numbers {
       guard let operation = open[number] else { continue }
-      // The reserved version is too old: replicas reject updates at or below the write fence.
+      // The reserved version is too old: replicas reject updates at or below `fence`.
       if case .preassigned(let version) = operation.request.versioning, version.time <= fence {
         if let caller = operation.caller {
           actions.append(.reply(caller, .failed(APRefusals.notStarted(partition))))
@@ -129,14 +130,15 @@ struct APWrites: Sendable {
         remove(waiting: number, &node)
         continue
       }
-      // The replica set changed. Query clocks again: a later write may be only on new replicas.
+      // The replica set changed. Query the clocks again, because the latest write may be stored
+      // only on the new replicas.
       if operation.quorumEpoch != set.quorumEpoch, !operation.isCounting {
         open[number]?.quorumEpoch = set.quorumEpoch
         open[number]?.phase = WriteReadiness.firstPhase(operation.request, set, &node)
         awaitingTimestamp.append(number)
         continue
       }
-      // Wait for clocks, and then for enough available replicas, to avoid a partial write.
+      // Wait for the clocks, and then until enough replicas are available to meet the level.
       guard WriteReadiness.isReady(operation.phase, set, node.clockRounds) else {
         awaitingTimestamp.append(number)
         continue
@@ -245,7 +247,7 @@ struct APWrites: Sendable {
     case .refused: open[number]?.missing.append(replica)
     case .overloaded:
       // The coordinator retries, because a client cannot safely retry a partial write. The bytes
-      // stay counted as in flight, which holds back new writes before they get a version.
+      // stay counted as in flight, which applies backpressure to new writes.
       guard open[number]?.overloaded.contains(replica) == false else { return }
       open[number]?.overloaded.append(replica)
       open[number]?.retryAt = now.instant + Self.overloadRetryDelay
@@ -348,7 +350,7 @@ struct APWrites: Sendable {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     open[number]?.retransmitAt = now + (now - operation.sentAt)
-    // Resend even to a node at its in-flight limit, because this update is part of that total.
+    // Resend even if the node's limit of in-flight bytes is reached. This update counts toward it.
     for replica in set.others where !operation.hasResponded(replica) {
       if !operation.sentTo.contains(replica) {
         node.sent(operation.bytes, to: replica.node)

@@ -1,11 +1,11 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Tracks the values that this coordinator has admitted to keys of `siblings` keyspaces and that a
-/// state query may not show yet, because they were not applied when the query was issued.
+/// Tracks the sibling values that this coordinator has accepted but that a read of the local state
+/// may not show yet, because they were not applied when the read was issued.
 ///
-/// Each put queries the number of existing siblings to enforce the sibling limits. Many puts to one
-/// key can do so concurrently, so the pending values must be added to the count.
+/// Each put counts the key's existing siblings to enforce the sibling limits. Many puts to one key
+/// can do so concurrently, so the pending values must be added to the count.
 struct PendingSiblings: Sendable {
   private struct Value: Sendable {
     let write: UInt64
@@ -16,7 +16,7 @@ struct PendingSiblings: Sendable {
   }
 
   private struct Key: Sendable {
-    /// Writes whose sibling query is still pending, oldest first.
+    /// Writes that are still waiting for the count of the key's siblings, oldest first.
     var queries: [(write: UInt64, requestedAt: UInt64)] = []
     var values: [Value] = []
   }
@@ -32,8 +32,9 @@ struct PendingSiblings: Sendable {
     keys[name, default: Key()].queries.append((write, time))
   }
 
-  /// Returns the count and size of the pending values that `record`, a query result, does not
-  /// include. Versions at or below `floor` are already in the record or superseded.
+  /// Returns the count and size of the key's pending values that `record`, read from the local
+  /// state, does not include. Versions at or below `floor` are skipped, because they are already in
+  /// the record or superseded.
   func missing(
     from record: APRecord, floor: HybridTime, of name: KeyName
   ) -> (count: Int, bytes: Int) {
@@ -81,7 +82,8 @@ struct PendingSiblings: Sendable {
     prune(name)
   }
 
-  /// Removes the values that every pending query will see in the state.
+  /// Stops tracking the values that were applied before the key's oldest pending query was issued.
+  /// Every pending query will find those values in the state.
   private mutating func prune(_ name: KeyName) {
     let oldest = keys[name]?.queries.first?.requestedAt ?? .max
     keys[name]?.values.removeAll { value in value.appliedAt.map { $0 < oldest } ?? false }

@@ -3,8 +3,8 @@ internal import KVBase
 /// Versions that were reserved for future writes. The caller (a saga) durably records the version
 /// before it sends the write.
 ///
-/// While a reservation lasts, the replica's low-water mark stays below the version, as if the write
-/// were in flight. A write that arrives after its reservation has expired may be rejected by all
+/// While a reservation lasts, anti-entropy treats the write as in flight, so replicas still accept
+/// its version. A write that arrives after its reservation has expired may be rejected by all
 /// replicas.
 struct ReservedVersions: Sendable {
   private static let lifetime = TimeAmount.seconds(3)

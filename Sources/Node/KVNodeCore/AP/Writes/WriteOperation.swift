@@ -20,7 +20,7 @@ struct WriteOperation: Sendable {
   let value: Bytes?
   let context: VersionContext?
   let needed: Int
-  /// The `QuorumSet.quorumEpoch` of the replicas whose clocks the write waits for.
+  /// The epoch of the replica set whose clocks the write waits for. See `QuorumSet.quorumEpoch`.
   var quorumEpoch: Epoch
   /// When the write started waiting for clocks.
   var startedAt: Instant
@@ -34,11 +34,13 @@ struct WriteOperation: Sendable {
   var update: APMessage.Body?
   /// Replicas that were sent the update. It counts as in flight to each of them until they respond.
   var sentTo: [ReplicaID] = []
-  /// Replicas that have stored the write durably.
+  /// Replicas that have acknowledged the write. They have stored it durably, unless the keyspace
+  /// syncs periodically.
   var stored: [ReplicaID] = []
   /// Replicas that were not sent the update or rejected it.
   var missing: [ReplicaID] = []
-  /// The subset of `missing` whose hints are part of the coordinator's own log entry for the write.
+  /// The replicas in `missing` that were never sent the update. Their hints are stored in the same
+  /// log entry as the coordinator's own copy of the write.
   var hinted: [ReplicaID] = []
   /// Replicas that were overloaded. They are sent the update again at `retryAt` if the client is
   /// still waiting.
@@ -71,8 +73,8 @@ struct WriteOperation: Sendable {
 
 /// A side effect that a component of `APReplica` returns for the replica to execute.
 enum ReplicaAction: Sendable {
-  /// Send a message. `stable` is set if the body was read from a state with a stable time other
-  /// than the current one.
+  /// Send a message. If the body holds data that was read earlier, `stable` is the replica's stable
+  /// time at that read. Otherwise the current stable time is sent.
   case send(APMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
   /// Append a log entry. `isEarly` means that it is acknowledged before it is durable.
   case append(APEntry, then: APLog.DeferredAction?, isEarly: Bool = false)
@@ -80,7 +82,7 @@ enum ReplicaAction: Sendable {
   case reply(Caller, Reply)
   /// Log an error that needs an operator's attention.
   case alarm(String)
-  /// A scrub for an anti-entropy round has ended. `isEqual` is true if the replicas now agree on
-  /// everything that the round needs.
+  /// The full comparison (scrub) that an anti-entropy round was waiting for has ended. `isEqual` is
+  /// true if the replicas now agree on all writes that the round covers.
   case scrubEnded(round: UInt64, isEqual: Bool)
 }
