@@ -35,7 +35,7 @@ struct FileRollback {
     for (index, record) in records.enumerated() {
       switch record.change {
       case .write(let offset, _, _, _):
-        let piece = Piece(offset: offset, bytes: after[index])
+        let piece = WrittenRange(offset: offset, bytes: after[index])
         let kept = try write(piece, fates[index], to: file, &random, &dropped)
         if record.state != .durable, kept < piece.bytes.count {
           dropped.writes += 1
@@ -53,7 +53,7 @@ struct FileRollback {
     return dropped
   }
 
-  private struct Piece {
+  private struct WrittenRange {
     var offset: Int
     var bytes: [UInt8]
     var end: Int { offset + bytes.count }
@@ -99,7 +99,7 @@ struct FileRollback {
 
   /// Reapplies the surviving part of a write. Returns the number of bytes that survive.
   private func write(
-    _ piece: Piece, _ fate: Fate, to file: borrowing OpenFile, _ random: inout SeededRandom,
+    _ piece: WrittenRange, _ fate: Fate, to file: borrowing OpenFile, _ random: inout SeededRandom,
     _ dropped: inout Dropped
   ) throws(FaultError) -> Int {
     let isLonger = piece.end > file.size
@@ -128,13 +128,13 @@ struct FileRollback {
 
   /// Chooses how many bytes of a torn write survive. Half of the time, the cut is rounded down to a
   /// sector boundary.
-  private func tear(_ piece: Piece, _ random: inout SeededRandom) -> Int {
+  private func tear(_ piece: WrittenRange, _ random: inout SeededRandom) -> Int {
     let kept = Int(random.below(UInt64(piece.bytes.count + 1)))
     guard random.chance(1, in: 2) else { return kept }
     return max(0, (piece.offset + kept) / Self.sector * Self.sector - piece.offset)
   }
 
-  private func sectors(of piece: Piece) -> [Range<Int>] {
+  private func sectors(of piece: WrittenRange) -> [Range<Int>] {
     var parts: [Range<Int>] = []
     var start = piece.offset
     while start < piece.end {

@@ -17,7 +17,7 @@ package enum NetworkLimits {
   }
   /// Maximum number of chunks buffered for one direction of a connection. At the limit, the proxy
   /// stops reading from the sender.
-  package static var waitingPieces: Int { 16_384 }
+  package static var waitingChunks: Int { 16_384 }
   /// Maximum size of one socket read, in bytes.
   package static var readBytes: Int { 256 << 10 }
   /// Frames longer than this are never duplicated or reordered.

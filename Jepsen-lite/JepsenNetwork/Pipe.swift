@@ -18,7 +18,8 @@ final class Socket {
   var isOpen: Bool { descriptor >= 0 }
 
   func open(_ descriptor: Int32) {
-    precondition(!isOpen, "can't open as \(descriptor): already open as \(self.descriptor)")
+    precondition(
+      !isOpen, "can't assign descriptor \(descriptor): socket is already open (\(self.descriptor))")
     self.descriptor = descriptor
   }
 
@@ -30,7 +31,7 @@ final class Socket {
 }
 
 /// A chunk of bytes waiting to be forwarded, or an end-of-stream marker.
-struct Piece {
+struct BufferedChunk {
   var bytes: [UInt8]
   /// Number of leading bytes already sent.
   var sent = 0
@@ -51,7 +52,7 @@ final class Pipe {
   let link: Link
   let source: Socket
   let sink: Socket
-  var pieces = RingQueue<Piece>(limit: NetworkLimits.waitingPieces + 4)
+  var chunks = RingQueue<BufferedChunk>(limit: NetworkLimits.waitingChunks + 4)
   private(set) var waiting = 0
   private var lastRelease: UInt64 = 0
   var shuffler = FrameShuffler()
@@ -71,59 +72,59 @@ final class Pipe {
 
   /// Number of additional bytes that can be buffered.
   var room: Int {
-    pieces.count < NetworkLimits.waitingPieces ? max(0, link.waitingBytes - waiting) : 0
+    chunks.count < NetworkLimits.waitingChunks ? max(0, link.waitingBytes - waiting) : 0
   }
 
   /// Whether nothing is buffered, so that new bytes can be forwarded directly.
-  var isIdle: Bool { pieces.isEmpty && shuffler.isEmpty }
+  var isIdle: Bool { chunks.isEmpty && shuffler.isEmpty }
 
   func append(_ bytes: [UInt8], isEnd: Bool = false, now: UInt64, _ random: inout SeededRandom) {
     guard !bytes.isEmpty || isEnd else { return }
     let release = link.release(of: now, after: lastRelease, &random)
     lastRelease = release
-    var piece = Piece(bytes: bytes, arrival: now, release: release, isEnd: isEnd)
+    var piece = BufferedChunk(bytes: bytes, arrival: now, release: release, isEnd: isEnd)
     if link.rule.isCut {
       piece.isBlocked = true
       link.counters.blockedBytes += UInt64(bytes.count)
     }
-    let fits = pieces.append(piece)
-    precondition(fits, "pipe queue is full: \(pieces.count) chunks, limit \(pieces.limit)")
+    let fits = chunks.append(piece)
+    precondition(fits, "pipe queue is full: \(chunks.count) chunks, limit \(chunks.limit)")
     waiting += bytes.count
   }
 
   /// Records that `count` bytes of the first chunk were sent.
   func sent(_ count: Int) {
-    pieces[0].sent += count
+    chunks[0].sent += count
     waiting -= count
     link.counters.forwardedBytes += UInt64(count)
-    if pieces[0].left == 0 { _ = pieces.popFirst() }
+    if chunks[0].left == 0 { _ = chunks.popFirst() }
   }
 
   /// Adds the first chunk to the link's `delayedBytes` counter, unless it has already been counted.
   func delayFront() {
-    guard !pieces[0].isDelayed else { return }
-    pieces[0].isDelayed = true
-    link.counters.delayedBytes += UInt64(pieces[0].left)
+    guard !chunks[0].isDelayed else { return }
+    chunks[0].isDelayed = true
+    link.counters.delayedBytes += UInt64(chunks[0].left)
   }
 
   /// Recomputes when each buffered chunk may be forwarded, and updates the counters. Called after
   /// the link's rule has changed.
   func ruleChanged(_ random: inout SeededRandom) {
     lastRelease = 0
-    for at in 0..<pieces.count {
-      let release = link.release(of: pieces[at].arrival, after: lastRelease, &random)
-      pieces[at].release = release
+    for at in 0..<chunks.count {
+      let release = link.release(of: chunks[at].arrival, after: lastRelease, &random)
+      chunks[at].release = release
       lastRelease = release
-      if link.rule.isCut, !pieces[at].isBlocked {
-        pieces[at].isBlocked = true
-        link.counters.blockedBytes += UInt64(pieces[at].left)
+      if link.rule.isCut, !chunks[at].isBlocked {
+        chunks[at].isBlocked = true
+        link.counters.blockedBytes += UInt64(chunks[at].left)
       }
     }
   }
 
   /// Discards all buffered bytes and counts them as blocked.
   func discardAll() {
-    while let piece = pieces.popFirst() {
+    while let piece = chunks.popFirst() {
       if !piece.isBlocked { link.counters.blockedBytes += UInt64(piece.left) }
     }
     var remaining: [UInt8] = []

@@ -67,8 +67,8 @@ extension Switchboard {
   /// Reads from the pipe's source socket once, and forwards as much as the link's fault rule
   /// allows.
   private func receive(_ connection: ProxyConnection, _ pipe: Pipe, now: UInt64) {
-    let isDesynchronized = connection.phase == .open && !pipe.sink.isOpen
-    let room = isDesynchronized ? scratch.count : min(scratch.count, pipe.room)
+    let isSinkClosed = connection.phase == .open && !pipe.sink.isOpen
+    let room = isSinkClosed ? scratch.count : min(scratch.count, pipe.room)
     guard room > 0 else { return updatePolling(connection) }
     // Move the buffer out of `scratch` while it is in use, so that nothing else can access it.
     var buffer: [UInt8] = []
@@ -81,7 +81,7 @@ extension Switchboard {
       case .failed: handleSocketFailure(connection, pipe.source)
       case .ended: ended(connection, pipe, now: now)
       case .moved(let count):
-        if isDesynchronized {
+        if isSinkClosed {
           pipe.link.counters.blockedBytes += UInt64(count)
           break
         }
@@ -158,14 +158,14 @@ extension Switchboard {
     guard connection.phase == .open else { return }
     guard pipe.sink.isOpen, pipe.source.isOpen else { return propagateClose(connection, pipe) }
     if !pipe.shuffler.isEmpty { unshuffle(connection, pipe, now: now) }
-    while let front = pipe.pieces.first, !pipe.link.rule.isCut, !pipe.sink.isFull {
+    while let front = pipe.chunks.first, !pipe.link.rule.isCut, !pipe.sink.isFull {
       guard front.release <= now else {
         pipe.delayFront()
         schedule(connection, pipe, at: front.release)
         break
       }
       if front.isEnd {
-        _ = pipe.pieces.popFirst()
+        _ = pipe.chunks.popFirst()
         Descriptor.endSending(pipe.sink.descriptor)
         pipe.isFinished = true
         break
@@ -187,7 +187,7 @@ extension Switchboard {
   /// Sends up to `count` bytes of the first chunk.
   /// - Returns: False if the send failed, which may have ended the connection.
   private func sendFront(
-    _ connection: ProxyConnection, _ pipe: Pipe, _ front: Piece, _ count: Int
+    _ connection: ProxyConnection, _ pipe: Pipe, _ front: BufferedChunk, _ count: Int
   ) -> Bool {
     let answer = unsafe front.bytes.withUnsafeBytes { bytes in
       let part = unsafe UnsafeRawBufferPointer(rebasing: bytes[front.sent..<front.sent + count])
@@ -267,11 +267,12 @@ extension Switchboard {
   private func setPolling(_ end: Socket, for events: UInt32) {
     guard events != end.polledEvents else { return }
     if events == 0 { return stopPolling(end) }
-    let isMonitored =
+    let isRegistered =
       end.polledEvents == 0
       ? poller.add(end.descriptor, end.token, events)
       : poller.change(end.descriptor, end.token, events)
-    precondition(isMonitored, "epoll_ctl failed for descriptor \(end.descriptor), events \(events)")
+    precondition(
+      isRegistered, "epoll_ctl failed for descriptor \(end.descriptor), events \(events)")
     end.polledEvents = events
   }
 

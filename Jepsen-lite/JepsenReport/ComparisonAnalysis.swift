@@ -116,7 +116,7 @@ package struct ComparisonAnalysis: Sendable {
 
   /// Grace period in nanoseconds. An operation that starts during a failure and completes after it
   /// counts as served during the failure only if it took no longer than this.
-  private static let longWait: UInt64 = 100_000_000
+  private static let graceNanoseconds: UInt64 = 100_000_000
 
   private struct Second: Hashable {
     var client: Int
@@ -139,7 +139,7 @@ package struct ComparisonAnalysis: Sendable {
       let isRead = operation.kind == .read
       // An operation that blocked until the failure ended does not count as served during it.
       let hasWaited =
-        phases.count == 3 && phase == 1 && !phases[phase].has(end) && end - start > longWait
+        phases.count == 3 && phase == 1 && !phases[phase].has(end) && end - start > graceNanoseconds
       let isAnswered = !hasWaited && (operation.outcome == .ok || operation.outcome == .mismatch)
       if isAnswered { cells[phase][side].latencies.append(end - start) }
       if isRead {

@@ -59,7 +59,7 @@ extension Guarantees {
         // An absent value may be a counter that is still 0.
         if isNumber || (operation.value == nil && added.allSatisfy { history[$0].isNumberAdded }) {
           if !canFall, operation.value?.integer ?? 0 < sum {
-            findings.violated(ownWitness(key, added[0], source, "whose result is too low given"))
+            findings.violated(ownWitness(key, added[0], source, "is too low to include"))
           }
           continue
         }
@@ -67,7 +67,7 @@ extension Guarantees {
         if found.count < added.count,
           let first = added.indices.first(where: { !found.contains($0) })
         {
-          findings.violated(ownWitness(key, added[first], source, "whose result is missing"))
+          findings.violated(ownWitness(key, added[first], source, "does not include"))
         }
       }
     }
@@ -78,8 +78,8 @@ extension Guarantees {
   ) -> Witness {
     witness(key.key, [addition, read]) { names in
       [
-        "process \(history[read].process) ran \(names[read] ?? ""), \(what) the process's own"
-          + " acknowledged \(names[addition] ?? "")."
+        "process \(history[read].process) missed its own write: the result of \(names[read] ?? "")"
+          + " \(what) the acknowledged \(names[addition] ?? "")."
       ]
     }
   }

@@ -135,12 +135,14 @@ extension Guarantees {
     return witness(key.key, [source, earlier, shown?.source ?? -1, newer?.source ?? -1]) { names in
       var sentences = [
         "process \(operation.process) ran \(names[source] ?? "") after"
-          + " \(names[earlier] ?? ""): it \(why)."
+          + " \(names[earlier] ?? ""): the process \(why)."
       ]
       if let index = operation.index, let before = history[earlier].index, index < before {
         sentences.append("The later operation has index \(index), the earlier one \(before).")
       } else if let shown {
-        sentences.append("Its value is from \(names[shown.source] ?? ""), which had ended.")
+        sentences.append(
+          "The stale value comes from \(names[shown.source] ?? ""), which precedes the write of the"
+            + " newer value.")
       }
       return sentences
     }

@@ -82,7 +82,7 @@ extension Guarantees {
   }
 
   private func stalenessVerdict(
-    _ name: String, isNewer: (ReadAge) -> Bool, text: (Staleness) -> String
+    _ name: String, exceedsBound: (ReadAge) -> Bool, text: (Staleness) -> String
   ) -> Verdict {
     var findings = Findings()
     var staleness = Staleness(versions: [], times: [], unwritten: 0)
@@ -94,7 +94,7 @@ extension Guarantees {
       for age in ages {
         staleness.versions.append(age.versions)
         staleness.times.append(time(age))
-        if isNewer(age), let new = age.replacedBy {
+        if exceedsBound(age), let new = age.replacedBy {
           findings.violated(staleWitness(key.key, read: age.read, old: age.old, new: new))
         }
       }

@@ -18,7 +18,7 @@ extension Guarantees {
         let before = AcknowledgedBefore(key.acknowledged)
         for read in final { findings.examineFresh(read, key, before, self) }
       } else {
-        for read in final { examineSum(read, key, &findings) }
+        for read in final { examineAdditions(read, key, &findings) }
       }
     }
     let name = "no acknowledged write lost"
@@ -57,7 +57,7 @@ extension Guarantees {
   }
 
   /// Checks one final read of a set, a list or a counter.
-  private func examineSum(_ read: Int, _ key: KeyHistory, _ findings: inout Findings) {
+  private func examineAdditions(_ read: Int, _ key: KeyHistory, _ findings: inout Findings) {
     // If the key is also overwritten or deleted, counting additions cannot predict its value.
     guard key.isAddOnly else { return }
     findings.examined += 1
@@ -77,8 +77,9 @@ extension Guarantees {
         findings.violated(
           witness(key.key, [read]) { names in
             [
-              "\(names[read] ?? "") returned \(sum), but \(done.count) acknowledged additions total"
-                + " \(sure), and the \(open.count) other additions only allow \(low) to \(high)."
+              "\(names[read] ?? "") returned \(sum), but the counter must be between \(low) and"
+                + " \(high): \(done.count) acknowledged additions total \(sure), and \(open.count)"
+                + " more may have taken effect."
             ]
           })
       }

@@ -57,7 +57,7 @@ private struct Tally {
   var violated: (key: Int, name: String, decision: KeyDecision)?
   var violatedCount = 0
   /// The first key with an operation that the model does not support. Such a key cannot be checked.
-  var foreign: KeyDecision?
+  var unsupported: KeyDecision?
   var undecided: [(key: String, why: String)] = []
   private var methods: [(name: String, keys: Int)] = []
 
@@ -69,8 +69,8 @@ private struct Tally {
   mutating func record(_ key: Int, _ name: String, _ decision: KeyDecision) {
     switch decision.state {
     case .linearizable: count(decision.method)
-    case .violated where decision.problem?.isForeign ?? false:
-      if foreign == nil { foreign = decision }
+    case .violated where decision.problem?.isUnsupported ?? false:
+      if unsupported == nil { unsupported = decision }
     case .violated:
       count(decision.method)
       violatedCount += 1
@@ -102,8 +102,8 @@ private struct Tally {
         "\(size): \(key) is not linearizable; \(decision.shortText(history)).\(more)"
       return Verdict(name, .violated, method: decision.method, text: text, witness: witness)
     }
-    if let foreign, let problem = foreign.problem {
-      return Verdict(name, .invalid, method: foreign.method, text: problem.text)
+    if let unsupported, let problem = unsupported.problem {
+      return Verdict(name, .invalid, method: unsupported.method, text: problem.text)
     }
     if !undecided.isEmpty {
       let named = undecided.prefix(5).map { "\($0.key) (\($0.why))" }.joined(separator: ", ")

@@ -12,7 +12,7 @@ struct PreparedKey {
     var operation: Int
     /// True if the model does not support this kind of operation. The verdict is then `invalid`
     /// rather than `violated`.
-    var isForeign = false
+    var isUnsupported = false
   }
 
   /// Drops operations that had no effect and maps values to integers.
@@ -60,7 +60,7 @@ struct PreparedKey {
       let expected = number(history[source].expected)
       if history[source].outcome == .mismatch { return .differs(from: expected) }
       return .compareAndSet(expected: expected, new: number(history[source].value))
-    default: throw foreign(history, source)
+    default: throw unsupportedProblem(history, source)
     }
   }
 
@@ -70,7 +70,7 @@ struct PreparedKey {
     func number(_ value: HistoryValue?) throws(Problem) -> Int64 {
       guard let value else { return 0 }
       guard let integer = value.integer else {
-        if value.text == nil { throw foreign(history, source) }
+        if value.text == nil { throw unsupportedProblem(history, source) }
         throw Problem(text: "not a number: \(history[source].jsonLine)", operation: source)
       }
       return integer
@@ -81,14 +81,14 @@ struct PreparedKey {
     case .add:
       guard isKnown, let result = history[source].result else { return .add(value) }
       return .addReturning(value, sum: try number(result))
-    default: throw foreign(history, source)
+    default: throw unsupportedProblem(history, source)
     }
   }
 
-  private static func foreign(_ history: [HistoryOperation], _ source: Int) -> Problem {
+  private static func unsupportedProblem(_ history: [HistoryOperation], _ source: Int) -> Problem {
     Problem(
       text: "operation not supported by this model: \(history[source].jsonLine)", operation: source,
-      isForeign: true)
+      isUnsupported: true)
   }
 
   /// Removes writes with an unknown outcome whose value was never observed, since they cannot

@@ -13,7 +13,7 @@
 final class BankModel: SearchModel {
   static let name = "linearizability of banks"
   /// Maximum number of candidate initial states when the initial balances are unknown.
-  private static let startLimit = 4096
+  private static let maximumInitialStates = 4096
 
   private enum Action: Hashable {
     case read(Int64)
@@ -75,7 +75,7 @@ final class BankModel: SearchModel {
     let starts: [Int64]
     if let initial = checker.initial {
       starts = [state(try balances(initial))]
-    } else if let found = try self.starts(input) {
+    } else if let found = try self.initialStates(input) {
       starts = found
     } else {
       return .undecided(
@@ -103,7 +103,7 @@ final class BankModel: SearchModel {
     }
     let witness = OwnTimeWitness(
       input: input, model: self, initial: starts, dropped: dropped,
-      freeStarts: { (try? self.starts($0, isFree: true)) ?? nil },
+      freeStarts: { (try? self.initialStates($0, isFree: true)) ?? nil },
       bounds: .init(bounds), modelOf: { _ in self })
     let horizon = input[stuckAt].end ?? .max
     let found =
@@ -223,7 +223,8 @@ final class BankModel: SearchModel {
   ///
   /// - Parameter isFree: True if `input` is only part of a history, and the earlier operations are
   ///   unknown.
-  private func starts(_ input: [SearchSpace.Input], isFree: Bool = false) throws -> [Int64]? {
+  private func initialStates(_ input: [SearchSpace.Input], isFree: Bool = false) throws -> [Int64]?
+  {
     var first: SearchSpace.Input?
     for operation in input {
       guard case .read = actions[Int(operation.action)], let end = operation.end else { continue }
@@ -246,7 +247,7 @@ final class BankModel: SearchModel {
         return balances
       }
       found = isSure ? Set(before) : found.union(before)
-      if found.count > Self.startLimit { return nil }
+      if found.count > Self.maximumInitialStates { return nil }
     }
     let possible = found.filter { balances in allowsNegative || balances.allSatisfy { $0 >= 0 } }
     return possible.sorted { $0.lexicographicallyPrecedes($1) }.map { state($0) }

@@ -84,7 +84,7 @@ enum CounterBounds {
   /// Returns true if a sum observed in `part` cannot be reached from the initial value or from an
   /// earlier observed sum. `initial` is `nil` if the initial value is unknown. Returns false
   /// without checking if `part` has more than `maximumSums` observed sums.
-  static func isBroken(
+  static func isViolated(
     in part: [SearchSpace.Input], _ model: StepModel, initial: Int64?
   ) -> Bool {
     let sums = part.filter { !$0.isOptional && model.needed(by: Int($0.action)) != nil }

@@ -105,7 +105,7 @@ struct ListSearch: SearchModel {
     let later = longerReads(input, started)
     let witness = OwnTimeWitness(
       input: input, model: model, initial: [0], dropped: dropped,
-      freeStarts: { model.starts($0) }, bounds: .init(bounds),
+      freeStarts: { model.initialStates($0) }, bounds: .init(bounds),
       seeds: { _ in model.seeds(input, started, later) }, modelOf: { model.restricted($0) })
     let found =
       witness.reduce(stuckAt: stuckAt)
@@ -114,8 +114,8 @@ struct ListSearch: SearchModel {
       )
     return SearchedOutcome.finding(
       found, of: sources, in: history, stuckAt: stuckAt,
-      because: "The reads fix the order of the elements, and no order of these operations that "
-        + "respects real time produces it.", isReduced: true)
+      because: "The reads show the order of the elements, but no linearization of these operations "
+        + "appends them in that order.", isReduced: true)
   }
 
   private func count(_ input: SearchSpace.Input) -> Int? {
@@ -151,7 +151,7 @@ struct ListSearch: SearchModel {
 
   /// Returns the possible initial list lengths for the subhistory `part`. They are derived from its
   /// first read to complete, by undoing any number of the appends that may precede that read.
-  private func starts(_ part: [SearchSpace.Input]) -> [Int64]? {
+  private func initialStates(_ part: [SearchSpace.Input]) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where count(input) != nil {
       if let end = input.end, end < first?.end ?? .max { first = input }

@@ -46,7 +46,7 @@ struct RegisterExplanation {
       ]
     case .cycle(let positions):
       return positions.map { fact(at($0)) } + [
-        "These form a cycle: each expects the value that the previous one wrote."
+        "These compare-and-sets form a cycle: each expects the value that the previous one wrote."
       ]
     case .order(let early, let late):
       return order(at(early), at(late), sources)
@@ -78,26 +78,26 @@ struct RegisterExplanation {
     var result = links(sources, but: [ended, other, otherEnded, own].compactMap { $0 })
     if let ended {
       result.append(
-        "\(before(ended, other)), so the register held \(valueAfter(ended)) before \(valueAfter(other))."
-      )
+        "\(before(ended, other)), so the register held \(valueAfter(ended)) before "
+          + "\(valueAfter(other)).")
     } else {
       result.append("\(text(number: initial)) is the initial value, so it precedes all others.")
     }
     if otherEnded != other { result.append(fact(otherEnded)) }
     if isRead {
       result.append(
-        "\(before(otherEnded, own)), so the latter must see \(valueAfter(otherEnded)) or a newer value."
-      )
+        "\(before(otherEnded, own)), so the latter must see \(valueAfter(otherEnded)) or a "
+          + "newer value.")
       result.append(
         "But it returned \(valueAfter(own)), which \(valueAfter(otherEnded)) had replaced. "
           + "Each value was written at most once.")
     } else {
       result.append(
-        "\(before(otherEnded, own)), so the register held \(valueAfter(otherEnded)) before \(valueAfter(own))."
-      )
+        "\(before(otherEnded, own)), so the register held \(valueAfter(otherEnded)) before "
+          + "\(valueAfter(own)).")
       result.append(
-        "Each value was written at most once, so the register held it for a single interval. "
-          + "Neither interval can come first.")
+        "Each value was written at most once, so the register cannot return to an earlier value. "
+          + "These two orderings therefore contradict each other.")
     }
     return result
   }

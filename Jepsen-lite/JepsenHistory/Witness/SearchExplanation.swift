@@ -16,7 +16,7 @@ enum SearchExplanation {
         "The violation holds regardless of the operations that ended before these started.")
     }
     sentences.append(
-      "No other concurrent operation explains the result, whether or not it took effect.")
+      "The violation holds whether or not any other concurrent operations took effect.")
     sentences.append(necessity(count, isIrreducible))
     return sentences
   }

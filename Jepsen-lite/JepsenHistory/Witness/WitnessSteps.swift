@@ -44,7 +44,7 @@ struct StepWitnessBuilder {
       bounds: .init(bounds), seeds: { isCounter ? Self.seeds(input, model, stuckAt: $0) : [] },
       isSurelyViolated: {
         isCounter
-          && CounterBounds.isBroken(
+          && CounterBounds.isViolated(
             in: $0, model, initial: $1 ? nil : key.initial)
       },
       modelOf: { _ in model })

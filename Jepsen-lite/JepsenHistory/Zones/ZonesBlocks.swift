@@ -53,7 +53,7 @@ struct ZoneBlocks {
     for rank in range {
       var start: UInt64 = 0
       var end: UInt64 = 0
-      let installer = chains.installer[Int(chains.valuesByRank[rank])]
+      let installer = chains.writer[Int(chains.valuesByRank[rank])]
       if installer >= 0 {
         start = history.operations[Int(installer)].start
         end = history.operations[Int(installer)].end
@@ -119,7 +119,7 @@ struct ZoneBlocks {
   /// Tests a proposed time span for the block (cas chain) `own`: earliest end `first` and latest
   /// start `last`. Returns a block in `forward` that would then have to both precede and follow
   /// `own`, or `nil` if there is none.
-  func forwardAround(
+  func conflictingBlock(
     firstEnd first: UInt64, lastStart last: UInt64, forward: [Int32], but own: Int
   ) -> Int? {
     var low = 0

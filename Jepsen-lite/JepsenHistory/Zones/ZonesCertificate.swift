@@ -48,7 +48,7 @@ struct ZoneCertificate {
         continue
       }
       for rank in Int(chains.firstRank[Int(item)])..<Int(chains.firstRank[Int(item) + 1]) {
-        let installer = chains.installer[Int(chains.valuesByRank[rank])]
+        let installer = chains.writer[Int(chains.valuesByRank[rank])]
         if installer >= 0 { order.append(installer) }
         for read in readsFrom[rank]..<readsFrom[rank + 1] { order.append(reads[Int(read)]) }
       }

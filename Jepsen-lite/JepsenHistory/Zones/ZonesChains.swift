@@ -13,7 +13,7 @@ struct ZoneChains {
 
   /// For each value, the index of the write or cas that wrote it. `initial` for the initial value,
   /// and `none` if the value was never written.
-  private(set) var installer: [Int32]
+  private(set) var writer: [Int32]
   /// For each value, the index of the successful cas that replaced it, or `none`.
   private(set) var successor: [Int32]
   /// For each value, its index in `valuesByRank`, or `none` if the register never held it.
@@ -28,10 +28,10 @@ struct ZoneChains {
   var blockCount: Int { firstRank.count - 1 }
 
   init(_ history: ZoneHistory) throws(ZoneEnd) {
-    installer = Array(repeating: Self.none, count: history.valueCount)
-    successor = installer
-    rank = installer
-    try findInstallers(history)
+    writer = Array(repeating: Self.none, count: history.valueCount)
+    successor = writer
+    rank = writer
+    try findWriters(history)
     let isObserved = try findEffective(history)
     try layOut(history, isObserved)
   }
@@ -40,15 +40,15 @@ struct ZoneChains {
     rank + 1 == valuesByRank.count || blockOfRank[rank + 1] != blockOfRank[rank]
   }
 
-  private mutating func findInstallers(_ history: ZoneHistory) throws(ZoneEnd) {
-    installer[Int(history.initialValue)] = Self.initial
+  private mutating func findWriters(_ history: ZoneHistory) throws(ZoneEnd) {
+    writer[Int(history.initialValue)] = Self.initial
     for position in history.operations.indices {
       let operation = history.operations[position]
       guard operation.kind == .write || operation.kind == .cas else { continue }
-      guard installer[Int(operation.value)] == Self.none else {
+      guard writer[Int(operation.value)] == Self.none else {
         throw .notApplicable("a value was written twice")
       }
-      installer[Int(operation.value)] = Int32(position)
+      writer[Int(operation.value)] = Int32(position)
     }
   }
 
@@ -62,7 +62,7 @@ struct ZoneChains {
       switch operation.kind {
       case .read:
         let value = Int(operation.value)
-        if installer[value] == Self.none {
+        if writer[value] == Self.none {
           throw .violated(ZoneContradiction(kind: .neverWritten(position), positions: [position]))
         }
         if !isObserved[value] {
@@ -79,7 +79,7 @@ struct ZoneChains {
       }
     }
     while let value = open.popLast() {
-      let position = installer[Int(value)]
+      let position = writer[Int(value)]
       guard position >= 0 else { continue }
       let operation = history.operations[Int(position)]
       guard operation.kind == .cas, operation.isUnknown else { continue }
@@ -95,7 +95,7 @@ struct ZoneChains {
   private mutating func replace(
     _ value: Int32, _ position: Int32, _ history: ZoneHistory
   ) throws(ZoneEnd) {
-    if installer[Int(value)] == Self.none {
+    if writer[Int(value)] == Self.none {
       throw .violated(
         ZoneContradiction(
           kind: .neverWritten(Int(position)),

@@ -99,9 +99,9 @@ struct ZoneMismatches {
         let first = blocks.firstEnd[block]
         let last = blocks.lastStart[block]
         if start <= last || (!item.isLast && end >= first) { continue }
-        let blocksBefore = blocks.forwardAround(
+        let blocksBefore = blocks.conflictingBlock(
           firstEnd: first, lastStart: max(last, start), forward: forward, but: block)
-        let blocksAfter = blocks.forwardAround(
+        let blocksAfter = blocks.conflictingBlock(
           firstEnd: min(first, end), lastStart: last, forward: forward, but: block)
         let goesBefore: Bool
         switch (blocksBefore, blocksAfter) {

@@ -82,7 +82,7 @@ struct ZoneProof {
     position == Self.beginning ? 0 : history.operations[position].end
   }
 
-  private func finished(_ positions: [Int]) -> [Int] {
+  private func completedProof(_ positions: [Int]) -> [Int] {
     Self.withObservers(positions.filter { $0 != Self.beginning }, history)
   }
 
@@ -90,7 +90,7 @@ struct ZoneProof {
   /// `other` are indexes into `valuesByRank`, in either order.
   private func links(_ one: Int, _ other: Int) -> [Int] {
     (min(one, other)..<max(one, other)).map {
-      Int(chains.installer[Int(chains.valuesByRank[$0 + 1])])
+      Int(chains.writer[Int(chains.valuesByRank[$0 + 1])])
     }
   }
 
@@ -128,7 +128,7 @@ struct ZoneProof {
     // budget stops the scan only after a pair is found.
     let (early, late) = best ?? (members[members.count - 1], members[0])
     return ZoneContradiction(
-      kind: .order(early: early, late: late), positions: finished(tied(early, late)))
+      kind: .order(early: early, late: late), positions: completedProof(tied(early, late)))
   }
 
   /// Selects the operations that show that each of two blocks (cas chains) must precede the other.
@@ -153,7 +153,7 @@ struct ZoneProof {
       kind: .blocks(
         ended: mine.0 == Self.beginning ? nil : mine.0, beforeStartOf: theirs.1, and: theirs.0,
         beforeStartOfOwn: mine.1),
-      positions: finished(tied(mine.0, mine.1) + tied(theirs.0, theirs.1)))
+      positions: completedProof(tied(mine.0, mine.1) + tied(theirs.0, theirs.1)))
   }
 
   /// Returns two operations of `members`: one that ended before `endedBefore`, and one that started
@@ -192,7 +192,7 @@ struct ZoneProof {
     return ZoneContradiction(
       kind: .mismatch(
         position, after: after == Self.beginning ? nil : after, before: before ?? position),
-      positions: finished(positions))
+      positions: completedProof(positions))
   }
 
   /// Explains a failed cas that fits neither before its expected value was written nor after that
@@ -211,7 +211,7 @@ struct ZoneProof {
         positions += links(rank(early) / 2, valueRank) + links(rank(late) / 2, valueRank)
       }
     }
-    return ZoneContradiction(kind: .squeezed(position), positions: finished(positions))
+    return ZoneContradiction(kind: .squeezed(position), positions: completedProof(positions))
   }
 
   /// Explains a cas that failed after its expected value was written, although nothing can have
@@ -245,6 +245,6 @@ struct ZoneProof {
     }
     return ZoneContradiction(
       kind: .unfollowed(position, after: after == Self.beginning ? nil : after),
-      positions: finished([position] + (after.map { [$0] } ?? [])))
+      positions: completedProof([position] + (after.map { [$0] } ?? [])))
   }
 }

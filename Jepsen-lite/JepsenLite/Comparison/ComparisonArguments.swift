@@ -30,9 +30,11 @@ struct ComparisonArguments {
   static let help = """
     usage: jepsen-lite compare [options]
     Starts one cluster with a cp keyspace and several ap keyspaces, and applies the
-    same load and the same faults to all. Each client is placed at a node and is cut
-    off together with it. Reports the availability and consistency of each keyspace.
-      --partition G    network partition: n3, or n1,n2/n3 (isolate the last node)
+    same load and the same faults to all. Each client belongs to one node and is on
+    that node's side of a network partition. Reports the availability and
+    consistency of each keyspace.
+      --partition G    network partition to inject: n3 isolates node 3, n1,n2/n3
+                       lists both sides (isolate the last node)
       --seconds S      duration of the network partition or of the nemeses (60)
       --schedule FILE  read faults from a file instead: 'at 10 s: cut n3 for 5 s'
                        (syntax: docs/testing/schedules.md)

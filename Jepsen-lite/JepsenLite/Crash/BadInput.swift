@@ -80,7 +80,8 @@ enum BadInput {
     report.times("peer restart to caught up", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
       report.violated(
-        "a restarted peer took \(DurationSummary.text(caughtUp)) ms to catch up in the flood")
+        "a restarted peer took \(DurationSummary.text(caughtUp)) ms to catch up during the "
+          + "connection flood")
     }
     let lap = await service.takeResults()
     report.add(lap, "\(kind.rawValue) flood", servesNew: kind == .silent)

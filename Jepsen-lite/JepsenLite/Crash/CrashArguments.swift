@@ -46,7 +46,7 @@ package struct CrashArguments: Sendable {
       --scenario S    \(CrashScenario.allCases.map(\.rawValue).joined(separator: ", ")),
                       or all (all); separate several with commas
       --rounds N      number of kills in leader-kill (50); term and kill-all run
-                      N/5 rounds, or N if they are the only scenario
+                      N/5 rounds, or N rounds if no other scenario is selected
       --bin DIR       directory that contains kvnode (that of jepsen-lite)
       --dir DIR       directory for the nodes' data and logs (a temporary one)
       --clients N     number of background writers (8)
@@ -58,8 +58,8 @@ package struct CrashArguments: Sendable {
       --seed N        random seed for keys, values and malformed input (1)
       --log-keep B    passed to the nodes, for example 1MiB
       --linearizable-reads K  passed to the nodes: read-index or lease
-      --plant rollback  in kill-all, roll all data directories back by one round;
-                      the run must then report a violation
+      --plant rollback  self-test for kill-all: restore old data directories after
+                      each kill; the run must then report a violation
       -o simple|json  output format: a text summary or one JSON object (simple)
     exit codes: 0 passed, 1 violated, 2 usage, 4 invalid run
     """

@@ -129,8 +129,8 @@ package struct DurationSummary: Hashable, Sendable, CustomStringConvertible {
   }
 
   package var description: String {
-    "min \(DurationSummary.text(minimum))  median \(DurationSummary.text(median))  p90 \(DurationSummary.text(p90))  "
-      + "max \(DurationSummary.text(maximum)) ms"
+    "min \(Self.text(minimum))  median \(Self.text(median))  p90 \(Self.text(p90))  "
+      + "max \(Self.text(maximum)) ms"
   }
 
   /// Formats a duration in milliseconds, with one decimal place below 100 ms.

@@ -38,8 +38,8 @@ enum KillAll {
         report.proves(nothing: "round \(round): only \(written) writes were acknowledged")
       }
       SimulationCommand.printError(
-        "kill-all \(round)/\(rounds): recovered \(DurationSummary.text(toServe.last ?? 0)) ms after the "
-          + "restart; \(written) writes acknowledged, \(crew.unknown) unknown so far")
+        "kill-all \(round)/\(rounds): recovered \(DurationSummary.text(toServe.last ?? 0)) ms "
+          + "after the restart; \(written) writes acknowledged, \(crew.unknown) unknown so far")
     }
     await crew.close()
     report.addLine(

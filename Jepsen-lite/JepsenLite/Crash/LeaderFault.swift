@@ -99,8 +99,8 @@ enum LeaderFault {
         + "unavailable for \(DurationSummary.text(outage.overall)) ms (slowest partition "
         + "\(DurationSummary.text(outage.worstPartition)) ms; before the fault "
         + "\(DurationSummary.text(outage.before)) ms), caught up by "
-        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in \(DurationSummary.text(caughtUp)) ms"
-    )
+        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in "
+        + "\(DurationSummary.text(caughtUp)) ms")
   }
 
   private static func record(
@@ -193,7 +193,7 @@ enum LeaderFault {
           + "\(arguments.limitMilliseconds) ms")
     }
     if crew.operations < rounds * 100 {
-      report.proves(nothing: "too few operations to check: the writers ran \(crew.operations)")
+      report.proves(nothing: "too few operations to check: the writers ran only \(crew.operations)")
     }
   }
 }

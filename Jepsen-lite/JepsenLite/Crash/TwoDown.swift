@@ -122,8 +122,9 @@ enum TwoDown {
       if isPut { puts.append(first.ended) } else { gets.append(first.ended) }
       if first.ended > bound {
         report.violated(
-          "round \(round): the first \(name) failed with UNAVAILABLE \(DurationSummary.text(first.ended)) "
-            + "ms after the kill; the limit is 1200 ms (two election timeouts)")
+          "round \(round): the first \(name) failed with UNAVAILABLE "
+            + "\(DurationSummary.text(first.ended)) ms after the kill; "
+            + "the limit is 1200 ms (two election timeouts)")
       }
       let late = refused.filter { $0.ended - $0.began > bound }
       if !late.isEmpty {
@@ -133,8 +134,8 @@ enum TwoDown {
         $0.error?.outcome == .unknown && (!isPut || $0.began > bound)
       }) {
         report.violated(
-          "round \(round): a \(name) started \(DurationSummary.text(unsure.began)) ms after the kill has "
-            + "an unknown outcome instead of a definite failure")
+          "round \(round): a \(name) started \(DurationSummary.text(unsure.began)) ms after the "
+            + "kill has an unknown outcome instead of a definite failure")
       }
       if round == 1, let last = refused.last?.error {
         report.addLine("error message for \(name): \(last.message)")

@@ -19,9 +19,9 @@ struct MemberChange: Hashable, Sendable, CustomStringConvertible {
 /// The ordered membership changes of a run, derived from its nemeses and seed or from its schedule.
 struct MemberChanges: Hashable, Sendable {
   static let nemeses: [(name: String, text: String, kinds: [MemberChange.Kind])] = [
-    ("grow", "add a node; the other nemeses run while replicas move", [.join]),
-    ("shrink", "remove a node, with faults as for grow; needs an earlier grow", [.remove]),
-    ("replace", "kill a node, erase its disk and replace it, with faults as for grow", [.replace]),
+    ("grow", "add a node; other nemeses inject faults while replicas move", [.join]),
+    ("shrink", "remove a node while other nemeses run; must follow a grow", [.remove]),
+    ("replace", "kill a node, erase its disk and replace it while other nemeses run", [.replace]),
     ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
   ]
   /// The cluster size is limited because each pair of nodes needs two proxies.

@@ -64,7 +64,8 @@ extension FaultAction {
     case .partition(let partition): "cut \(partition.scheduleText)"
     case .flapping(let partition, let period): "flap \(partition.scheduleText) every \(period) ms"
     case .swizzle(let cut, let heal):
-      "cut-in-turn \(NetworkPartition.links(cut).scheduleText) heal \(NetworkPartition.links(heal).scheduleText)"
+      "cut-in-turn \(NetworkPartition.links(cut).scheduleText) "
+        + "heal \(NetworkPartition.links(heal).scheduleText)"
     case .traffic(let fault): fault.scheduleText
     case .members(let change): "\(change)"
     case .kill(let choice): "kill \(choice.scheduleText)"

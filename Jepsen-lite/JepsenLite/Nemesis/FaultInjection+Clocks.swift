@@ -111,11 +111,11 @@ extension FaultInjection {
       handle.setRate(partsPerMillion: (rates[node - 1] - 1000) * 1000, scalesWaits: true)
     }
     await hold(forThousandths: 400)
-    victimOfDrift =
+    isolatedNode =
       choice == .leader
       ? await cluster.queryLeader()?.leader ?? leader
       : choice.nodes(among: nodes, leader: leader).first
-    let victim = victimOfDrift
+    let victim = isolatedNode
     let cuts = NetworkPartition.isolate(.leader).cuts(nodes: cluster.layout.nodes, leader: victim)
       .sorted()
     let blocked = await block(cuts)

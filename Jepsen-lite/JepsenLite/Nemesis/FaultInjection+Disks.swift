@@ -46,7 +46,7 @@ extension FaultInjection {
         if report.tookEffect, damagesData { bites += 1 }
         parts.append(
           "n\(victims[at]) (\(mode.rawValue)): \(report)"
-            + (report.tookEffect && !damagesData ? " (no served data was affected)" : ""))
+            + (report.tookEffect && !damagesData ? " (no client data was affected)" : ""))
       } catch {
         parts.append("n\(victims[at]): \(error)")
       }

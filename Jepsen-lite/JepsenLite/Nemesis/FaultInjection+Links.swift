@@ -5,19 +5,19 @@ internal import KVCommandLine
 
 /// Measures how the counters of a set of links have changed since this value was created.
 struct LinkTraffic: Sendable {
-  private let board: LinkRuleStack
+  private let ruleStack: LinkRuleStack
   private let links: [Link]
   private let before: [LinkCounters]
 
   init(_ links: [Link], on board: LinkRuleStack) {
     self.links = links
-    self.board = board
+    self.ruleStack = board
     before = links.map { board.counters($0) }
   }
 
   /// Returns the increase of a counter for each link, in the order in which the links were given.
   func since(_ field: any KeyPath<LinkCounters, UInt64> & Sendable) -> [UInt64] {
-    zip(links, before).map { board.counters($0)[keyPath: field] - $1[keyPath: field] }
+    zip(links, before).map { ruleStack.counters($0)[keyPath: field] - $1[keyPath: field] }
   }
 
   func total(_ field: any KeyPath<LinkCounters, UInt64> & Sendable) -> UInt64 {

@@ -26,7 +26,7 @@ struct FaultInjection: Sendable {
   /// The planned start time, if the fault must start at an exact time.
   var plannedNanoseconds: UInt64?
   /// The node that a clock rate fault isolated from the others; `nil` for other faults.
-  var victimOfDrift: Int?
+  var isolatedNode: Int?
   /// The cluster members at the start of the fault.
   private(set) var present: [Int] = []
   private(set) var startNanoseconds: UInt64 = 0
@@ -88,7 +88,7 @@ struct FaultInjection: Sendable {
         startMilliseconds: Int((startNanoseconds + 500_000) / 1_000_000),
         lengthMilliseconds: record.changesMembers ? lasted : plan.lengthMilliseconds,
         action: plan.action.resolved(
-          of: cluster.layout.nodes, among: present, leader: victimOfDrift ?? leader),
+          of: cluster.layout.nodes, among: present, leader: isolatedNode ?? leader),
         seed: plan.seed
       ).description
     return record

@@ -261,7 +261,7 @@ enum NemesisCatalog {
       }),
     Nemesis(
       name: "clock-rate",
-      text: "let clocks drift within the lease bound (up to 4 %), then isolate the leader",
+      text: "make clocks drift by up to 4 %, which leases tolerate; isolate the leader",
       nodes: 2, needsFaultLibrary: true,
       make: { nodes, random in
         .rates((0..<(nodes.max() ?? 0)).map { _ in 960 + index(81, &random) }, .leader)

@@ -7,8 +7,8 @@ package enum ReplayCommand {
     usage: jepsen-lite replay DIR --out NEW [--shrink] [--force]
     Repeats the run in DIR with the faults and target nodes in DIR/schedule.txt.
     Reports how far the faults' start times deviated from the original run.
-      --out NEW   directory for the new run; with --shrink, a prefix for several
-      --shrink    find the smallest set of faults that still causes the violation
+      --out NEW   directory for the new run; with --shrink: NEW-1, NEW-2 and so on
+      --shrink    drop faults one at a time as long as the violation still occurs
       --force     overwrite an earlier run in NEW
     exit codes: the same as for `run`
     """
@@ -106,7 +106,8 @@ package enum ReplayCommand {
       return "the replay injected other faults: \(done.map { "\($0)" }.joined(separator: "; "))"
     }
     let apart = zip(before, done).map { abs($0.startMilliseconds - $1.startMilliseconds) }.max()
-    return "replayed \(done.count) faults on the same nodes, starts at most \(apart ?? 0) ms off"
+    return "replayed \(done.count) faults on the same nodes; start times differed by at most "
+      + "\(apart ?? 0) ms"
   }
 
   // MARK: Shrinking

@@ -39,7 +39,7 @@ struct ReplicaReads {
     let began = ContinuousClock.now
     while true {
       let isLast = ContinuousClock.now - began >= convergenceTimeout
-      var found = await compareReplicas(at: keys, suppressed: all.count - keys.count)
+      var found = await compareReplicas(at: keys, skipped: all.count - keys.count)
       guard found.status == .violated, !isLast else {
         if found.status == .passed {
           let time = (ContinuousClock.now - began) / .seconds(1)
@@ -51,7 +51,7 @@ struct ReplicaReads {
     }
   }
 
-  private func compareReplicas(at keys: [String], suppressed: Int) async -> Verdict {
+  private func compareReplicas(at keys: [String], skipped: Int) async -> Verdict {
     var found: [(node: Int, records: Found)] = []
     let control = cluster.system?.memberControl
     _ = await control?.view()
@@ -59,7 +59,7 @@ struct ReplicaReads {
       let held = keys.filter { control?.holders(of: $0)?.contains(node) ?? true }
       found.append((node, await read(held, from: node)))
     }
-    return Self.check(found, keys: keys, suppressed: suppressed)
+    return Self.check(found, keys: keys, skipped: skipped)
   }
 
   private func read(_ keys: [String], from node: Int) async -> Found {
@@ -93,7 +93,7 @@ struct ReplicaReads {
   }
 
   static func check(
-    _ found: [(node: Int, records: Found)], keys: [String], suppressed: Int
+    _ found: [(node: Int, records: Found)], keys: [String], skipped: Int
   ) -> Verdict {
     let method = "stale reads from each node separately"
     var unread = 0
@@ -119,7 +119,7 @@ struct ReplicaReads {
       }
     }
     let reads = found.reduce(0) { $0 + $1.records.count }
-    let remaining = suppressed > 0 ? "; \(suppressed) more keys were skipped" : ""
+    let remaining = skipped > 0 ? "; \(skipped) more keys were skipped" : ""
     guard unread == 0, !keys.isEmpty else {
       return Verdict(
         name, .unknown, method: method,

@@ -25,8 +25,9 @@ enum RunHelp {
       --mode M         mode of the keyspace under test: cp or ap (cp)
       --level L        consistency level for ap: one, quorum or all (quorum)
       --conflict C     conflict resolution for ap: lww or siblings (lww)
-      --log-keep B     amount of log that each kvnode retains, such as 1MiB
-      --plant NAME     enable a planted fault; needs a kvnode built with them
+      --log-keep B     amount of Raft log that each kvnode retains, such as 1MiB
+      --plant NAME     enable a deliberate bug (planted fault) to test the checks;
+                       needs a kvnode built with planted faults
       --force          overwrite an earlier run in DIR
       --keep-data      keep the nodes' data even if the run passes
       --config FILE    read 'flag = value' lines; command-line flags override them

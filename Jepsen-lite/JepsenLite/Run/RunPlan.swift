@@ -28,8 +28,8 @@ struct RunPlan {
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
     if let problem = changes.problem { return problem }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
-      return "replace is unsafe at level one, where the erased disk may hold the only copy of a "
-        + "write: use --level quorum, or the nemeses grow and shrink"
+      return "replace is unsafe at level one, because the erased disk may hold the only copy of "
+        + "a write: use --level quorum, or the nemeses grow and shrink"
     }
     guard arguments.faults.isEmpty else {
       abilities.nodes = changes.nodes

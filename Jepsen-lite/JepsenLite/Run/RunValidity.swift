@@ -51,9 +51,10 @@ struct RunValidity {
     }
     let biting = faults.count(where: \.tookEffect)
     let text =
-      "\(counts.completed) of \(counts.all) operations completed (\(Tenths.text(rate)) per second), "
-      + "\(counts.refused) refused, \(counts.unknown) unknown; \(biting) of \(faults.count) faults "
-      + "took effect" + (wasFull ? "; the load ended early: the history was full" : "") + "."
+      "\(counts.completed) of \(counts.all) operations completed "
+      + "(\(Tenths.text(rate)) per second), \(counts.refused) refused, \(counts.unknown) unknown; "
+      + "\(biting) of \(faults.count) faults took effect"
+      + (wasFull ? "; the load ended early: the history was full" : "") + "."
       + ineffectiveFaultsText
     return Verdict(name, .passed, method: "counting", text: text)
   }

@@ -57,11 +57,13 @@ struct WorkflowCheck {
   private mutating func note(_ operation: HistoryOperation) -> Verdict? {
     guard let end = operation.result?.text.flatMap({ WorkflowEnd(rawValue: $0) }), end != .stuck
     else {
-      return violated([operation], "\(operation.key) was neither completed nor compensated")
+      return violated(
+        [operation], "workflow \(operation.key) was neither completed nor compensated")
     }
     if let before = ends[operation.key] {
       guard before.result == operation.result else {
-        return violated([before, operation], "\(operation.key) reported two different outcomes")
+        return violated(
+          [before, operation], "workflow \(operation.key) reported two different outcomes")
       }
       return nil
     }

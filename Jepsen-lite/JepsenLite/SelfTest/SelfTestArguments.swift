@@ -39,11 +39,12 @@ package struct SelfTestArguments: Hashable, Sendable {
                       -c release --traits PlantedFaults
                       --scratch-path .build-planted
       --only NAME,…   test only these planted faults
-      --ways KIND     backends: sim (simulator), run (real processes) or all (all)
+      --ways KIND     where to test: sim (simulator), run (real processes) or
+                      all (all)
       --seconds N     duration of each run on real processes (20)
-      --tries N       maximum runs on real processes per fault and backend (3)
+      --tries N       maximum attempts to catch a fault on real processes (3)
       --seeds N       maximum simulated seeds per fault and profile (400)
-      --limit N       start no new run for a fault and backend after N seconds (120)
+      --limit N       stop retrying a fault's test after N seconds (120)
       --no-controls   skip the control runs
       --markdown      print the result table as Markdown
       --out DIR       save the output of each run, and self-test.md, in DIR

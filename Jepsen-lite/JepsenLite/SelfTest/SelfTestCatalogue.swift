@@ -25,7 +25,7 @@ enum SelfTestCatalogue {
       "campaignsOnce", "a replica does not campaign again after a failed pre-vote",
       [.simulation(profile: "network")]),
     SelfTestFault(
-      "campaignsBeforeDurable", "a replica campaigns before its last vote is durable",
+      "campaignsBeforeDurable", "a replica starts an election before its last vote is durable",
       [.simulation(profile: "disk-queue")]),
   ]
 
@@ -85,10 +85,10 @@ enum SelfTestCatalogue {
       "neededSegmentRecycled", "a log segment is recycled while a replica still needs it",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "rewriteCutShort", "a log rewrite copies only the first record of a group's entries",
+      "rewriteCutShort", "when a group's entries are moved to the log's end, only some are copied",
       [.simulation(profile: "members")]),
     SelfTestFault(
-      "compactedPastFlush", "the log is compacted past the last flush of the state",
+      "compactedPastFlush", "log entries are discarded before their effects are flushed to disk",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
       "installBeforeDurable", "an installed snapshot is used before it is durable",
@@ -100,13 +100,13 @@ enum SelfTestCatalogue {
       "lostDiskAdmitted", "a node that has lost its disk is admitted under its old ID",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "copyJudgedByStartCount", "rollback detection compares only the number of starts",
+      "copyJudgedByStartCount", "rollback detection compares only how often a node has started",
       [.simulation(profile: "restored")]),
     SelfTestFault(
       "positionsForgotten", "a node forgets its peers' log positions when it restarts",
       [.simulation(profile: "restored")]),
     SelfTestFault(
-      "formsWithoutAsking", "an empty node bootstraps without first querying its peers",
+      "formsWithoutAsking", "a node with an empty disk participates before its peers admit it",
       [.simulation(profile: "disk")]),
     SelfTestFault(
       "snapshotLacksVoter", "a snapshot's configuration omits one voter",
@@ -136,10 +136,11 @@ enum SelfTestCatalogue {
       "sessionReadTooEarly", "a session read is served by a replica that lags behind the session",
       [.simulation(profile: "cp")]),
     SelfTestFault(
-      "ageFromArrival", "a follower measures staleness from the arrival of the leader's message",
+      "ageFromArrival", "a follower ignores network delay when it computes how stale its data is",
       [.simulation(profile: "stale")]),
     SelfTestFault(
-      "echoBeforeConfirmation", "a leader echoes freshness stamps before a majority confirms it",
+      "echoBeforeConfirmation",
+      "a leader tells followers that they are up to date before a majority has confirmed it",
       [.simulation(profile: "succession")]),
   ]
 
@@ -163,7 +164,7 @@ enum SelfTestCatalogue {
       "lastUseForgotten", "a restart loses the last-use times of client sessions",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "creationTimeUnchecked", "a leader accepts any client creation time, however far ahead",
+      "creationTimeUnchecked", "a leader accepts client IDs with a timestamp far in the future",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
       "fingerprintIgnored", "a command that reuses a sequence number gets the old command's result",
@@ -226,19 +227,19 @@ enum SelfTestCatalogue {
       "deletionForgottenByAge", "tombstones are purged after two seconds, even if not replicated",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "committedBeforeExchange", "a stable time is committed before the replicas have converged",
+      "committedBeforeExchange", "anti-entropy declares replicas in sync before they converge",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fenceIgnored", "a replica accepts a coordinator's updates at or below its fence",
+      "fenceIgnored", "an ap replica accepts writes that are older than its write fence allows",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fencedBeforeDurable", "a replica acknowledges a fence before it is durable",
+      "fencedBeforeDurable", "an ap replica acknowledges a write fence before it is durable",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "fenceJudgedAtReplay", "log replay rejects accepted updates that are below the latest fence",
+      "fenceJudgedAtReplay", "log replay drops valid ap writes because of a later write fence",
       [.simulation(profile: "ap-clocks")]),
     SelfTestFault(
-      "markAboveOpenWrite", "a replica's anti-entropy mark is above one of its in-flight writes",
+      "markAboveOpenWrite", "a replica reports writes as replicated while they are in flight",
       [.simulation(profile: "ap")]),
     SelfTestFault(
       "exchangeDeletes", "anti-entropy deletes values that the sending replica lacks",
@@ -263,13 +264,14 @@ enum SelfTestCatalogue {
           extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"]),
       ]),
     SelfTestFault(
-      "floorNotSeen", "a merge does not treat versions below the sender's stable time as seen",
+      "floorNotSeen", "a merge keeps old siblings that the sending replica has superseded",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
-      "commitNotTakenFirst", "a replica merges records before adopting the sender's stable time",
+      "commitNotTakenFirst",
+      "a replica merges records without first learning up to what time the sender is in sync",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "pieceMergedAsWhole", "the last sibling of a record is merged as if it were the whole record",
+      "pieceMergedAsWhole", "one sibling of a record is merged as if it were the whole record",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
       "writeWithoutClocks", "a write at 'quorum' gets its version without querying replica clocks",
@@ -296,7 +298,7 @@ enum SelfTestCatalogue {
       "replicaTakenForAnother", "a new replica assumes the identity of its lost predecessor",
       [.simulation(profile: "replaced")]),
     SelfTestFault(
-      "staleMapObeyed", "a restarted node creates and removes replicas by a stale cluster map",
+      "staleMapObeyed", "a restarted node adds and removes replicas based on a stale cluster map",
       [.simulation(profile: "members")]),
     SelfTestFault(
       "epochIgnored", "ap replicas accept writes from coordinators with an outdated replica set",
@@ -320,13 +322,13 @@ enum SelfTestCatalogue {
       "clustersMerged", "a node of another cluster is admitted at a member's address",
       [.simulation(profile: "addresses")]),
     SelfTestFault(
-      "jointQuorumIgnored", "the joint phase of a move requires only a quorum of the old replicas",
+      "jointQuorumIgnored", "during a replica move, writes need a quorum of the old replicas only",
       [.simulation(profile: "ap-members")]),
   ]
 
   private static let sagas = [
     SelfTestFault(
-      "sagasJudgedEarly", "a new coordinator reports sagas as finished before it has loaded all",
+      "sagasJudgedEarly", "a new coordinator reports sagas that it has not loaded as finished",
       [.simulation(profile: "sagas")]),
     SelfTestFault(
       "sagaStepRepeated", "a participant forgets which saga steps it has executed",
@@ -345,7 +347,7 @@ enum SelfTestCatalogue {
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "rowRemovedEarly",
-      "a step's deduplication row is dropped while duplicates may still be in flight",
+      "a participant forgets an executed step while duplicates of it may still arrive",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "silenceTakenForRefusal", "a saga step that timed out is treated as refused",
@@ -363,10 +365,10 @@ enum SelfTestCatalogue {
       "reservationForgotten", "a contended key is not reserved for the oldest waiting saga",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "markOfSaga", "a late end message of one attempt removes the next attempt's write intent",
+      "markOfSaga", "late cleanup of a saga attempt removes the next attempt's write intent",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "diedWithoutRow", "a step that lost a key conflict is not recorded, so a duplicate can apply",
+      "diedWithoutRow", "a step rejected in a conflict is not recorded, so a duplicate can apply",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "undoOverwrites", "a compensation restores the old value over later writes",

@@ -5,15 +5,18 @@ package struct MovesCommand {
   private static let changeNames = MoveScenario.allCases.map(\.rawValue).joined(separator: ", ")
   private static let usage = """
     usage: jepsen-lite moves [options]
-    Tests membership changes under load in a simulated five-node cluster. Repeats each
-    change for every node and every log write of the change, cutting that node's power
-    at that write. Defaults are in parentheses.
-      --change NAME    \(changeNames) (all)
+    Tests that membership changes survive a power loss, in a simulated five-node
+    cluster under load. A first run without faults lists the crash points: each
+    node, at the start and at the end of each log write that the change causes.
+    The change is then repeated once per crash point. Defaults are in parentheses.
+      --change NAME    membership change to test (all), one of:
+                       \(changeNames)
       --mode cp|ap     keyspace mode (both)
       --seed N         random seed; also selects the node that leaves or is replaced (1)
-      --every N        run only every Nth crash; N should not be a multiple of 5 (1)
-      --trace N        run only crash N and print its event trace
-    exit codes: 0 passed, 1 violated, 2 usage
+      --every N        test only every Nth crash point (1); avoid multiples of 5,
+                       which would always crash the same node
+      --trace N        test only crash point N and print its event trace
+    exit codes: 0 passed, 1 a guarantee was violated, 2 usage error
     """
 
   private var changes = MoveScenario.allCases

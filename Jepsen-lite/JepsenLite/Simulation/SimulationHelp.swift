@@ -22,8 +22,9 @@ extension SimulationArguments {
     replaying one run
       --replay SEED     run only this seed
       --plan            print the numbered fault plan with its times
-      --faults LIST     inject only these faults of the plan, or none;
-                        example: 3,7:120,12 (fault 7 lasts 120 ms)
+      --faults LIST     inject only the faults with these numbers in the plan;
+                        3,7:120,12 means faults 3, 7 (for 120 ms) and 12;
+                        'none' injects no faults
       --variant N       keep the faults but vary other random choices (0)
       --trace           print the event trace
 

@@ -98,7 +98,8 @@ package struct SimulationSummary: Sendable {
           "fault \(kind.rawValue) was injected \(count.injected) times and never took effect")
       } else if count.injected >= Self.minimumFaultSample, count.effective * 3 < count.injected {
         found.append(
-          "fault \(kind.rawValue) took effect in only \(count.effective) of \(count.injected) injections")
+          "fault \(kind.rawValue) was injected \(count.injected) times but took effect only "
+            + "\(count.effective) times")
       }
     }
     return found

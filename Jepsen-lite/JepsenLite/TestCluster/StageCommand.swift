@@ -3,10 +3,11 @@ package enum StageCommand {
   private static let help = """
     usage: jepsen-lite stage [--nodes N] [--out DIR] [--bin DIR]
     Starts a local cluster with a proxy on each link. Reads commands from the prompt
-    and from the named pipe DIR/orders. The scripts DIR/n1, DIR/n2, … run kvctl as a
-    client placed at that node: a network partition cuts it off with the node.
+    and from the named pipe DIR/orders. The script DIR/n1 runs kvctl on n1's side of
+    any network partition; DIR/n2 and so on do the same for the other nodes.
       --nodes N   number of nodes (3)
-      --out DIR   directory for data and logs (stage); overwrites an earlier stage
+      --out DIR   directory for data and logs (stage); the output of an earlier
+                  jepsen-lite stage is overwritten
       --bin DIR   directory that contains kvnode and kvctl (that of jepsen-lite)
     commands:
 

@@ -26,9 +26,9 @@ private enum Elements {
 
 /// Append-only lists. An append reads the record and replaces it only if the version is unchanged.
 struct ListWorkload: Workload {
-  private let wheel: RotatingKeys
+  private let activeKeys: RotatingKeys
 
-  init(keys: Int) { wheel = RotatingKeys("list", keys: keys, usesPerKey: 200) }
+  init(keys: Int) { activeKeys = RotatingKeys("list", keys: keys, usesPerKey: 200) }
 
   var hotKey: String { "list-0" }
   var checks: [Check] { [.linearizable(.list), .noLostWrites] }
@@ -36,10 +36,10 @@ struct ListWorkload: Workload {
 
   func step(_ caller: Caller) async {
     if caller.random.chance(1, in: 2) {
-      await caller.read(wheel.pick(&caller.random), .linearizable, Elements.value)
+      await caller.read(activeKeys.pick(&caller.random), .linearizable, Elements.value)
       return
     }
-    let key = wheel.use(&caller.random)
+    let key = activeKeys.use(&caller.random)
     let element = caller.uniqueText()
     let operation = caller.begin(.append, key, value: .text(element))
     let answer = await caller.readAndReplace(key) { Elements.adding(element, to: $0.last) }
@@ -47,7 +47,7 @@ struct ListWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for key in wheel.all {
+    for key in activeKeys.all {
       await caller.retryRead { await caller.read(key, .linearizable, Elements.value) }
     }
   }
@@ -61,13 +61,13 @@ struct SetWorkload: Workload {
   /// Number of additions to one set in an ap keyspace before a new key replaces it.
   static let apElementsPerSet = 50
 
-  private let wheel: RotatingKeys
+  private let activeKeys: RotatingKeys
   /// The ap keyspace under test, or `nil` for a linearizable system such as a cp keyspace.
   private let keyspace: KVKeyspace?
 
   init(keys: Int, in keyspace: KVKeyspace? = nil) {
     self.keyspace = keyspace
-    wheel = RotatingKeys(
+    activeKeys = RotatingKeys(
       Self.prefix, keys: keys, usesPerKey: keyspace == nil ? 200 : Self.apElementsPerSet)
   }
 
@@ -81,10 +81,10 @@ struct SetWorkload: Workload {
 
   func step(_ caller: Caller) async {
     if caller.random.chance(1, in: 2) {
-      await caller.readAll(wheel.pick(&caller.random), .linearizable, Self.value)
+      await caller.readAll(activeKeys.pick(&caller.random), .linearizable, Self.value)
       return
     }
-    let key = wheel.use(&caller.random)
+    let key = activeKeys.use(&caller.random)
     let element = caller.uniqueText()
     let operation = caller.begin(.add, key, value: .text(element))
     let answer = await caller.readAndReplace(key) {
@@ -98,7 +98,7 @@ struct SetWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for key in wheel.all {
+    for key in activeKeys.all {
       await caller.retryRead { await caller.readAll(key, .linearizable, Self.value) }
     }
   }

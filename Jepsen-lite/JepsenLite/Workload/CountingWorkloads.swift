@@ -3,9 +3,9 @@ internal import KVBase
 
 /// A workload that reads and increments counters. An increment returns the new value.
 struct CounterWorkload: Workload {
-  private let wheel: RotatingKeys
+  private let activeKeys: RotatingKeys
 
-  init(keys: Int) { wheel = RotatingKeys("counter", keys: keys, usesPerKey: 2000) }
+  init(keys: Int) { activeKeys = RotatingKeys("counter", keys: keys, usesPerKey: 2000) }
 
   var hotKey: String { "counter-0" }
   var checks: [Check] { [.linearizable(.counter), .noLostWrites] }
@@ -13,10 +13,10 @@ struct CounterWorkload: Workload {
 
   func step(_ caller: Caller) async {
     if caller.random.chance(1, in: 3) {
-      await caller.read(wheel.pick(&caller.random), .linearizable, Self.value)
+      await caller.read(activeKeys.pick(&caller.random), .linearizable, Self.value)
       return
     }
-    let key = wheel.use(&caller.random)
+    let key = activeKeys.use(&caller.random)
     let delta = Int64(caller.random.below(5)) + 1
     var operation = caller.begin(.add, key, value: .integer(delta))
     let answer = await caller.perform(.add(key: key, delta: delta))
@@ -30,7 +30,7 @@ struct CounterWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for key in wheel.all {
+    for key in activeKeys.all {
       await caller.retryRead { await caller.read(key, .linearizable, Self.value) }
     }
   }

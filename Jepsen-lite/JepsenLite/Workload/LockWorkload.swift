@@ -78,14 +78,14 @@ struct LockWorkload: Workload {
     let found = await caller.perform(.read(key: lock, .linearizable))
     guard found.outcome == .done, found.version > 0 else { return }
     let now = ContinuousClock.now
-    let hasStaleMap = observedLocks.withLock { watched in
+    let isExpired = observedLocks.withLock { watched in
       if let known = watched[lock], known.version == found.version {
         return now - known.since > lease
       }
       watched[lock] = ObservedLock(version: found.version, since: now)
       return false
     }
-    guard hasStaleMap else { return }
+    guard isExpired else { return }
     _ = await caller.perform(.deleteVersion(key: lock, version: found.version))
   }
 

@@ -4,11 +4,11 @@ internal import KVBase
 /// Scans a prefix while keys under the prefix are created and deleted. Each key is created only
 /// once.
 struct ScanWorkload: Workload {
-  private let wheel: RotatingKeys
+  private let activePrefixes: RotatingKeys
   /// For each prefix, the keys that have been written and not yet deleted.
   private let present = Locked([String: [String]]())
 
-  init(keys: Int) { wheel = RotatingKeys("scan", keys: keys, usesPerKey: 60) }
+  init(keys: Int) { activePrefixes = RotatingKeys("scan", keys: keys, usesPerKey: 60) }
 
   var hotKey: String { "scan-0/" }
   var checks: [Check] { [.linearizable(.scan), .scans] }
@@ -16,9 +16,9 @@ struct ScanWorkload: Workload {
 
   func step(_ caller: Caller) async {
     switch caller.random.below(10) {
-    case 0..<4: _ = await scan(caller, wheel.pick(&caller.random) + "/")
-    case 4..<8: await put(caller, wheel.use(&caller.random) + "/")
-    default: await delete(caller, wheel.pick(&caller.random) + "/")
+    case 0..<4: _ = await scan(caller, activePrefixes.pick(&caller.random) + "/")
+    case 4..<8: await put(caller, activePrefixes.use(&caller.random) + "/")
+    default: await delete(caller, activePrefixes.pick(&caller.random) + "/")
     }
   }
 
@@ -56,6 +56,6 @@ struct ScanWorkload: Workload {
   }
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
-    for prefix in wheel.all { await caller.retryRead { await scan(caller, prefix + "/") } }
+    for prefix in activePrefixes.all { await caller.retryRead { await scan(caller, prefix + "/") } }
   }
 }

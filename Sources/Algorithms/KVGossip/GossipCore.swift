@@ -258,8 +258,8 @@ package struct GossipCore: Sendable {
       probeAcknowledged(probe, vitals, by: message.from, transport, now: now, &outputs)
     case .nack(let sequence): prober.nack(sequence)
     case .updates: break
-    case .exchange(let isFinal):
-      if !isFinal, transport == .link { sendFullState(isFinal: true, to: at, &outputs) }
+    case .exchange(let isResponse):
+      if !isResponse, transport == .link { sendFullState(isResponse: true, to: at, &outputs) }
     }
   }
 
@@ -323,7 +323,7 @@ package struct GossipCore: Sendable {
           by: transport, &outputs)
         // Also exchange state over TCP. The member may be up, but not know this node's address or
         // not receive datagrams.
-        if table.members[at].isDown { sendFullState(isFinal: false, to: at, &outputs) }
+        if table.members[at].isDown { sendFullState(isResponse: false, to: at, &outputs) }
       case .probeIndirectly(let target, let sequence):
         probeIndirectly(about: target, sequence, &outputs)
       case .suspect(let target): accuse(target, .suspect(by: [node]), now: now, &outputs)
@@ -388,12 +388,12 @@ package struct GossipCore: Sendable {
     nextExchange =
       now + (table.hasUnknown ? settings.probeInterval * 5 : settings.exchangeInterval * doublings)
     guard let at = table.randomMembers(1, without: nil, &random).first else { return }
-    sendFullState(isFinal: false, to: at, &outputs)
+    sendFullState(isResponse: false, to: at, &outputs)
   }
 
-  private func sendFullState(isFinal: Bool, to at: Int, _ outputs: inout GossipOutputs) {
+  private func sendFullState(isResponse: Bool, to at: Int, _ outputs: inout GossipOutputs) {
     var updates = table.members.compactMap(\.update)
     if own.number != 0 { updates.append(ownUpdate) }
-    send(.exchange(isFinal: isFinal), updates, to: at, by: .link, &outputs)
+    send(.exchange(isResponse: isResponse), updates, to: at, by: .link, &outputs)
   }
 }

@@ -20,7 +20,7 @@ package struct GossipMessage: Hashable, Sendable {
     case updates
     /// The sender's full member table. The receiver responds with its own. Sent only over TCP,
     /// because it does not fit in a datagram.
-    case exchange(isFinal: Bool)
+    case exchange(isResponse: Bool)
 
     var isExchange: Bool { if case .exchange = self { true } else { false } }
   }
@@ -94,7 +94,7 @@ package struct GossipMessage: Hashable, Sendable {
       writer.append(UInt8(4))
       writer.append(sequence)
     case .updates: writer.append(UInt8(5))
-    case .exchange(let isFinal): writer.append(UInt8(isFinal ? 7 : 6))
+    case .exchange(let isResponse): writer.append(UInt8(isResponse ? 7 : 6))
     }
   }
 
@@ -122,7 +122,7 @@ package struct GossipMessage: Hashable, Sendable {
     let kind = try reader.read(UInt8.self)
     switch kind {
     case 5: return .updates
-    case 6, 7: return .exchange(isFinal: kind == 7)
+    case 6, 7: return .exchange(isResponse: kind == 7)
     default: break
     }
     let sequence = try reader.read(UInt32.self)

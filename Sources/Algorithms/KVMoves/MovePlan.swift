@@ -56,11 +56,11 @@ package struct MovePlan: Sendable {
     let learning = set.move?.learners ?? set.learners
     let voters = map.targetMetaVoters
     let learners = map.members.map(\.node).filter { !voters.contains($0) }
-    let isDesynchronized = map.members.contains { member in
+    let isLost = map.members.contains { member in
       !member.isLeaving && (set.nextVoters + learning).contains { member.hasLost($0) }
     }
     let isReached = set.nextVoters.are(on: voters) && learning.are(on: learners)
-    guard !isReached || isDesynchronized, !voters.isEmpty else { return nil }
+    guard !isReached || isLost, !voters.isEmpty else { return nil }
     return .move(.meta, voters: voters, learners: learners)
   }
 

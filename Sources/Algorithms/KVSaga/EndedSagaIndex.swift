@@ -48,8 +48,8 @@ struct EndedSagaIndex: Sendable {
     var forgotten: [SagaID] = []
     while first < sagas.count, forgotten.count < Limits.sagasPurgedAtOnce {
       let oldest = sagas[first]
-      let hasStaleMap = oldest.milliseconds + longestMilliseconds < milliseconds
-      guard hasStaleMap || sagas.count - first > limit else { break }
+      let isTooOld = oldest.milliseconds + longestMilliseconds < milliseconds
+      guard isTooOld || sagas.count - first > limit else { break }
       first += 1
       positions[oldest.id.name] = nil
       forgotten.append(oldest.id)

@@ -102,7 +102,7 @@ package enum SagaRefusal: UInt8, Sendable {
     switch self {
     case .otherBody: "a different saga with this ID already exists"
     case .expired:
-      "saga ID expired: it is older than sagas that have been purged, so it is unknown whether "
+      "saga ID expired: records of sagas this old have been purged, so it is unknown whether "
         + "the saga has already run"
     case .tooMany:
       "too many unfinished sagas in this saga's coordinator partition (limit \(Limits.liveSagas)): "
@@ -111,8 +111,8 @@ package enum SagaRefusal: UInt8, Sendable {
     case .notStuck: "the saga is not stuck: it will continue without intervention"
     case .stuck: "the saga is stuck: retry or skip the step, or resolve the saga"
     case .unclear:
-      "the record has been deleted, and it is unknown whether the step wrote it first: check the "
-        + "record"
+      "outcome of the step is unknown: its record does not exist, but may have been written and "
+        + "then deleted; check the record"
     case .decided:
       "the saga's outcome is already decided: its pivot step has completed, or it is already being "
         + "compensated"

@@ -34,7 +34,7 @@ extension KeyMutation.Put {
 
   var needsConsensus: Bool { !condition.isAlways }
 
-  var adviceWithoutConsensus: String { "pass the context from a read to replace the values read" }
+  var adviceWithoutConsensus: String { "read the key and put with the context that was returned" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard condition.holds(for: current) else {

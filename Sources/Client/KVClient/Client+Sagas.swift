@@ -110,14 +110,15 @@ extension Client {
     _ plan: SagaPlan, _ id: String?, _ options: Options
   ) async throws(KVError) -> String {
     var plan = plan
-    if let id, let created = SagaName.createdMilliseconds(of: id) {
+    if let id, let created = GeneratedSagaID.createdMilliseconds(of: id) {
       plan.createdMilliseconds = created
       try await request(.start(plan), of: id, options)
       return id
     }
     var outcome = Outcome.sessionsEnded
     for _ in 0..<Self.maximumStartAttempts {
-      let name = id ?? SagaName.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
+      let name =
+        id ?? GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
       outcome = await submit(.start(plan), of: name, options)
       switch outcome {
       case .applied(.written, _): return name
@@ -291,7 +292,7 @@ extension Client {
 /// Generates and parses saga IDs for callers that do not supply their own. A generated ID contains
 /// the time at which it was generated. The cluster can therefore reject a reused ID as too old,
 /// even after it has deleted the saga's record.
-enum SagaName {
+enum GeneratedSagaID {
   private static let timeDigits = 8
   private static let digits = 16
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000

@@ -83,10 +83,10 @@ extension ClientCore {
     let target = name(of: call)
     let time = call.options.timeout
     if call.attempts.uncertain > 0 {
+      let remedy = Self.adviceForUnknownOutcome(call.work)
       let advice =
         call.work.isMutation
-        ? "; the write may have taken effect or may still do so; \(Self.adviceForUnknownOutcome(call.work))"
-        : "; retry"
+        ? "; the write may have taken effect or may still do so; \(remedy)" : "; retry"
       finish(
         slot,
         .unknown(

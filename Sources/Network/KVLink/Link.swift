@@ -25,9 +25,10 @@ package import KVWire
 /// after accepting the other side's. The link checks the frame, its payload and the versions. The
 /// owner decides whether to accept that node or client (`validate`); a rejection is sent as GOAWAY.
 ///
-/// **Liveness.** A link is *monitored* always between nodes, and in a client while a request is
-/// unanswered. It then sends PING after `pingInterval` of silence and closes after `silenceLimit`,
-/// because TCP's timeouts are long. Any frame, or part of one in either direction, ends a silence.
+/// **Liveness.** Links between nodes are always *monitored*; a client's link only while a request
+/// is unanswered. A monitored link sends PING after `pingInterval` of silence and closes after
+/// `silenceLimit`, because TCP's timeouts are long. Any frame, or part of one in either direction,
+/// ends a silence.
 ///
 /// **Reconnecting.** A dialer with `staysConnected` reconnects by itself; others wait for `dial`. A
 /// stable link that breaks reconnects at once, because a refused connection distinguishes a dead

@@ -60,7 +60,9 @@ extension Link {
 
   private func problem(with ready: Ready, _ now: Instant) -> String? {
     if ready.since > now || ready.silentSince > now { return "a timestamp lies in the future" }
-    if ready.silentSince < ready.since { return "the silence predates the link becoming ready" }
+    if ready.silentSince < ready.since {
+      return "the time of the last activity is earlier than the time the link became ready"
+    }
     switch (side, ready.traffic) {
     case (.dialsAsClient, .client), (.dialsAsNode, .peerSender), (.accepted, .server),
       (.accepted, .peerReceiver):

@@ -9,7 +9,7 @@ extension Connection {
     if output.count >= Limits.flushBytes {
       // Write or check for congestion now, so that a caller that produces many responses in one
       // event loop iteration notices in time that the peer is falling behind.
-      writing == 0 ? flush() : updateCongestion()
+      inFlightWriteBytes == 0 ? flush() : updateCongestion()
     }
     guard !flushScheduled else { return }
     flushScheduled = true
@@ -51,7 +51,7 @@ extension Connection {
       output.removeAll()
       return
     }
-    if writing == 0 && output.count > 0 { writeOutput() }
+    if inFlightWriteBytes == 0 && output.count > 0 { writeOutput() }
     updateCongestion()
     if pendingBytes == 0, case .finishing = state { shutDownSending() }
   }
@@ -96,15 +96,15 @@ extension Connection {
       unsafe Self.free(request)
       return fail(status, "write")
     }
-    writing = remaining
+    inFlightWriteBytes = remaining
   }
 
   private static func didWrite(_ request: UnsafeMutablePointer<uv_write_t>?, _ status: Int32) {
     guard let request = unsafe request else { return }
     let connection = unsafe free(request)
     connection.loop.noteWork()
-    connection.bytesWritten += UInt64(connection.writing)
-    connection.writing = 0
+    connection.bytesWritten += UInt64(connection.inFlightWriteBytes)
+    connection.inFlightWriteBytes = 0
     if status < 0 { return connection.fail(status, "write") }
     connection.flush()
   }

@@ -44,7 +44,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   var state: State
   /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
-  var writing = 0
+  var inFlightWriteBytes = 0
   var flushScheduled = false
   /// Whether the write side has been shut down.
   var sendingShutDown = false
@@ -198,13 +198,13 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     else { return false }
     let queued = unsafe stream.pointee.write_queue_size
     let last = drain
-    drain.taken = Int(bytesWritten) + writing - queued - Int(unacknowledged)
+    drain.taken = Int(bytesWritten) + inFlightWriteBytes - queued - Int(unacknowledged)
     drain.waiting = Int(unacknowledged) + queued + output.count
     return last.waiting >= Limits.idleOutputBytes && drain.taken > last.taken
   }
 
   /// Bytes that were queued on this connection but not yet written to the socket.
-  package var pendingBytes: Int { writing + output.count }
+  package var pendingBytes: Int { inFlightWriteBytes + output.count }
 
   /// Checks the pending bytes against the congestion and output limits.
   func updateCongestion() {

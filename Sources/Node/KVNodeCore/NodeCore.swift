@@ -224,7 +224,7 @@ package struct NodeCore: Sendable {
 
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
-  package var leftOver: String? { shard.leftOver }
+  package var heldAPResources: String? { shard.leftOver }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.

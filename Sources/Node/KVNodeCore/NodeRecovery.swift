@@ -41,7 +41,7 @@ package struct NodeRecovery: Sendable {
   package var partitions: [APStatus]
   /// State that was found on disk for groups that the log does not know, and was deleted at
   /// startup; see `StateMachines.removeOrphanedState`.
-  package var left: [OrphanedState] = []
+  package var orphanedStates: [OrphanedState] = []
 
   package init(groups: [Group], partitions: [APStatus] = []) {
     self.groups = groups

@@ -20,7 +20,7 @@ struct CreationDifference {
       var tried = present
       tried.replication = replication
       if tried.creationDigest == digest {
-        return "--replication \(replication), but this start has \(present.replication)"
+        return "--replication \(replication), but the current value is \(present.replication)"
       }
     }
     var partitions = 1
@@ -28,14 +28,16 @@ struct CreationDifference {
       var tried = present
       tried.partitions = partitions
       if tried.creationDigest == digest {
-        return "--partitions \(partitions), but this start has \(present.partitions)"
+        return "--partitions \(partitions), but the current value is \(present.partitions)"
       }
       partitions *= 2
     }
     for (mode, name, other) in [(KeyspaceMode.ap, "ap", "cp"), (.cp, "cp", "ap")] {
       var tried = present
       tried.defaultMode = mode
-      if tried.creationDigest == digest { return "--mode \(name), but this start has \(other)" }
+      if tried.creationDigest == digest {
+        return "--mode \(name), but the current value is \(other)"
+      }
     }
     return differenceOfMembers(digest)
   }
@@ -43,13 +45,13 @@ struct CreationDifference {
   private func differenceOfMembers(_ digest: UInt64) -> String? {
     var tried = present
     tried.members = present.members.map { .init(node: $0.node, address: $0.address) }
-    if tried.creationDigest == digest { return "no --zones, but this start specifies zones" }
+    if tried.creationDigest == digest { return "no --zones, but zones are now specified" }
     // Try the most common ID lists: 1 to n, or this node alone.
     let others = (1...9).map { count in (1...UInt32(count)).map { NodeID($0) } }
     for nodes in [[present.node]] + others {
       tried.members = nodes.map { .init(node: $0, address: "") }
       if tried.creationDigest == digest {
-        return "the --peers ids \(Self.list(nodes)), but this start has "
+        return "the --peers ids \(Self.list(nodes)), but the current ids are "
           + Self.list(present.members.map(\.node))
       }
     }

@@ -151,7 +151,8 @@ struct OpenedStores: Sendable {
         group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
         configuration: log.configurations.first?.configuration)
     }
-    recovery.left = try machines.removeOrphanedState(besides: recovery.groups.map(\.group))
+    recovery.orphanedStates = try machines.removeOrphanedState(
+      besides: recovery.groups.map(\.group))
     apStates = Unchecked(APStates(store: machines.store))
     try recovery.openPartitions(log, apStates.value)
     self.recovery = recovery

@@ -41,7 +41,9 @@ extension Worker {
         guard let prepared = prepared.removeValue(forKey: group),
           prepared.generation == generation
         else {
-          throw .misuse("can't activate generation \(generation) of \(group): it is not installed")
+          throw .misuse(
+            "can't switch \(group) to a received snapshot (state generation \(generation)): "
+              + "the snapshot is not installed")
         }
         try machines.value.activate(prepared)
       }

@@ -96,7 +96,7 @@ extension Simulation {
     let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
     // By default a client sends ap requests to the partition's first replica. In some runs each
     // client is pinned to one node instead, so that every node acts as a coordinator.
-    let haveHomes =
+    let pinsClients =
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in
       var settings = ClientSettings(endpoints: endpoints)
@@ -105,7 +105,7 @@ extension Simulation {
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
       let client = SimulatedClient(
         index: index, endpoint: profile.nodes + index,
-        pinnedNode: haveHomes ? index % profile.nodes : nil, lanes: profile.workload.lanes,
+        pinnedNode: pinsClients ? index % profile.nodes : nil, lanes: profile.workload.lanes,
         groups: profile.groups, settings: settings,
         clockAhead: profile.clientClocksAhead[index % profile.clientClocksAhead.count],
         random: random.fork())

@@ -53,7 +53,7 @@ extension SimulationProfile {
     case "cp": "a cp keyspace under a mix of all kinds of fault"
     case "calm": "no faults: the baseline that must always pass"
     case "crash-votes": "crashes and elections on slow disks; tests the durability of votes"
-    case "figure-8": "leaders are cut off at their first commit; tests entries of older terms"
+    case "figure-8": "leaders are cut off at their first commit (figure 8 of the Raft paper)"
     case "lease": "lease reads while isolated or paused leaders are replaced"
     case "snapshot": "followers fall behind the retained log and need snapshots; clients retry"
     case "network": "network partitions, message loss, duplication and reordering, slow links"

@@ -96,7 +96,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
     guard header.identity.creationDigest == identity.creationDigest else {
       throw .foreign(
         "\(directory.path) and the identity file were created with different --peers IDs, "
-          + "--partitions, --replication or --mode: \(DirectoryAdvice.mixed)")
+          + "--zones, --partitions, --replication or --mode: \(DirectoryAdvice.mixed)")
     }
     guard header.sequence == sequence else { throw damagedHeader(sequence) }
     return (file, header)

@@ -47,7 +47,7 @@ package struct RecoveredLog: Sendable, Hashable {
         configurations: configurations)
     else {
       preconditionFailure(
-        "inconsistent log outline: indexes \(baseIndex)...\(lastIndex), terms \(termRuns), base "
+        "inconsistent recovered log: indexes \(baseIndex)...\(lastIndex), terms \(termRuns), base "
           + "term \(baseTerm), configurations \(configurations)")
     }
     self.init(hardState: hardState, generation: generation, outline: outline)

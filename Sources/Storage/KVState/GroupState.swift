@@ -135,7 +135,7 @@ extension GroupState {
     let progressRows = try view.rows(from: key.meta(.progress), to: key.meta(.configuration))
     guard !progressRows.isEmpty else { return nil }
     guard let configurationRow = try view.get(key.meta(.configuration)) else {
-      throw .damaged("state of \(group), generation \(generation): configuration row is missing")
+      throw .damaged("state of \(group), generation \(generation): no Raft configuration is stored")
     }
     let droppedRow = try view.get(key.meta(.droppedKeyspaces))
     let mapRow = try view.get(key.meta(.map))

@@ -49,7 +49,9 @@ extension StateMachines {
   /// installation left behind.
   package func beginInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard groups[group]?.generation != generation else {
-      throw .misuse("cannot install a snapshot of \(group) into its live generation \(generation)")
+      throw .misuse(
+        "cannot install a snapshot of \(group): it would overwrite the live state (generation "
+          + "\(generation))")
     }
     // If the group is open, leftovers can only come from the installation in `installs`. Avoid an
     // unnecessary range delete: it would keep the bulk-loaded file out of the store's last level,
@@ -86,7 +88,9 @@ extension StateMachines {
     _ group: GroupID, generation: Generation, chunk bytes: Bytes
   ) throws(StorageError) -> PendingRows<Store.Loader>? {
     guard var install = installs[group], install.generation == generation else {
-      throw .misuse("cannot accept a chunk: \(group) is not installing generation \(generation)")
+      throw .misuse(
+        "unexpected snapshot chunk for \(group): no matching installation is in progress (state "
+          + "generation \(generation))")
     }
     var batch = Store.Batch()
     do throws(WireError) {
@@ -131,7 +135,9 @@ extension StateMachines {
     _ group: GroupID, generation: Generation
   ) throws(StorageError) -> GroupStatus {
     guard let install = installs[group], install.generation == generation else {
-      throw .misuse("cannot finish snapshot: \(group) is not installing generation \(generation)")
+      throw .misuse(
+        "cannot finish a snapshot of \(group): no matching installation is in progress (state "
+          + "generation \(generation))")
     }
     guard install.isComplete, let head = install.header else {
       throw .damaged("snapshot of \(group) is incomplete")
@@ -176,7 +182,9 @@ extension StateMachines {
   /// For tests and the simulator: calls `prepareActivation` and activates the result immediately.
   package func activate(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard let prepared = try prepareActivation(group, generation: generation) else {
-      throw .misuse("cannot activate generation \(generation) of \(group): it has no stored state")
+      throw .misuse(
+        "cannot switch \(group) to a received snapshot: its data is missing (state generation "
+          + "\(generation))")
     }
     try activate(prepared)
   }

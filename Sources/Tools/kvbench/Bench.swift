@@ -21,14 +21,17 @@ enum Bench {
     flags: [
       Flag(
         "op", value: "OP", default: "put",
-        "operation: put, get, mixed (half puts, half gets), scan, saga, or steps (a saga's"
-          + " increments as plain sequential writes)"),
-      Flag("steps", value: "N", default: "2", "counters to increment with --op saga or steps"),
+        "workload: put, get, mixed (half puts, half gets), scan, saga (increment several counters"
+          + " in a saga) or steps (increment them one by one, without a saga)"),
+      Flag(
+        "steps", value: "N", default: "2",
+        "with --op saga or --op steps, the number of counters that each operation increments"),
       Flag("lock", "with --op saga, take a lock in every step except the last"),
-      Flag("clients", value: "N", default: "64", "number of concurrent calls"),
+      Flag("clients", value: "N", default: "64", "number of clients, each with one call in flight"),
       Flag(
         "rate", value: "N",
-        "fixed rate in calls per second; latency then includes any wait for a free client"),
+        "start N calls per second instead of as many as possible. If all clients are busy, a call"
+          + " waits, and the wait counts as latency"),
       Flag("conns", value: "N", default: "8", "connections to each node, shared by the clients"),
       Flag("threads", value: "N", default: "1", "number of load generator threads"),
       Flag(
@@ -39,17 +42,21 @@ enum Bench {
       Flag("value-size", value: "BYTES", default: "256", "size of each value"),
       Flag(
         "consistency", value: "LEVEL",
-        "read level in a cp keyspace: linearizable, quorum, session or stale; the first two also"
-          + " apply to puts"),
+        "consistency level in a cp keyspace: linearizable or quorum for reads and puts, session or"
+          + " stale for reads only"),
       Flag(
         "mode", value: "MODE", default: "cp",
         "keyspace mode, cp or ap; an ap keyspace is created if it does not exist"),
-      Flag("level", value: "LEVEL", "level with --mode ap: one, quorum (the default) or all"),
       Flag(
-        "durability", value: "WHEN", "durability with --mode ap: synced (the default) or periodic"),
+        "level", value: "LEVEL",
+        "with --mode ap, the consistency level: one, quorum (the default) or all"),
+      Flag(
+        "durability", value: "WHEN",
+        "with --mode ap, when writes are acknowledged: synced (after fsync, the default) or"
+          + " periodic (before fsync)"),
       Flag(
         "keyspace", short: "k", value: "NAME",
-        "keyspace to use; if omitted, 'default', or 'bench-ap' with --mode ap"),
+        "keyspace to use; the default is 'default' with --mode cp and 'bench-ap' with --mode ap"),
       Flag(
         "distribution", value: "NAME", default: "uniform", "key distribution: uniform or zipfian"),
       Flag(
@@ -59,7 +66,7 @@ enum Bench {
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
         repeats: true, "comma-separated node addresses"),
       Flag("seed", value: "N", default: "1", "random seed"),
-      Flag("no-load", "skip writing all keys before a workload that reads"),
+      Flag("no-load", "do not write the keys before a get, mixed or scan workload"),
       Flag("config", value: "FILE", "config file with 'flag = value' lines"),
     ],
     notes: [

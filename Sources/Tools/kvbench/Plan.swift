@@ -133,16 +133,18 @@ struct Plan: Sendable {
 /// The keys of the workload. The first 2,000,000 are precomputed so that calls do not allocate
 /// them.
 final class KeyTable: Sendable {
-  private let made: [Bytes]
+  private let precomputed: [Bytes]
   let count: Int
-  private static let kept = 2_000_000
+  private static let precomputedLimit = 2_000_000
 
   init(count: Int) {
     self.count = count
-    made = (0..<min(count, Self.kept)).map { Self.key($0) }
+    precomputed = (0..<min(count, Self.precomputedLimit)).map { Self.key($0) }
   }
 
-  subscript(index: Int) -> Bytes { index < made.count ? made[index] : Self.key(index) }
+  subscript(index: Int) -> Bytes {
+    index < precomputed.count ? precomputed[index] : Self.key(index)
+  }
 
   /// Returns the key `key-%012d` for `index`.
   static func key(_ index: Int) -> Bytes {

@@ -23,7 +23,9 @@ struct Zipfian: Sendable {
     eta = (1 - pow(2 / Double(count), 1 - Self.theta)) / (1 - zetaOfTwo / sum)
     modulus = UInt64(count)
     var stride: UInt64 = 2_654_435_761 % modulus
-    while stride < 2 || Self.divisor(stride, modulus) != 1, stride < modulus { stride += 1 }
+    while stride < 2 || Self.greatestCommonDivisor(stride, modulus) != 1, stride < modulus {
+      stride += 1
+    }
     self.stride = stride
   }
 
@@ -42,7 +44,7 @@ struct Zipfian: Sendable {
     return Int(bounded.multipliedReportingOverflow(by: stride).partialValue % modulus)
   }
 
-  private static func divisor(_ a: UInt64, _ b: UInt64) -> UInt64 {
-    b == 0 ? a : divisor(b, a % b)
+  private static func greatestCommonDivisor(_ a: UInt64, _ b: UInt64) -> UInt64 {
+    b == 0 ? a : greatestCommonDivisor(b, a % b)
   }
 }

@@ -53,8 +53,8 @@ struct Context: Sendable {
     if options.consistency == .session, options.session == nil, options.after == nil {
       let file = has("session") ? "--session FILE, or " : ""
       throw UsageError(
-        "a read at level session needs a session position; pass \(file)--after INDEX in a cp"
-          + " keyspace")
+        "a read at level session must know the session's earlier writes; pass \(file)--after INDEX"
+          + " in a cp keyspace")
     }
     if options.maximumAge != nil, options.consistency != .stale {
       throw UsageError("--max-age requires --consistency stale")

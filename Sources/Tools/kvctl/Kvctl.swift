@@ -33,24 +33,24 @@ enum Kvctl {
       "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
     Flag(
       "output", short: "o", value: "FORM", default: "simple",
-      "output format: simple, json or table; table applies to records, nodes and keyspaces, and"
-        + " otherwise means simple"),
+      "output format: simple, json or table; commands that have no table format print the simple"
+        + " format instead"),
     Flag("config", value: "FILE", "config file with 'flag = value' lines"),
   ]
 
   static let keyspaceFlag = Flag(
     "keyspace", short: "k", value: "NAME", default: "default", "keyspace to use")
-  static let hexFlag = Flag("hex", "read and print keys and values in hexadecimal")
+  static let hexFlag = Flag("hex", "take and print keys and values in hexadecimal")
   static let metaFlag = Flag(
     "meta", "also print the version, the responding node and how the call was served")
   /// The `--consistency` flag of write commands that support both keyspace modes. The next two are
   /// for commands that support only cp or only ap keyspaces.
   static let writeLevelFlag = levelFlag(
-    "in a cp keyspace, \(cpWrites); in an ap keyspace, \(apLevels)")
+    "in a cp keyspace, \(cpWrites). In an ap keyspace, \(apLevels)")
   static let cpWriteLevelFlag = levelFlag(cpWrites)
   static let apLevelFlag = levelFlag(apLevels)
   private static let cpWrites =
-    "linearizable (the default) or quorum, which both wait until a majority has the write on disk"
+    "linearizable (the default) or quorum; both wait until a majority has the write on disk"
   private static let apLevels = "the number of replicas to wait for: one, quorum or all"
   private static func levelFlag(_ text: String) -> Flag {
     Flag("consistency", value: "LEVEL", text)
@@ -58,25 +58,26 @@ enum Kvctl {
   static let readFlags: [Flag] = [
     Flag(
       "consistency", value: "LEVEL",
-      "in a cp keyspace, linearizable (the default), quorum (linearizable, and always contacts a"
-        + " majority), session or stale; in an ap keyspace, one, quorum, all or session; see 'kvctl"
-        + " explain consistency LEVEL'"),
+      "consistency level of the read. In a cp keyspace: linearizable (the default), quorum, session"
+        + " or stale. In an ap keyspace: one, quorum, all or session. See 'kvctl explain"
+        + " consistency LEVEL'"),
     Flag(
       "after", value: "INDEX",
-      "for session reads in a cp keyspace, the log index that the replica must have applied, as"
-        + " printed by a write with --meta"),
+      "in a cp keyspace, read from a replica that has applied the log up to INDEX. A write with"
+        + " --meta prints its index. Implies --consistency session"),
     Flag(
       "max-age", value: "TIME",
-      "for stale reads, the maximum replica lag, such as 500ms, 2s or 1m"),
+      "in a cp keyspace, read from a replica that lags by at most TIME, such as 500ms or 2s."
+        + " Implies --consistency stale"),
   ]
   static let pendingFlag = Flag(
     "pending", isSetting: false,
-    "in a cp keyspace, include values that running sagas have written under a lock and may still"
-      + " roll back")
+    "in a cp keyspace, also show uncommitted values in records that running sagas have locked."
+      + " These values may still be rolled back")
   static let sessionFlag = Flag(
     "session", value: "FILE",
-    "record writes and reads in FILE for session consistency; reads then default to level session."
-      + " This does not replace --context: a put still adds a sibling")
+    "keep a session token in FILE, so that reads see the session's earlier writes and reads. Reads"
+      + " then default to level session. To replace siblings, a put still needs --context")
 
   /// Creates a subcommand, adding the `kvctl` prefix to its name and the common flags to its own.
   static func command(
@@ -269,9 +270,9 @@ enum Kvctl {
   }
 
   static let exitCodes =
-    "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed,"
-    + " 5 unavailable (nothing was changed), 6 timeout or outcome unknown, 8 saga compensated,"
-    + " 9 saga needs an operator."
+    "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed or"
+    + " conflict, 5 unavailable (nothing was changed), 6 timeout or outcome unknown, 7 permission"
+    + " denied, 8 saga compensated, 9 saga needs an operator or was resolved by one."
 
   static var overview: String {
     var lines = [

@@ -15,8 +15,8 @@ enum ExportCommand {
       Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
     ],
     notes: [
-      "Prints the values that are newer than the directory's stable time; all replicas had the"
-        + " older ones. Keys deleted after the stable time are listed on standard error.",
+      "Prints only the values that were not yet known to be on all replicas (those newer than the"
+        + " stable time). Recently deleted keys are listed on standard error.",
       "Review the lines before you import them. An import is a new write: it overwrites any later"
         + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
     ])

@@ -41,8 +41,12 @@ enum NodeFlags {
     Flag(
       "linearizable-reads", value: "KIND", default: "read-index",
       "read-index, or lease (faster, and correct as long as clocks drift less than 10 %)"),
-    Flag("events", value: "FILE", "append role changes, commits and faults as JSON lines"),
-    Flag("log-keep", value: "BYTES", default: "64MiB", "log retained for lagging followers"),
+    Flag(
+      "events", value: "FILE",
+      "append events (role changes, commits, warnings, errors) to FILE as JSON lines"),
+    Flag(
+      "log-keep", value: "BYTES", default: "64MiB",
+      "size of the log retained for lagging followers; a follower further behind gets a snapshot"),
     Flag(
       "hint-keep", value: "BYTES", default: "1GiB",
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"

@@ -330,7 +330,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     var stage = try Stage()
     let down = MemberUpdate(
       node: NodeID(3), directoryID: 3, incarnation: 4, claim: .down(by: NodeID(2)))
-    try stage.receive(from: 2, .exchange(isFinal: true), [down], by: .link)
+    try stage.receive(from: 2, .exchange(isResponse: true), [down], by: .link)
     #expect(stage.liveness(3) == .suspect)
     try stage.receive(from: 2, .updates, [down])
     #expect(stage.liveness(3) == .down)
@@ -383,13 +383,13 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     var stage = try Stage()
     try stage.receive(from: 2, .updates, [accusation(3, 4)])
     stage.sent = []
-    try stage.receive(from: 2, .exchange(isFinal: false), by: .link)
-    let answer = try #require(stage.sent.first { $0.message.body == .exchange(isFinal: true) })
+    try stage.receive(from: 2, .exchange(isResponse: false), by: .link)
+    let answer = try #require(stage.sent.first { $0.message.body == .exchange(isResponse: true) })
     #expect(answer.to == NodeID(2) && answer.transport == .link)
     #expect(Set(answer.message.updates.map(\.node)) == [NodeID(1), NodeID(3)])
     stage.sent = []
-    try stage.receive(from: 2, .exchange(isFinal: true), by: .link)
-    try stage.receive(from: 2, .exchange(isFinal: false))
+    try stage.receive(from: 2, .exchange(isResponse: true), by: .link)
+    try stage.receive(from: 2, .exchange(isResponse: false))
     #expect(stage.sent.isEmpty, "an answer is not answered, and a datagram is no exchange")
   }
 }

@@ -20,7 +20,7 @@ import Testing
       .ping(sequence: 1, target: NodeID(2), directoryID: 3),
       .pingRequest(sequence: 4, target: NodeID(5), directoryID: 6),
       .ack(sequence: 7, GossipMessage.Vitals(wallMilliseconds: 8, load: 9)), .nack(sequence: 10),
-      .updates, .exchange(isFinal: false), .exchange(isFinal: true),
+      .updates, .exchange(isResponse: false), .exchange(isResponse: true),
     ]
     return bodies.map {
       GossipMessage(clusterID: 77, from: NodeID(1), directoryID: 5, body: $0, updates: updates)

@@ -103,14 +103,14 @@ private struct Probes {
   /// max − (max − min) · log(C + 1) / log(K + 1), with K = 3. Only the first K are passed on.
   @Test func independentConfirmationsShortenASuspicion() {
     var suspicion = suspicion(members: 100)
-    let steps: [(source: UInt32, needsPublishing: Bool, timeout: UInt64)] = [
+    let steps: [(source: UInt32, isNews: Bool, timeout: UInt64)] = [
       (1, false, 5040), (2, true, 2940), (2, false, 2940), (3, true, 1713), (4, true, 840),
       (5, false, 840),
     ]
     for step in steps {
-      let needsPublishing = suspicion.confirm(by: [NodeID(step.source)])
+      let isNews = suspicion.confirm(by: [NodeID(step.source)])
       #expect(
-        needsPublishing == step.needsPublishing && timeout(suspicion) == step.timeout, "\(step)")
+        isNews == step.isNews && timeout(suspicion) == step.timeout, "\(step)")
     }
   }
 

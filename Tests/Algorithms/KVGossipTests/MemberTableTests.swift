@@ -55,14 +55,14 @@ import Testing
     var suspicion = Suspicion(by: [NodeID(1)], members: 100, GossipSettings(), now: .zero)
     var deadlines = [suspicion.deadline]
     for source in 2...4 {
-      let needsPublishing = suspicion.confirm(by: [NodeID(UInt32(source))])
-      #expect(needsPublishing)
+      let isNews = suspicion.confirm(by: [NodeID(UInt32(source))])
+      #expect(isNews)
       deadlines.append(suspicion.deadline)
     }
     #expect(deadlines == deadlines.sorted(by: >))
     #expect(Set(deadlines).count == 4)
     // A fifth one changes nothing.
-    let needsPublishing = suspicion.confirm(by: [NodeID(2), NodeID(9)])
-    #expect(!needsPublishing)
+    let isNews = suspicion.confirm(by: [NodeID(2), NodeID(9)])
+    #expect(!isNews)
   }
 }

@@ -64,7 +64,9 @@ import Testing
   /// An id that was made here says when: a home that has forgotten it does not start it again.
   @Test func anIDSaysWhenItWasMade() {
     let now: UInt64 = 1_780_000_000_000
-    #expect(SagaName.createdMilliseconds(of: SagaName.make("a-b", createdMilliseconds: now)) == now)
-    #expect(SagaName.createdMilliseconds(of: "order-17") == nil)
+    #expect(
+      GeneratedSagaID.createdMilliseconds(of: GeneratedSagaID.make("a-b", createdMilliseconds: now))
+        == now)
+    #expect(GeneratedSagaID.createdMilliseconds(of: "order-17") == nil)
   }
 }

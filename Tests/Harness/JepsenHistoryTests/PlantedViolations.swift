@@ -26,9 +26,9 @@ enum PlantedViolation: String, CaseIterable, Sendable {
     in operations: [HistoryOperation], random: inout SeededRandom
   ) -> [HistoryOperation] {
     var history = operations
-    func pick(_ isHealthy: (HistoryOperation) -> Bool) -> Int {
+    func pick(_ isFit: (HistoryOperation) -> Bool) -> Int {
       let from = history.count / 4 + Int(random.below(UInt64(history.count / 2)))
-      return history[from...].firstIndex(where: isHealthy) ?? history.firstIndex(where: isHealthy)
+      return history[from...].firstIndex(where: isFit) ?? history.firstIndex(where: isFit)
         ?? 0
     }
     func add(

@@ -19,7 +19,7 @@ import Testing
       }
       found.append((node, records))
     }
-    return ReplicaReads.check(found, keys: values.keys.sorted(), suppressed: 0)
+    return ReplicaReads.check(found, keys: values.keys.sorted(), skipped: 0)
   }
 
   @Test func equalCopiesPass() {
@@ -39,9 +39,9 @@ import Testing
     let found: [(node: Int, records: ReplicaReads.Found)] = [
       (1, ["a": answer("1")]), (4, ["b": answer("2")]), (5, ["a": answer("1"), "b": answer("3")]),
     ]
-    #expect(ReplicaReads.check(found, keys: ["a"], suppressed: 0).status == .passed)
-    #expect(ReplicaReads.check(found, keys: ["a", "b"], suppressed: 0).status == .violated)
-    #expect(ReplicaReads.check(found, keys: ["a", "c"], suppressed: 0).status == .unknown)
+    #expect(ReplicaReads.check(found, keys: ["a"], skipped: 0).status == .passed)
+    #expect(ReplicaReads.check(found, keys: ["a", "b"], skipped: 0).status == .violated)
+    #expect(ReplicaReads.check(found, keys: ["a", "c"], skipped: 0).status == .unknown)
   }
 
   @Test func whatWasNotReadProvesNothing() {

@@ -119,8 +119,8 @@ import Testing
             continue
           }
           await client.send([Frame(type: .ping, stream: 0, payload: Bytes())])
-          let hasReader = (try? await client.nextFrame()) != nil
-          if hasReader { others.append(client) } else { ended += 1 }
+          let isServed = (try? await client.nextFrame()) != nil
+          if isServed { others.append(client) } else { ended += 1 }
         }
         precondition(ended > 0, "20 connections with 7 descriptors")
         for stream in 1...100 as ClosedRange<UInt32> {
@@ -130,12 +130,12 @@ import Testing
         }
         for client in others { await client.close() }
         // With descriptors again, there are new connections.
-        let hasReader = await eventually {
+        let isServed = await eventually {
           guard let late = try? await TestClient.open(loop, target) else { return false }
           await late.send([Frame(type: .ping, stream: 1, payload: Bytes())])
           return (try? await late.nextFrame()) != nil
         }
-        precondition(hasReader, "nobody is served any more")
+        precondition(isServed, "nobody is served any more")
       }
     }
   }

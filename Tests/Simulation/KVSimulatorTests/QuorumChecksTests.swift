@@ -198,13 +198,13 @@ import Testing
   }
 
   @Test(arguments: [true, false], [[0], [0, 1]])
-  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isDesynchronized: Bool, holders: [Int]) {
+  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isLost: Bool, holders: [Int]) {
     var checks = checks()
     write(update(20), by: holders, &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
-    checks.forget(0, isDesynchronized: isDesynchronized)
+    checks.forget(0, isLost: isLost)
     checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
-    #expect(checks.hasFound != (isDesynchronized && holders == [0]))
+    #expect(checks.hasFound != (isLost && holders == [0]))
   }
 
   @Test(arguments: [19, 20] as [UInt64])
@@ -215,7 +215,7 @@ import Testing
     var status = APStatus(partition: Self.partition)
     (status.stable, status.fence) = (time(stable), time(stable))
     _ = checks.reported(status, by: 1, "n2")
-    checks.forget(0, isDesynchronized: true)
+    checks.forget(0, isLost: true)
     checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
     #expect(checks.hasFound == (stable == 20))
   }
@@ -230,7 +230,7 @@ import Testing
     acknowledge(version(20), of: "o1", at: .one, shown: [version(10)], &checks)
     acknowledge(
       version(30), of: "o1", at: .quorum, shown: isSupersededTwice ? [version(10)] : [], &checks)
-    checks.forget(0, isDesynchronized: true)
+    checks.forget(0, isLost: true)
     let live = [10, 30].map { VersionedValue(version($0), Bytes("v")) }
     let record = KeyedRecord(KeyName("o1"), APRecord(.siblings, live: live))
     checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n3")

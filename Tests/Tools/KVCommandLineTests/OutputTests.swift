@@ -285,8 +285,8 @@ import Testing
     for mode in KeyspaceMode.allCases {
       for level in Consistency.allCases {
         let lines = Levels.explanation(level, mode)
-        let isAccountedFor = Consistency.levels(of: mode, isWrite: false).contains(level)
-        #expect(lines.count == (isAccountedFor ? 6 : 1), "\(level), \(mode)")
+        let isThere = Consistency.levels(of: mode, isWrite: false).contains(level)
+        #expect(lines.count == (isThere ? 6 : 1), "\(level), \(mode)")
         #expect(lines.allSatisfy { $0.count <= 80 }, "\(lines)")
       }
     }

@@ -165,7 +165,7 @@ struct RaftLog: Sendable {
         return "log tail has entry \(slots[position].index) in the slot for index \(index)"
       }
       if term(at: index) != slots[position].term {
-        return "term \(slots[position].term) of entry \(index) disagrees with the log outline"
+        return "term \(slots[position].term) of entry \(index) disagrees with the log metadata"
       }
       bytes += slots[position].encodedSize
     }

@@ -63,8 +63,8 @@ private struct SagaPlanner {
     guard keyspace.apSettings.conflict == .lastWriteWins else {
       throw problem(
         at,
-        "\(name) that keeps siblings, which only a client that has read them can replace; "
-          + "use another keyspace")
+        "\(name) that keeps siblings; saga steps cannot overwrite siblings, so use a "
+          + "last-write-wins keyspace")
     }
     switch definition.steps[at].mutation.action {
     case .put, .delete: break

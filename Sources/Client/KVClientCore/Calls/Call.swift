@@ -110,7 +110,7 @@ struct RetryRound: Sendable {
   var withoutQuorum: UInt64 = 0
   /// The number of times in this round that a leader redirect led back to a node that was already
   /// tried.
-  private var hops: UInt8 = 0
+  private var redirects: UInt8 = 0
 
   /// Clears the bit masks if the routing table has changed, because each bit may now stand for a
   /// different node.
@@ -127,7 +127,7 @@ struct RetryRound: Sendable {
     tried = 0
     blocked = 0
     withoutQuorum = 0
-    hops = 0
+    redirects = 0
   }
 
   mutating func markTried(_ position: Int) { tried |= 1 << UInt64(position) }
@@ -135,8 +135,8 @@ struct RetryRound: Sendable {
   /// Allows the call to try a node again in this round, because another node has named it as the
   /// leader. At most three such redirects are followed, because two nodes may name each other.
   mutating func retry(_ mask: UInt64) {
-    guard tried & mask != 0, blocked & mask == 0, hops < 3 else { return }
-    hops += 1
+    guard tried & mask != 0, blocked & mask == 0, redirects < 3 else { return }
+    redirects += 1
     tried &= ~mask
   }
 }

@@ -15,7 +15,7 @@ extension Call {
   ) {
     var request = Request(.map, deadline: min(deadline - now, .seconds(3600)))
     request.epoch = epoch
-    if mode == .ap { request.apOptions = apTerms(clock: clock) }
+    if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
     switch work {
     case .mutate(let key, let change):
       encode(
@@ -53,7 +53,7 @@ extension Call {
     }
   }
 
-  private func apTerms(clock: HybridTime) -> APRequestOptions {
+  private func apRequestOptions(clock: HybridTime) -> APRequestOptions {
     let latest = max(clock, options.session?.clock ?? .zero)
     var terms = APRequestOptions(
       context: options.context, timeToLive: options.timeToLive,

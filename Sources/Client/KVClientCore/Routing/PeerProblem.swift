@@ -37,12 +37,15 @@ struct PeerProblem: Sendable {
 
   /// A remedy to suggest. If several apply, they are listed in the order of the cases.
   enum Advice: Hashable, Sendable, CaseIterable {
-    case start, checkAddress, checkNetwork, sameRelease
+    case start, checkAddress, checkHandshake, checkNetwork, sameRelease
 
     var text: String {
       switch self {
       case .start: "check that kvnode is running and that its address is correct"
       case .checkAddress: "check that the address belongs to a kvnode"
+      case .checkHandshake:
+        "check that a kvnode runs at this address and is not stalled, and that any proxy in between"
+          + " can reach it"
       case .checkNetwork: "check for a hung node, a firewall or a network problem"
       case .sameRelease: "use a client from the same release as the cluster"
       }
@@ -81,7 +84,8 @@ extension PeerProblem.Kind {
   var advice: PeerProblem.Advice? {
     switch self {
     case .refused: .start
-    case .noHello, .notANode, .address: .checkAddress
+    case .noHello: .checkHandshake
+    case .notANode, .address: .checkAddress
     case .timedOut, .unreachable: .checkNetwork
     case .version: .sameRelease
     case .disconnected, .other: nil

@@ -112,7 +112,7 @@ struct RouteTable: Sendable {
         continue
       }
       fresh[group].leaderHint = Int32(peer)
-      Self.admit(Int32(peer), to: &fresh[group])
+      Self.addCandidate(Int32(peer), to: &fresh[group])
     }
     groups = fresh
   }
@@ -135,7 +135,7 @@ struct RouteTable: Sendable {
 
   /// Makes `peer` a target for the group's requests even if it is not in the known replica set.
   /// This can be necessary during a replica move.
-  private static func admit(_ peer: Int32, to group: inout Group) {
+  private static func addCandidate(_ peer: Int32, to group: inout Group) {
     if !group.peers.contains(peer), group.peers.count < 64 { group.peers.append(peer) }
   }
 
@@ -164,7 +164,7 @@ struct RouteTable: Sendable {
 
   /// Records `peer` as the presumed leader because another node named it.
   mutating func suggestLeader(_ peer: Int, of group: Int) {
-    Self.admit(Int32(peer), to: &groups[group])
+    Self.addCandidate(Int32(peer), to: &groups[group])
     groups[group].leaderHint = Int32(peer)
   }
 

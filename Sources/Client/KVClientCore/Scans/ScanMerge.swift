@@ -49,7 +49,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private var needingRequest: [Int]
   /// The number of partitions that have no buffered records but may hold more. Merging pauses until
   /// this is 0, because any of them may hold the next key.
-  private var drained: Int
+  private var drainedCount: Int
   private let from: Bytes
   private let to: Bytes?
 
@@ -59,7 +59,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     self.query = query
     cursors = Array(repeating: Cursor(), count: partitions)
     needingRequest = Array((0..<partitions).reversed())
-    drained = partitions
+    drainedCount = partitions
     var from = query.from
     var to = query.to
     var isPast = false
@@ -77,7 +77,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     if isPast || to.map({ $0 <= from }) ?? false {
       for partition in cursors.indices { cursors[partition].hasMore = false }
       needingRequest = []
-      drained = 0
+      drainedCount = 0
     }
   }
 
@@ -114,7 +114,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
       if !query.descending, cursors[partition].bound == nil { cursors[partition].hasMore = false }
       push(partition)
     }
-    drained -= 1
+    drainedCount -= 1
     merge()
     return true
   }
@@ -135,18 +135,18 @@ struct ScanMerge<Element: ScanElement>: Sendable {
 
   private var isFull: Bool { records.count >= query.limit || bytes >= Limits.pageBytes }
 
-  var isDone: Bool { isFull || (drained == 0 && heap.isEmpty) }
+  var isDone: Bool { isFull || (drainedCount == 0 && heap.isEmpty) }
 
   /// The merged page. Valid only when `isDone` is `true`.
   var page: ScanPage<Element> {
-    let isLast = drained == 0 && heap.isEmpty
+    let isLast = drainedCount == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
     let token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
     return ScanPage(records: records, next: token.encoded())
   }
 
   private mutating func merge() {
-    while drained == 0, !isFull, let partition = heap.first {
+    while drainedCount == 0, !isFull, let partition = heap.first {
       let record = cursors[partition].buffer[cursors[partition].position]
       cursors[partition].position += 1
       if record.isShown {
@@ -158,7 +158,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
         cursors[partition].buffer = []
         cursors[partition].position = 0
         if cursors[partition].hasMore {
-          drained += 1
+          drainedCount += 1
           needingRequest.append(partition)
         }
       } else {

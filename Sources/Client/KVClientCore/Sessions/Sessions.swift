@@ -31,7 +31,7 @@ struct Sessions: Sendable {
     case refused
   }
 
-  private let first: ClientID
+  private let initialID: ClientID
   private var nextSequence: UInt64 = 1
   /// The in-flight mutations of each Raft group, indexed by group ID. Empty until the cluster map
   /// is known.
@@ -40,14 +40,14 @@ struct Sessions: Sendable {
 
   init(random: SeededRandom, now: Now) {
     self.random = random
-    first = ClientID(createdMilliseconds: now.wallMilliseconds, random: self.random.next())
+    initialID = ClientID(createdMilliseconds: now.wallMilliseconds, random: self.random.next())
   }
 
   /// Creates one `SessionWindow` per Raft group when the first cluster map arrives. The number of
   /// groups never changes.
   mutating func prepare(groups: Int) {
     if windows.isEmpty {
-      windows = Array(repeating: SessionWindow(client: first), count: groups)
+      windows = Array(repeating: SessionWindow(client: initialID), count: groups)
     }
     precondition(windows.count == groups, "group count changed from \(windows.count) to \(groups)")
   }

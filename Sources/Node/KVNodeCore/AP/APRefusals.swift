@@ -13,7 +13,7 @@ enum APRefusals {
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
       "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
-        + "nothing was done; retry, or use level \(weaker) (kvctl: --consistency)",
+        + "nothing was changed; retry, or use level \(weaker) (kvctl: --consistency)",
       retryAfter: .milliseconds(200))
   }
 
@@ -29,7 +29,7 @@ enum APRefusals {
   static func notStarted(_ partition: PartitionID) -> Failure {
     Failure(
       .unavailable, .noQuorum, notStarted: true,
-      "timed out waiting for a quorum of partition \(partition.rawValue): nothing was done",
+      "timed out waiting for a quorum of partition \(partition.rawValue): nothing was changed",
       retryAfter: .milliseconds(50))
   }
 

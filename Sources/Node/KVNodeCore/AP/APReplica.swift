@@ -398,8 +398,8 @@ struct APReplica: Sendable {
   ) {
     guard rounds.pendingMark != nil else { return }
     let earliest = node.markBound(writes.earliestInFlight(now: now.instant))
-    let hinted = rounds.takeMark(node.clock.mark, below: earliest, joined: status.joined)
-    guard let (mark, driver) = hinted else { return }
+    let response = rounds.takeMark(node.clock.mark, below: earliest, joined: status.joined)
+    guard let (mark, driver) = response else { return }
     send(.round(mark), to: driver, now: now, &node, &context, &outputs)
   }
 
@@ -423,9 +423,9 @@ struct APReplica: Sendable {
     self.status = status
     lag.update(status)
     let before = backlogBytes
-    let guarantees = log.applied(status.sequence)
+    let deferredActions = log.applied(status.sequence)
     node.backlogBytes += backlogBytes - before
-    for deferredAction in guarantees {
+    for deferredAction in deferredActions {
       run(deferredAction, now: now, &node, &context, &outputs)
     }
   }
@@ -442,8 +442,8 @@ struct APReplica: Sendable {
       writes.storedLocally(operation, now: now, set, &node, &actions)
       execute(actions, now: now, &node, &context, &outputs)
     case .query(let query, let purpose, let client):
-      let isJoinRequested = node.submit(query, partition, for: purpose, of: client, &outputs)
-      if !isJoinRequested, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
+      let isSubmitted = node.submit(query, partition, for: purpose, of: client, &outputs)
+      if !isSubmitted, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
     case .copied:
       let actions = membership.pageStored(node.keyspaces, context, now: now.instant)
       execute(actions, now: now, &node, &context, &outputs)
@@ -540,8 +540,8 @@ struct APReplica: Sendable {
         status.hints, { peers.connection(to: $0.node) != nil }, now: now.instant)
       for (replica, after) in due {
         let query = APQuery.hints(replica, after: after, limit: HintDelivery.keysAtOnce)
-        let isJoinRequested = node.submit(query, partition, for: .hints(replica), &outputs)
-        if !isJoinRequested { hints.endLookup(replica) }
+        let isSubmitted = node.submit(query, partition, for: .hints(replica), &outputs)
+        if !isSubmitted { hints.endLookup(replica) }
       }
     }
     let isWhole = set.reachable(context.peers).count == set.count

@@ -147,7 +147,7 @@ struct APSharedState: Sendable {
 
   /// Returns the apply backlog limit for one replica, in bytes. This is `limit`, or less if the
   /// combined backlog of all local replicas is too large.
-  func backlogLimit(reasonLimits limit: Int) -> Int {
+  func backlogLimit(perReplica limit: Int) -> Int {
     backlogBytes > Limits.nodeBacklogBytes ? min(Limits.smallBacklogBytes, limit) : limit
   }
 

@@ -8,7 +8,7 @@ enum ReplicaIntake {
   static func isBacklogFull(
     _ log: borrowing APLog, _ node: borrowing APSharedState, _ context: borrowing ShardContext
   ) -> Bool {
-    log.backlogBytes > node.backlogLimit(reasonLimits: context.backlogLimit)
+    log.backlogBytes > node.backlogLimit(perReplica: context.backlogLimit)
   }
 
   /// Validates an update from a coordinator and appends it to the log. Returns the response if it

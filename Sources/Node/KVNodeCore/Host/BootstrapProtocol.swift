@@ -137,7 +137,7 @@ struct BootstrapProtocol: Sendable {
 
   /// Records that `peer` already takes part in a cluster but cannot tell yet whether this node may
   /// join.
-  mutating func refused(by peer: NodeID) {
+  mutating func decisionDeferred(by peer: NodeID) {
     guard case .asking(var inquiry) = state, !inquiry.undecided.contains(peer) else { return }
     inquiry.unaware.removeAll { $0.node == peer }
     inquiry.undecided.append(peer)
@@ -183,9 +183,9 @@ struct BootstrapProtocol: Sendable {
 
   private static func advice(undecided: [NodeID]) -> String {
     let names = undecided.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
-    return "bootstrap is stuck: all nodes respond, but some have voted in a cluster that now has "
-      + "no leader (node \(names)). A majority of the original data directories is missing. "
-      + "\(DirectoryAdvice.lostVotes)"
+    return "bootstrap is stuck: a majority of the original data directories is missing, so the "
+      + "cluster can't elect a leader or admit this node. All nodes respond. Nodes that have "
+      + "already voted: \(names). \(DirectoryAdvice.lostVotes)"
   }
 
   // MARK: Replicas

@@ -414,7 +414,7 @@ struct Host: Sendable {
   }
 
   private mutating func apply(
-    _ change: PeerDirectory.Change, because: String? = nil, needsPublishing: Bool = true,
+    _ change: PeerDirectory.Change, because: String? = nil, isReportable: Bool = true,
     now: Instant,
     _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -427,14 +427,14 @@ struct Host: Sendable {
         membership.problem(withDialed: hello, expected: node)
         ?? checkForRollback(hello, now: now, &shardInputs, &outputs)
       let decision = peers.decide(node, hello, problem, own: membership.hello, now: now, &outputs)
-      let needsPublishing = !bootstrap.isUnaware(node)
+      let isReportable = !bootstrap.isUnaware(node)
       if case .up = decision {
         bootstrap.peerAccepted(node, hello.bootstrapState, now: now, &outputs)
       }
-      apply(decision, needsPublishing: needsPublishing, now: now, &shardInputs, &outputs)
+      apply(decision, isReportable: isReportable, now: now, &shardInputs, &outputs)
     case .up(let node, let connection):
       shardInputs.append(.peer(node, connection, isRefusing: false))
-      if needsPublishing { outputs.events.append(.peer(node, connected: true)) }
+      if isReportable { outputs.events.append(.peer(node, connected: true)) }
       startup.clear(node)
       positions.linkOpened(peers, now: now, &outputs)
       participation.peerChecked(node)
@@ -453,7 +453,7 @@ struct Host: Sendable {
   ) {
     var severity = NodeEvent.Severity.warning
     if case .goaway(let goaway) = end.cause, goaway.reason == .cannotValidateYet {
-      bootstrap.refused(by: node)
+      bootstrap.decisionDeferred(by: node)
       // Log at info level only, because the peer is asked again and usually accepts shortly.
       severity = .info
     } else {
@@ -467,7 +467,7 @@ struct Host: Sendable {
       let cause: Participation.FenceCause =
         switch goaway.reason {
         case .rolledBack: .rolledBack
-        case .notAMember where membership.hasHandedOver: .left
+        case .notAMember where membership.hasMovedAllData: .left
         default: .declaredLost
         }
       fence(because: warning, cause, now: now, &shardInputs)

@@ -50,7 +50,7 @@ struct InboundLinks: Sendable {
   private var links: [ConnectionID: Inbound] = [:]
   /// The connections that need timer ticks, in order of acceptance. Only client connections that
   /// have completed HELLO are left out.
-  private var timed: [ConnectionID] = []
+  private var timedConnections: [ConnectionID] = []
   private(set) var clientCount = 0
   private var endedClients: [ConnectionID] = []
   /// When the remaining clients will be disconnected by force, or `nil` if clients have not been
@@ -75,7 +75,7 @@ struct InboundLinks: Sendable {
 
   /// Returns the connections opened by the process that runs on the given data directory.
   func connections(of node: NodeID, directoryID: UInt64) -> [ConnectionID] {
-    timed.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
+    timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
   }
 
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
@@ -91,7 +91,7 @@ struct InboundLinks: Sendable {
 
   mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
     links[connection] = Inbound(link: Link(acceptedAt: now), remote: remote, since: now)
-    timed.append(connection)
+    timedConnections.append(connection)
   }
 
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
@@ -142,7 +142,7 @@ struct InboundLinks: Sendable {
     links[connection]?.party = isNode ? .node(hello.node, directoryID: hello.directoryID) : .client
     if !isNode {
       clientCount += 1
-      timed.removeAll { $0 == connection }
+      timedConnections.removeAll { $0 == connection }
     }
     outputs.send(own, on: connection)
     return true
@@ -176,8 +176,9 @@ struct InboundLinks: Sendable {
     if let dismissalEndsAt, now >= dismissalEndsAt {
       for client in clients { hangUp(client, now: now, &outputs) }
     }
-    // The loop removes closed connections from `timed`, so check that each link still exists.
-    for connection in timed {
+    // The loop removes closed connections from `timedConnections`, so check that each link
+    // still exists.
+    for connection in timedConnections {
       guard let at = links.index(forKey: connection),
         let action = links.values[at].tickIfDue(now: now)
       else { continue }
@@ -189,7 +190,7 @@ struct InboundLinks: Sendable {
   /// sent HELLO. Very new connections are spared, because in a burst of connections their HELLOs
   /// have not been read yet. Returns true if a connection was closed.
   mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
-    guard let oldest = timed.first(where: { links[$0]?.party == .unknown }),
+    guard let oldest = timedConnections.first(where: { links[$0]?.party == .unknown }),
       let since = links[oldest]?.since, now - since >= Limits.helloTimeoutWhenFull
     else { return false }
     hangUp(oldest, now: now, &outputs)
@@ -199,7 +200,7 @@ struct InboundLinks: Sendable {
   /// Closes the connections from these nodes, so that they reconnect and their HELLO is validated
   /// again.
   mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
-    for connection in timed {
+    for connection in timedConnections {
       guard case .node(let node, _)? = links[connection]?.party, nodes.contains(node) else {
         continue
       }
@@ -250,7 +251,7 @@ struct InboundLinks: Sendable {
       clientCount -= 1
       endedClients.append(connection)
     } else {
-      timed.removeAll { $0 == connection }
+      timedConnections.removeAll { $0 == connection }
     }
     switch end.transport {
     case .gone: break

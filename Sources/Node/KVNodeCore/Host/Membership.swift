@@ -19,7 +19,7 @@ struct Membership: Sendable {
   var unverifiedPeers = UnverifiedPeers()
   /// Whether this node is leaving the cluster and other nodes have all of its data. Based on the
   /// last cluster map that still listed this node.
-  private(set) var hasHandedOver = false
+  private(set) var hasMovedAllData = false
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
     self.configuration = configuration
@@ -79,7 +79,7 @@ struct Membership: Sendable {
   mutating func update(_ new: ClusterMap) {
     map = new
     guard let own = new.member(configuration.node) else { return }
-    hasHandedOver =
+    hasMovedAllData =
       own.isLeaving
       && new.replicaSets.dropFirst().allSatisfy { set in
         set.move?.replica(on: own.node) == nil

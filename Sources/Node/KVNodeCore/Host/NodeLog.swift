@@ -111,7 +111,7 @@ struct SealSchedule: Sendable {
 /// have been flushed.
 struct FlushSchedule: Sendable {
   private let flushBytes: UInt64
-  private let roomBytes: Int
+  private let compactionThresholdBytes: Int
   /// The size of the log at startup, or 0 once the first flush has started. These bytes count
   /// toward the flush threshold. Otherwise a node that restarts often might never flush and compact
   /// its log.
@@ -122,7 +122,7 @@ struct FlushSchedule: Sendable {
 
   init(_ configuration: NodeConfiguration) {
     flushBytes = UInt64(configuration.flushBytes)
-    roomBytes = configuration.logKeepBytes / 2
+    compactionThresholdBytes = configuration.logKeepBytes / 2
   }
 
   /// Requests a flush regardless of how much has been written.
@@ -147,6 +147,6 @@ struct FlushSchedule: Sendable {
   /// without a snapshot.
   mutating func ended(_ gauges: NodeGauges) -> Bool {
     isFlushing = false
-    return gauges.logRetainedBytes > roomBytes
+    return gauges.logRetainedBytes > compactionThresholdBytes
   }
 }

@@ -17,7 +17,7 @@ struct PeerDirectory: Sendable {
     var since: Instant
     /// When this node last skipped the back-off and dialed the peer because the peer appeared to be
     /// up.
-    var calledBackAt: Instant?
+    var redialedAt: Instant?
     var refusedAt: Instant?
     /// The peer's identity from its HELLO. The data directory ID is 0 until the peer has been
     /// contacted.
@@ -42,7 +42,7 @@ struct PeerDirectory: Sendable {
   /// A peer that appears to be up is dialed without waiting for the back-off, but at most once in
   /// this interval. Otherwise a peer that keeps connecting but rejects this node would be dialed
   /// constantly.
-  private static let callBackPause = TimeAmount.milliseconds(100)
+  private static let redialInterval = TimeAmount.milliseconds(100)
   /// After a peer rejects this node, the back-off is not skipped for this long even if the peer
   /// appears to be up, because the peer would reject this node again.
   private static let refusalPause = TimeAmount.milliseconds(500)
@@ -75,7 +75,7 @@ struct PeerDirectory: Sendable {
 
   /// The established connections to peers that support rollback detection, and so understand
   /// reports of the durable log length (POSITION frames).
-  var comparingStarts: [ConnectionID] {
+  var positionReportConnections: [ConnectionID] {
     peers.compactMap { $0.comparesStarts && $0.link.isReady ? $0.connection : nil }
   }
 
@@ -158,10 +158,10 @@ struct PeerDirectory: Sendable {
     _ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard let at = peers.firstIndex(where: { $0.node == node }),
-      peers[at].calledBackAt.map({ now - $0 >= Self.callBackPause }) ?? true,
+      peers[at].redialedAt.map({ now - $0 >= Self.redialInterval }) ?? true,
       peers[at].refusedAt.map({ now - $0 >= Self.refusalPause }) ?? true
     else { return }
-    peers[at].calledBackAt = now
+    peers[at].redialedAt = now
     let action = peers[at].link.otherSideAppeared(now: now)
     _ = execute(action, at, hello: hello, now: now, &outputs)
   }

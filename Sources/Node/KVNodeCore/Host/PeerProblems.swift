@@ -65,6 +65,8 @@ struct PeerProblems: Sendable {
 
   private static func warning(_ cause: LinkEnd.Cause, _ node: NodeID) -> String? {
     switch cause {
+    case .goaway(let goaway) where goaway.reason == .cannotValidateYet:
+      "waiting for node \(node.rawValue) to accept this node: \(goaway.message)"
     case .goaway(let goaway):
       "node \(node.rawValue) rejected this node: \(goaway.message)"
     case .rejected(let goaway):

@@ -29,7 +29,7 @@ struct PositionReports: Sendable {
   ) {
     guard durable > reported, atOnce || now >= next else { return }
     (reported, next) = (durable, now + Self.interval)
-    for connection in peers.comparingStarts {
+    for connection in peers.positionReportConnections {
       outputs.send(.position, number: durable.rawValue, on: connection)
     }
   }

@@ -117,8 +117,8 @@ struct RollbackDetector: Sendable {
     Goaway(
       .rolledBack,
       "the data directory of node \(seen.node.rawValue) was rolled back to an older copy or is in "
-        + "use twice: it lacks data that the node had in start \(seen.start), at log position "
-        + "\(seen.position): \(DirectoryAdvice.rolledBack)")
+        + "use twice: it lacks data that the node had already written (process start number "
+        + "\(seen.start), log position \(seen.position)): \(DirectoryAdvice.rolledBack)")
   }
 
   /// Pings a restarted node's old process to find out whether it is still running. Returns `nil` to

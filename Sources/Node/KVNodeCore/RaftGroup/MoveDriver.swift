@@ -37,7 +37,7 @@ struct MoveDriver: Sendable {
       return .configure(voters: present.voters, learners: present.learners + missing)
     }
     let peers = raft.progress
-    func isAccountedFor(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
+    func hasCaughtUp(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
       guard replica != raft.id else { return true }
       guard let peer = peers.first(where: { $0.replica == replica }), peer.state == .replicate,
         let contact = peer.lastContact
@@ -45,8 +45,8 @@ struct MoveDriver: Sendable {
       return peer.match >= index && now - contact < electionTimeout
     }
     let joining = wished.voters.filter { !present.voters.contains($0) }
-    guard through > .zero, joining.allSatisfy({ isAccountedFor($0, holding: through) }),
-      wished.voters.count(where: { isAccountedFor($0, holding: .zero) }) > wished.voters.count / 2
+    guard through > .zero, joining.allSatisfy({ hasCaughtUp($0, holding: through) }),
+      wished.voters.count(where: { hasCaughtUp($0, holding: .zero) }) > wished.voters.count / 2
     else { return .wait }
     return .configure(voters: wished.voters, learners: wished.learners)
   }

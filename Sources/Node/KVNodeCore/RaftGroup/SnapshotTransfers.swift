@@ -39,10 +39,10 @@ struct SnapshotTransfers: Sendable {
   mutating func lowestIndexNeeded(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {
-    let onItsWay = senders.lowestInFlightIndex
+    let inFlight = senders.lowestInFlightIndex
     let after = catchUps.lowestIndex(raft, share: share, now: now)
-    guard let onItsWay, let after else { return onItsWay ?? after }
-    return min(onItsWay, after)
+    guard let inFlight, let after else { return inFlight ?? after }
+    return min(inFlight, after)
   }
   var highestGeneration: Generation { receiver.highestGeneration }
   /// The snapshots that the driver keeps open.

@@ -74,7 +74,8 @@ struct PeerTable: Sendable {
 
   mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
 
-  /// Describes the voters' reachability, for example `1 of 3 replicas reachable; n2 down for 12 s`.
+  /// Describes the voters' reachability, for example
+  /// `2 of 3 replicas reachable; n2: connection refused for 12 s`.
   func describe(_ voters: [ReplicaID], own: NodeID, now: Instant) -> String {
     var reachable = 0
     var absent = ""
@@ -86,8 +87,8 @@ struct PeerTable: Sendable {
       if peer.connection != nil {
         reachable += 1
       } else {
-        absent +=
-          "; \(peer.node) \(peer.isRefusing ? "down" : "unreachable") for \(now - peer.since)"
+        let problem = peer.isRefusing ? ": connection refused" : " unreachable"
+        absent += "; \(peer.node)\(problem) for \(now - peer.since)"
       }
     }
     return "\(reachable) of \(voters.count) replicas reachable\(absent)"

@@ -46,7 +46,7 @@ struct Shard: Sendable {
       random: self.random.fork())
     router = RequestRouter(
       node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map)
-    for left in recovery.left { table.note(left.generation, of: left.group) }
+    for left in recovery.orphanedStates { table.note(left.generation, of: left.group) }
     for recovered in recovery.groups {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)
     }

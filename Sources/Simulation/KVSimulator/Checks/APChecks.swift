@@ -126,13 +126,13 @@ struct APChecks {
   }
 
   /// Discards the state tracked for a node whose disk is replaced.
-  mutating func forget(_ node: Int, isDesynchronized: Bool) {
+  mutating func forget(_ node: Int, isLost: Bool) {
     for name in names {
       let stable = highestStable(of: Ring.partition(of: name.key, partitions: partitions))
       for (at, update) in (updates[name] ?? []).enumerated()
       where update.holders.contains(node) && !update.departed.contains(node) {
         updates[name]?[at].departed.insert(node)
-        if isDesynchronized, update.version.time > stable {
+        if isLost, update.version.time > stable {
           updates[name]?[at].hasLostHolder = true
         }
       }

@@ -163,7 +163,7 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) accepted update \(latest) of \(keyed.name.key) at or below its fence "
+            "\(name) accepted update \(latest) of \(keyed.name.key) at or below its write fence "
               + "\(replica.fence)"
           ))
       }
@@ -174,8 +174,8 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) merged records from stable time \(floor), but its own stable time is "
-              + "\(replica.stable)"
+            "\(name) merged records from a replica with stable time \(floor), which is above its "
+              + "own stable time \(replica.stable)"
           ))
       }
       for keyed in records { check(keyed.record.latest, keyed.name, limit: limit, name) }
@@ -184,7 +184,10 @@ struct APLogChecks {
     case .commit(let through):
       if through > replica.fence {
         findings.append(
-          (.stableTime, "\(name) committed stable time \(through) above fence \(replica.fence)"))
+          (
+            .stableTime,
+            "\(name) committed stable time \(through) above its write fence \(replica.fence)"
+          ))
       }
       nodes[node].replicas[at].stable = max(replica.stable, through)
     case .clear:
@@ -201,7 +204,11 @@ struct APLogChecks {
   ) {
     guard time > limit else { return }
     findings.append(
-      (.versions, "\(replica) accepted timestamp \(time) for \(name.key); its limit is \(limit)"))
+      (
+        .versions,
+        "\(replica) accepted timestamp \(time) for \(name.key), which is too far ahead of its "
+          + "clock (limit: \(limit))"
+      ))
   }
 
   private mutating func check(
@@ -231,13 +238,17 @@ struct APLogChecks {
       findings.append(
         (
           .versions,
-          "\(name) assigned timestamp \(time) outside its clock ceilings: it must be above "
-            + "\(before.firstCeiling) and at most \(before.ceiling)"
+          "\(name) assigned timestamp \(time) outside the range reserved in its log: it must be "
+            + "above \(before.firstCeiling) and at most \(before.ceiling)"
         ))
     }
     if time <= replica.mark {
       findings.append(
-        (.stableTime, "\(name) assigned timestamp \(time) at or below its mark \(replica.mark)"))
+        (
+          .stableTime,
+          "\(name) assigned timestamp \(time) at or below the low-water mark \(replica.mark) "
+            + "that it had reported"
+        ))
     }
     nodes[node].replicas[Int(partition.rawValue)].lastAssigned = max(replica.lastAssigned, time)
   }
@@ -288,8 +299,8 @@ struct APLogChecks {
       findings.append(
         (
           .stableTime,
-          "\(name(node, message.partition)) reported anti-entropy mark \(mark) while write "
-            + "\(open.time) was in flight"
+          "\(name(node, message.partition)) reported low-water mark \(mark) although write "
+            + "\(open.time), at or below that mark, was still in flight"
         ))
     }
   }

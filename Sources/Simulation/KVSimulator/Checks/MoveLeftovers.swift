@@ -35,7 +35,7 @@ enum MoveLeftovers {
       let view = try node.state.machines.store.makeView()
       try view.scan(from: Bytes(), to: Bytes([0xFF]), descending: false) { key, _ in
         if allowed.contains(where: { $0.from <= key && key < $0.to }) { return true }
-        found.append("the row \(key.hexadecimal), which belongs to none of its replicas")
+        found.append("the stored key \(key.hexadecimal), which belongs to none of its replicas")
         return false
       }
     } catch {

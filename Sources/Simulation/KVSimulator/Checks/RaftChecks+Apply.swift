@@ -134,8 +134,8 @@ extension RaftChecks {
     if let generation = before.durableGeneration, log.generation < generation {
       report(
         .durability,
-        "\(name(at)) had generation \(generation) of g\(group) durable, but recovered generation "
-          + "\(log.generation)")
+        "\(name(at)) lost a durable log reset (snapshot install) of g\(group) across a restart: "
+          + "it recovered state generation \(log.generation), expected at least \(generation)")
     }
     if UInt64(entries.count) != lasts - log.baseIndex.rawValue {
       report(

@@ -247,8 +247,8 @@ package struct RaftChecks: Sendable {
     if let present = replica.generation, generation <= present {
       report(
         .stateMachineSafety,
-        "\(name(node)) reset its log of g\(group) to generation \(generation), but already has "
-          + "generation \(present)")
+        "\(name(node)) reset its log of g\(group) with snapshot generation \(generation), which "
+          + "is not newer than its current generation \(present)")
     }
     if index < replica.appliedIndex || index < replica.base || index == 0 && replica.last > 0 {
       report(

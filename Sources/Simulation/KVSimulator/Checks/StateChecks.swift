@@ -72,8 +72,8 @@ struct StateChecks: Sendable {
     guard !isSame else { return }
     let holds = record.map { "\($0.value) at version \($0.version)" } ?? "nothing"
     report(
-      "\(who) holds \(holds) for \(expected.key) after entry \(expected.index) of \(group), which "
-        + (expected.value.map { "put \($0)" } ?? "deleted it"))
+      "\(who) holds \(holds) for \(expected.key), but entry \(expected.index) of \(group) "
+        + (expected.value.map { "set it to \($0)" } ?? "deleted it"))
   }
 
   /// Checks that the state that a replica would load at a restart equals the state that it serves.

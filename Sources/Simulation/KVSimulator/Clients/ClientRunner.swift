@@ -111,7 +111,7 @@ struct ClientRunner {
     client.lanes[lane].pending = nil
     world.record(
       11, UInt64(client.process(lane: lane)), completion.call.rawValue,
-      "c\(client.index + 1).\(lane) is answered \(completion.call.rawValue): "
+      "c\(client.index + 1).\(lane) completes call \(completion.call.rawValue): "
         + "\(completion.outcome)")
     responses.check(completion.outcome, pending, client, lane: lane, &world)
     if case .applied(.written, _) = completion.outcome { workload.began(pending.operation) }

@@ -131,7 +131,7 @@ final class SimulatedClient {
     world.observer.counts.operations += 1
     world.record(
       10, UInt64(process(lane: lane)), call.rawValue,
-      "c\(index + 1).\(lane) asks \(call.rawValue): \(operation.kind) \(operation.key)")
+      "c\(index + 1).\(lane) starts call \(call.rawValue): \(operation.kind) \(operation.key)")
     core.call(
       call, operation.call, options: options, now: now(world.time), into: &outputs)
   }

@@ -43,7 +43,7 @@ package struct EventQueue<Event> {
       siftDown(0)
     }
     guard let event = slots[first.slot].take() else {
-      preconditionFailure("event queue slot \(first.slot) of \(slots.count) is empty")
+      preconditionFailure("event queue has no event at index \(first.slot) of \(slots.count)")
     }
     freeSlots.append(first.slot)
     return (first.time, event)

@@ -161,7 +161,7 @@ struct Transports {
     let from = toOpener ? connection.acceptor : connection.opener
     observer.record(
       time, 1, UInt64(id) << 1 | (toOpener ? 1 : 0), XXH3.hash(item.payload),
-      "\(name(to)) gets from \(name(from)): \(item.text)")
+      "\(name(to)) receives from \(name(from)): \(item.text)")
     if case .end = item {
       network.close(id, notifyOpener: false, notifyAcceptor: false, time: time)
       return ended(id, toOpener: toOpener, isRefused: false, time: time, &observer)

@@ -94,7 +94,7 @@ extension World {
 
   private mutating func mute(_ node: Int, for length: UInt64) {
     guard time < loadEnds else { return }
-    record(22, UInt64(node), length, "n\(node + 1) is not heard any more")
+    record(22, UInt64(node), length, "n\(node + 1) is muted: outgoing peer traffic is blocked")
     muting.mute(node)
     for other in 0..<options.profile.nodes where other != node {
       transports.network.block(from: node, to: other)
@@ -107,7 +107,7 @@ extension World {
   @discardableResult
   mutating func unmute(_ node: Int) -> Bool {
     guard muting.unmute(node) else { return false }
-    record(23, UInt64(node), 0, "n\(node + 1) is heard again")
+    record(23, UInt64(node), 0, "n\(node + 1) is unmuted")
     for other in 0..<options.profile.nodes where other != node {
       transports.network.unblock(from: node, to: other, time: time)
     }

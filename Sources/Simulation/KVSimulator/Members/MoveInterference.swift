@@ -18,12 +18,12 @@ struct MoveInterference {
     let group = GroupID(UInt32(random.below(UInt64(map.replicaSets.count))))
     // Abort more often while a move is in its last stage, `ready`. That stage is short, and it is
     // worth testing because the group's voters may already have changed.
-    let isTerminating = map.replicaSets.dropFirst().contains {
+    let isFinishing = map.replicaSets.dropFirst().contains {
       $0.move?.stage == .ready && !$0.isMovingBack
     }
     switch random.below(40) {
     case 0: return .abortMoves
-    case 1..<8 where isTerminating: return .abortMoves
+    case 1..<8 where isFinishing: return .abortMoves
     case 8: return .pauseMoves(true)
     case 9: return .limitMoves(atOnce: UInt16(random.below(4)), bytesPerSecond: random.below(2))
     case 10:

@@ -76,10 +76,10 @@ extension SimulatedNode {
     configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
-    world.observer.ap.forget(index, isDesynchronized: !isLeaving)
+    world.observer.ap.forget(index, isLost: !isLeaving)
     world.observer.apLogs.forget(index)
     recordsBeforeStop = []
-    world.record(9, UInt64(index), 1, "\(id) has given its disk up")
+    world.record(9, UInt64(index), 1, "\(id) had its disk permanently replaced")
   }
 
   /// Puts the node's original disk back, as an operator would. Returns whether the cluster had
@@ -99,7 +99,7 @@ extension SimulatedNode {
     } catch {
       world.violate(.nodeStopped, "\(id) cannot reopen its log: \(error)")
     }
-    world.record(10, UInt64(index), lost.isRefused ? 1 : 0, "\(id) has its own disk again")
+    world.record(10, UInt64(index), lost.isRefused ? 1 : 0, "\(id) has its original disk back")
     if lost.isRefused {
       process.release()
       start(&world)

@@ -117,7 +117,8 @@ final class SimulatedNode {
           group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
           configuration: log.configurations.first?.configuration)
       }
-      recovery.left = try state.machines.removeOrphanedState(besides: recovery.groups.map(\.group))
+      recovery.orphanedStates = try state.machines.removeOrphanedState(
+        besides: recovery.groups.map(\.group))
       let replayed = try log.replayedPartitions()
       plantInState(world.options)
       try log.openPartitions(&recovery, state.apStates)

@@ -56,7 +56,7 @@ struct SimulatedProcess {
     core?.propose(command, now: now, into: &outputs)
   }
 
-  var leftOver: String? { core?.leftOver }
+  var leftOver: String? { core?.heldAPResources }
   mutating func checkInvariants() { core?.checkInvariants() }
   mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
     core?.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)

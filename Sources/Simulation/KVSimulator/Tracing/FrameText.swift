@@ -8,9 +8,9 @@ import KVWire
 extension SimulatedItem {
   var text: String {
     switch self {
-    case .dial: return "a connection"
-    case .accepted: return "that it is accepted"
-    case .end: return "the end of the connection"
+    case .dial: return "connection request"
+    case .accepted: return "connection accepted"
+    case .end: return "connection closed"
     case .frame(let frame): return Self.text(frame)
     }
   }
@@ -31,10 +31,10 @@ extension SimulatedItem {
         parts.append(
           "\(message.partition) stable \(message.stable) \(Self.short("\(message.body)"))")
       case .clock(let message): parts.append("clock \(Self.short("\(message.body)"))")
-      case .move(let report): parts.append("\(report.group) has done move \(report.number)")
+      case .move(let report): parts.append("\(report.group) finished move \(report.number)")
       case .saga(let post):
         let entry = (try? SagaEntry(decoding: post.entry)).map { Self.short("\($0)") }
-        parts.append("for \(post.group) \(entry ?? "what can't be read")")
+        parts.append("saga message for \(post.group): \(entry ?? "undecodable")")
       }
     }
     return parts.joined(separator: "; ")

@@ -113,7 +113,7 @@ struct APApplier<Store: StateStore> {
         let hash = digests.hash(of: name)
         batch.delete(key: state.key.record(name.keyspace, name.key))
         writes.note(state.partition, name, APRecord(policy))
-        setDue(due, name, isAccountedFor: false, &state)
+        setDue(due, name, isPresent: false, &state)
         let position = state.recent.position(of: name, hash: hash)
         state.recent.set(name, hash: hash, at: position, to: nil)
       }
@@ -353,8 +353,8 @@ struct APApplier<Store: StateStore> {
     state.progress.latest = max(state.progress.latest, record.latest)
     let due = PurgeTime(record)
     if due != before {
-      if let before { setDue(before, name, isAccountedFor: false, &state) }
-      if let due { setDue(due, name, isAccountedFor: true, &state) }
+      if let before { setDue(before, name, isPresent: false, &state) }
+      if let due { setDue(due, name, isPresent: true, &state) }
     }
     let recent = RecentRecord(
       name, hash: incoming.hash, record, after: state.progress.stable, &digests)
@@ -362,16 +362,16 @@ struct APApplier<Store: StateStore> {
   }
 
   private mutating func setDue(
-    _ due: PurgeTime, _ name: KeyName, isAccountedFor: Bool, _ state: inout APState
+    _ due: PurgeTime, _ name: KeyName, isPresent: Bool, _ state: inout APState
   ) {
     let row = state.key.due(name.keyspace, due.time, name.key)
-    if isAccountedFor {
+    if isPresent {
       batch.put(key: row, header: Bytes(), value: APRowFormat.due(isDeletion: due.isDeletion))
       state.due.note(name.keyspace, due.time)
     } else {
       batch.delete(key: row)
     }
-    if due.isDeletion { state.progress.countTombstone(name.keyspace, by: isAccountedFor ? 1 : -1) }
+    if due.isDeletion { state.progress.countTombstone(name.keyspace, by: isPresent ? 1 : -1) }
   }
 }
 

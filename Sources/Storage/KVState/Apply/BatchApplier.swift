@@ -53,7 +53,8 @@ struct BatchApplier<Store: StateStore> {
         groups[slot: slot].generation == request.generation
       else {
         throw .misuse(
-          "cannot apply entries to \(request.group): generation \(request.generation) is not open")
+          "cannot apply entries to \(request.group): its state is not open (state generation "
+            + "\(request.generation))")
       }
       let count = request.entries.count
       let result = try apply(number, to: &groups[slot: slot], store)

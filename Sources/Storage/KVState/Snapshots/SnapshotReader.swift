@@ -147,7 +147,7 @@ extension StateMachines {
       // retry. Otherwise the store has lost data.
       let after = published.withLock { $0[group] }
       guard after?.generation != seen.generation else {
-        throw .damaged("the state of \(group), generation \(seen.generation), is missing")
+        throw .damaged("the stored state of \(group) is missing (generation \(seen.generation))")
       }
     }
     return nil

@@ -43,14 +43,14 @@ package enum Levels {
         reads: "return the newest value, as if there were a single copy",
         writes: "are acknowledged once a majority has them on disk",
         needs: "a majority of the key's replicas",
-        costs: "reads: a round trip to a majority, or a lease; writes: also an fsync",
+        costs: "a round trip to a majority (not for lease reads); writes add an fsync",
         use: "general use; this is the default")
     case .quorum:
       Text(
-        reads: "are linearizable, and always contact a majority instead of a lease",
+        reads: "are linearizable; they always contact a majority and use no lease",
         writes: "are the same as at linearizable", needs: "a majority of the key's replicas",
         costs: "one round trip to a majority, shared by concurrent reads",
-        use: "reads that must not depend on clocks when nodes use leases")
+        use: "reads that must not rely on clocks, as leader leases do")
     case .session:
       Text(
         reads: "are at least as new as the session's earlier writes and reads",
@@ -75,10 +75,10 @@ package enum Levels {
         reads: "return one replica's value, which may be old",
         writes: "are acknowledged once one replica has them on disk; the rest follow",
         needs: "one replica of the key", costs: "no extra round trip; writes need an fsync",
-        use: "maximum availability; lww keeps the later of two concurrent writes")
+        use: "maximum availability; with --conflict lww, the later write wins")
     case .quorum:
       Text(
-        reads: "see every write made at quorum or all; linearizable with lww",
+        reads: "see all writes made at quorum or all; linearizable if --conflict lww",
         writes: "are on disk on a majority, and ordered after all earlier writes",
         needs: "a majority of the key's replicas; otherwise nothing is changed",
         costs: "one round trip to a majority; writes need a second one and an fsync",
@@ -93,9 +93,9 @@ package enum Levels {
     case .session:
       Text(
         reads: "are at least as new as the session's writes and reads of the key",
-        writes: "not supported; use one, quorum or all, with --session to order them",
-        needs: "one replica that has caught up; others are asked if it has not",
-        costs: "the same as one, plus a round trip to others if the replica lags",
+        writes: "not supported; write at level one, quorum or all, and pass --session",
+        needs: "one reachable replica that has caught up with the session",
+        costs: "no extra round trip, unless the first replica lags and asks others",
         use: "users who must see their own changes")
     case .linearizable, .stale: nil
     }

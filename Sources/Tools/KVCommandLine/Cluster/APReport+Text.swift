@@ -10,10 +10,11 @@ extension APReport {
 
   /// A one-line summary of the node's ap replicas.
   package var summary: String {
+    let lag = Measure.show(milliseconds: stableLagMilliseconds)
     var parts = [
       stableLagMilliseconds == 0
-        ? "the stable time is up to date"
-        : "the stable time is \(Measure.show(milliseconds: stableLagMilliseconds)) behind",
+        ? "the stable time is up to date (the replicas agree)"
+        : "the stable time is \(lag) behind (replicas may differ on newer writes)",
       "\(Measure.grouped(tombstones)) tombstone\(tombstones == 1 ? "" : "s")",
     ]
     for hint in hints {

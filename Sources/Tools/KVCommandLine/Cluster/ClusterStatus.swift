@@ -151,8 +151,8 @@ package struct ClusterStatus: Sendable {
     lines += TextLayout.wrapped(summary, width: width)
     for row in rows {
       if let report = row.report {
-        let apReports = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
-        for text in [report.waitsFor, apReports] where !text.isEmpty {
+        let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
+        for text in [report.waitsFor, apSummary] where !text.isEmpty {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {

@@ -110,7 +110,8 @@ package struct PlanListing: ClusterListing {
       let id = node.rawValue
       let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
       return member.isExpected
-        ? "\(head). Start it with an empty --data-dir and --join, or run \(cancelJoinCommands(node))."
+        ? "\(head). Start it with an empty --data-dir and --join, or run "
+          + "\(cancelJoinCommands(node))."
         : "\(head), which is not responding. Start it. If its disk is lost, run 'kvctl members "
           + "replace \(id)', or 'kvctl members remove \(id) --lost' to continue without the node."
     }
@@ -156,7 +157,8 @@ package struct PlanListing: ClusterListing {
     }
     let unzoned = map.members.filter(\.zone.isEmpty).map(\.node)
     if !unzoned.isEmpty, unzoned.count < map.members.count {
-      warnings.append("Warning: without --zone, \(unzoned.listed) would count as a separate zone.")
+      warnings.append(
+        "Warning: \(unzoned.listed) would count as a separate zone, because --zone is not set.")
     }
     if let objection { warnings.append("Warning: \(objection).") }
     if map.movePolicy.isPaused { warnings.append("Moves are paused; run 'kvctl moves resume'.") }
@@ -174,7 +176,8 @@ package struct PlanListing: ClusterListing {
       let count = partitions.count { $0 == failures }
       let subject = "During the change, \(Measure.counted(count, "partition")) can survive"
       return failures == 0
-        ? "\(subject) no further failure; one would block cp keyspaces and ap calls at quorum."
+        ? "\(subject) no further failure. A failure would block cp keyspaces, and ap requests at "
+          + "level quorum."
         : "\(subject) \(Measure.counted(failures, "further failure"))."
     }
   }

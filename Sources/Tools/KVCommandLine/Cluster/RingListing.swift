@@ -8,7 +8,7 @@ package struct RingListing: ClusterListing {
   /// The number of partitions per line of the ring diagram.
   private static let lineLength = 64
   /// The number of partitions between two labels on the diagram's scale.
-  private static let markDistance = 8
+  private static let labelInterval = 8
 
   private let status: ClusterStatus
   private let leaders: [NodeID?]
@@ -28,7 +28,7 @@ package struct RingListing: ClusterListing {
   package func text(width: Int) -> String {
     guard !listsPartitions else { return partitionTable }
     let legend = "L leader, o replica, + arriving, - leaving, x lost, . no replica"
-    return nodeTable + "\n" + picture + TextLayout.sentences([legend], width: width)
+    return nodeTable + "\n" + diagram + TextLayout.sentences([legend], width: width)
   }
 
   private var nodeTable: String {
@@ -48,7 +48,7 @@ package struct RingListing: ClusterListing {
     return table.text()
   }
 
-  private var picture: String {
+  private var diagram: String {
     func padded(_ text: String, _ count: Int) -> String {
       text + String(repeating: " ", count: max(0, count - text.count))
     }
@@ -57,12 +57,12 @@ package struct RingListing: ClusterListing {
     var text = ""
     for start in stride(from: 0, to: groups.count, by: Self.lineLength) {
       let marks = stride(
-        from: start, to: min(groups.count, start + Self.lineLength), by: Self.markDistance)
-      let scale = marks.map { padded("\($0)", Self.markDistance) }.joined(separator: " ")
+        from: start, to: min(groups.count, start + Self.lineLength), by: Self.labelInterval)
+      let scale = marks.map { padded("\($0)", Self.labelInterval) }.joined(separator: " ")
       text += padded("", margin) + TextLayout.trimmed(scale) + "\n"
       for member in map.members {
         let cells = marks.map {
-          String(groups[$0...].prefix(Self.markDistance).map { symbol(member, $0) })
+          String(groups[$0...].prefix(Self.labelInterval).map { symbol(member, $0) })
         }
         text += padded("\(member.node)", margin) + cells.joined(separator: " ") + "\n"
       }

@@ -22,23 +22,23 @@ package struct FileWriter: ~Copyable {
       return
     }
     var information = stat()
-    let isAccountedFor = unsafe stat(path, &information) == 0
+    let exists = unsafe stat(path, &information) == 0
     let isFile = information.st_mode & S_IFMT == S_IFREG
     // Preserve the permissions of an existing file.
-    let mode = isAccountedFor && isFile ? information.st_mode & 0o777 : 0o644
-    guard !isAccountedFor || isFile else {
+    let mode = exists && isFile ? information.st_mode & 0o777 : 0o644
+    guard !exists || isFile else {
       let opened = unsafe open(path, O_WRONLY | O_CLOEXEC)
       guard opened >= 0 else { throw FileError("opened", path, errno) }
       descriptor = opened
       return
     }
     // If the path is a symbolic link, replace the file it points to and keep the link.
-    let target = isAccountedFor ? Self.resolved(path) : path
+    let target = exists ? Self.resolved(path) : path
     let temporary = "\(target).\(getpid()).part"
     let opened = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
     guard opened >= 0 else { throw FileError("created", path, errno) }
     descriptor = opened
-    if isAccountedFor { fchmod(opened, mode) }
+    if exists { fchmod(opened, mode) }
     replacement = (temporary, target)
   }
 

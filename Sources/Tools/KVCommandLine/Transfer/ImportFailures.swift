@@ -30,8 +30,8 @@ package struct ImportFailures: Sendable {
   /// The failed lines, to be written to a file.
   package private(set) var lines: [[UInt8]] = []
 
-  private static let shown = 10
-  private static let kept = 1_000_000
+  private static let maximumShown = 10
+  private static let maximumKept = 1_000_000
 
   package init() {}
 
@@ -76,9 +76,9 @@ package struct ImportFailures: Sendable {
   ) -> [String] {
     count += 1
     permanentCount += problem.isPermanent ? 1 : 0
-    if let line, lines.count < Self.kept { lines.append(line) }
-    if count <= Self.shown { return ["line \(number): \(problem.text)"] }
-    return count == Self.shown + 1 ? ["further failures are not shown"] : []
+    if let line, lines.count < Self.maximumKept { lines.append(line) }
+    if count <= Self.maximumShown { return ["line \(number): \(problem.text)"] }
+    return count == Self.maximumShown + 1 ? ["further failures are not shown"] : []
   }
 
   /// Returns the part of the import summary that covers failures. `path` is the file with the

@@ -8,7 +8,9 @@ internal import KVWire
 /// Helpers shared by the commands that inspect the cluster or change the cluster map.
 struct Administration {
   static let nodeArgument = Positional("ID", "node ID")
-  static let zoneFlag = Flag("zone", value: "NAME", isSetting: false, "zone of the node")
+  static let zoneFlag = Flag(
+    "zone", value: "NAME", isSetting: false,
+    "the node's failure zone, such as a rack; replicas are spread across zones")
   static let lostFlag = Flag(
     "lost", isSetting: false,
     "declare the node's disk permanently lost, so that replica moves do not wait for the node")

@@ -33,9 +33,10 @@ enum ClusterCommands {
       "STATE is 'waits' if some of the node's groups have no leader, 'starting' if the node is not"
         + " serving requests yet, and 'refused' if it started without its registered data"
         + " directory. The lines below the table give the cause and the remedy.",
-      "For ap keyspaces, the output shows the lag of the stable time (the time up to which all"
-        + " replicas agree), the tombstones that are kept until the stable time passes them, and"
-        + " pending hints (see 'kvctl hints').",
+      "For ap keyspaces, an extra line appears for each node that needs attention. It shows how far"
+        + " the stable time lags; all replicas agree on the writes before that time. It also shows"
+        + " the number of tombstones (markers of deleted keys) and the pending hints (see 'kvctl"
+        + " hints').",
       "Exits with 5 if no node returns a cluster map, and otherwise with 0, even if nodes are down."
         + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]

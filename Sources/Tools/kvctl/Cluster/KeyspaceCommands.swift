@@ -22,21 +22,21 @@ enum KeyspaceCommands {
     flags: [
       Flag(
         "mode", value: "MODE", default: "cp", isSetting: false,
-        "cp (linearizable; needs a majority of the replicas) or ap (available while enough replicas"
-          + " for the consistency level are reachable; replicas converge later)"),
+        "cp (linearizable; needs a majority of the replicas) or ap (leaderless; needs only as many"
+          + " replicas as the request's consistency level, and the others catch up later)"),
       Flag(
         "conflict", value: "POLICY", isSetting: false,
         "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
           + " siblings (keep all values until a write supersedes them)"),
       Flag(
         "level", value: "LEVEL", isSetting: false,
-        "with --mode ap, the consistency level of requests that specify none: one, quorum (the"
-          + " default) or all"
+        "with --mode ap, the default consistency level of requests: one, quorum (if omitted) or all"
       ),
       Flag(
         "durability", value: "WHEN", isSetting: false,
-        "with --mode ap, synced (the default) acknowledges writes after fsync; periodic (lww only)"
-          + " acknowledges them before, so a power failure can lose the last 10 ms"),
+        "with --mode ap, when writes are acknowledged: synced (after fsync, the default) or"
+          + " periodic (before fsync). With periodic, a power failure can lose the last 10 ms of"
+          + " writes. periodic requires --conflict lww"),
     ],
     notes: ["These settings cannot be changed after the keyspace is created."]
   ) { context in
@@ -78,7 +78,7 @@ enum KeyspaceCommands {
       var input = try LineReader(path: "-")
       let typed = try input.next(limit: Limits.commandBytes) ?? []
       guard String(decoding: typed, as: UTF8.self) == name else {
-        Console.err("kvctl: the input does not match '\(name)'; nothing was dropped")
+        Console.err("kvctl: the input does not match '\(name)'; nothing was changed")
         return .other
       }
     }

@@ -148,9 +148,8 @@ enum MemberChanges {
     else { return status }
     throw KVError(
       .rejected, .unavailable,
-      "the meta group has no majority without"
-        + " \(status.unresponsive.map { "\($0)" }.joined(separator: ", ")); start enough nodes to restore"
-        + " the majority")
+      "the meta group has no majority without \(status.unresponsive.listed); start enough nodes to"
+        + " restore the majority")
   }
 
   private static func objectionIfRunning(_ node: NodeID, _ status: ClusterStatus) -> String? {

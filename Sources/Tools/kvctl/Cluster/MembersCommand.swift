@@ -16,13 +16,14 @@ enum MembersCommand {
       ("kvctl members -o json", "include every node's view of the others"),
     ],
     notes: [
-      "STATE, SINCE, CLOCK and PING come from the failure detector of the node named below the"
-        + " table. LOAD is the utilization of the node's event loop, CLOCK is how far its clock is"
-        + " ahead, and PING is the round-trip time.",
-      "The states are: 'up'; 'suspect' (a probe got no response); 'down' (the node did not refute"
-        + " the suspicion in time); 'stopped' (the node announced its shutdown); 'leaving' (after"
-        + " 'kvctl members remove'); 'drained' (after 'kvctl members drain'); 'not met yet' (the"
-        + " node has never joined); 'not heard yet' (the observing node has just started).",
+      "STATE, SINCE, CLOCK and PING are measured by another node, which is named below the table."
+        + " SINCE is the time since the node's liveness last changed. LOAD is the utilization of"
+        + " its event loop, CLOCK is how far its clock is ahead, and PING is the round-trip time.",
+      "The states are: 'up'; 'suspect' (the node missed a ping); 'down' (it stayed suspect for too"
+        + " long); 'stopped' (it announced its shutdown); 'leaving' (after 'kvctl members remove');"
+        + " 'drained' (after 'kvctl members drain'); 'not met yet' (it has never joined); 'not"
+        + " heard yet' (the measuring node has just started); 'no answer' (it did not respond, and"
+        + " no other node reports on it).",
       "Liveness does not determine which nodes vote or hold data; see 'kvctl status' for that.",
     ]
   ) { context in
@@ -56,11 +57,12 @@ enum MembersCommand {
     let replaced = map.members.filter { !$0.lostDirectoryIDs.isEmpty }.map(\.node)
     if map.hasHadAPKeyspace, !replaced.isEmpty {
       lines.append(
-        "Data directories of \(replaced.listed) were declared lost. If one still exists, 'kvnode"
-          + " export' prints its writes at level one, which may exist nowhere else.")
+        "Data directories of \(replaced.listed) were declared lost. They may hold the only copy of"
+          + " writes made at level one. If such a directory still exists, 'kvnode export' prints"
+          + " those writes.")
     }
     for member in members {
-      for (by, report) in member.findings where report.losesDatagrams {
+      for (by, report) in member.observations where report.losesDatagrams {
         lines.append(
           "\(member.node.node) responds to \(by) over TCP only; allow UDP on the same port.")
       }
@@ -75,16 +77,16 @@ enum MembersCommand {
     var own: NodeReport?
     var observer: NodeID?
     var report: MemberReport?
-    var findings: [(by: NodeID, MemberReport)]
+    var observations: [(by: NodeID, MemberReport)]
 
     init(_ node: MemberRecord, _ rows: [ClusterStatus.Row]) {
       self.node = node
       own = rows.first { $0.node.node == node.node }?.report
-      findings = rows.compactMap { row in
+      observations = rows.compactMap { row in
         row.report?.peers.first { $0.node == node.node }.map { (row.node.node, $0.member) }
       }
-      observer = findings.first?.by
-      report = findings.first?.1
+      observer = observations.first?.by
+      report = observations.first?.1
     }
 
     var state: String {
@@ -130,7 +132,7 @@ enum MembersCommand {
         "given_up": .array(node.lostDirectoryIDs.map { .text(Encodings.hexadecimal($0)) }),
         "state": .text(state), "version": own.map { .text($0.version) } ?? .null,
         "found": .array(
-          findings.map { by, report in
+          observations.map { by, report in
             .object([
               "by": .unsigned(UInt64(by.rawValue)), "state": .text("\(report.liveness)"),
               "since_ms": .unsigned(report.sinceMilliseconds),

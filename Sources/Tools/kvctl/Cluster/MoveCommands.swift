@@ -19,10 +19,11 @@ enum MoveCommands {
         "wait up to TIME for all moves to finish; exits with 6 on timeout")
     ],
     notes: [
-      "If the cluster has ap keyspaces, STAGE starts with 'announced' (all replicas learn of the"
-        + " move), 'ap copy' (the new replica copies the data) and 'ap joint' (requests need"
-        + " quorums of both the old and the new replicas). Every move ends with 'cp' (the new"
-        + " replica catches up as a Raft learner and becomes a voter).",
+      "STAGE is the current step of a move. Every move ends with 'cp', in which the new replica"
+        + " catches up as a Raft learner and becomes a voter. If the cluster has ap keyspaces,"
+        + " three steps come first: 'announced' (all replicas learn of the move), 'ap copy' (the"
+        + " new replica copies the data) and 'ap joint' (requests need quorums of both the old and"
+        + " the new replicas).",
       "COPIED is an estimate based on file sizes.",
     ]
   ) { context in
@@ -84,11 +85,12 @@ enum MoveCommands {
     flags: [
       Flag(
         "at-once", value: "N", isSetting: false,
-        "maximum number of partitions moving at once, except when rebuilding a replaced disk"),
+        "maximum number of partitions that move at once, or 0 for the default. The limit does not"
+          + " apply to rebuilding a replaced disk"),
       Flag(
         "rate", value: "BYTES", isSetting: false,
-        "maximum bytes per second per node, for snapshots and ap copies received and for snapshots"
-          + " sent"),
+        "maximum transfer rate of each node in bytes per second, or 0 for the default. It limits"
+          + " the replica data that a node receives and the Raft snapshots that it sends"),
     ],
     notes: [
       "The defaults are 4 partitions (12 if the cluster has ap keyspaces) and 50MiB per second. The"

@@ -43,9 +43,9 @@ enum PlanCommands {
       positionals: positionals, flags: flags,
       notes: [
         note,
-        "NOW and AFTER are the numbers of partitions that the node holds. GETS and DROPS are the"
-          + " replicas that it would receive and delete, each with their size in BYTES. FREE is its"
-          + " free disk space.",
+        "NOW and AFTER are the numbers of partitions that the node holds before and after the"
+          + " change. GETS and DROPS are the numbers of replicas that it would receive and delete;"
+          + " each is followed by their size in BYTES. FREE is its free disk space.",
         "Sizes are those of the compressed files and exclude the last few megabytes written. Data"
           + " that compresses well takes longer to move than estimated.",
       ]

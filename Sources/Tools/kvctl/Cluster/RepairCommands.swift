@@ -46,16 +46,18 @@ enum RepairCommands {
       Flag("dry-run", isSetting: false, "compare the replicas without changing them"),
       Flag(
         "restore", isSetting: false,
-        "rewrite old records that some replicas have lost, as new writes"),
+        "if an old record is missing on some replicas, write it again to all replicas"),
     ],
     notes: [
       "Replicas converge automatically, but anti-entropy does not compare old records. This command"
         + " compares all records, so it also finds those lost to disk damage or manual changes. It"
         + " never deletes data.",
-      "If a replica lacks an old record, the record is listed and left unchanged. Either that"
-        + " replica lost it, or it was deleted and survived on the others; you must decide which.",
-      "Exits with 5 if a node was unreachable and was not compared. Otherwise exits with 1 if such"
-        + " undecided records remain.",
+      "If an old record is missing on a replica, the command lists it and leaves it unchanged,"
+        + " because the cause is ambiguous. The replica may have lost the record, or the record may"
+        + " have been deleted and survived on the other replicas. Use --restore to keep such"
+        + " records, or delete them.",
+      "Exits with 5 if a node was unreachable and was not compared. Otherwise exits with 1 if any"
+        + " records were listed and left unchanged.",
     ]
   ) { context in
     let isDryRun = context.settings.isOn("dry-run")

@@ -59,9 +59,9 @@ enum WhereCommand {
   }
 
   private static func ap(_ set: ReplicaSet) -> String {
-    let apReports = "quorums of \(set.nodes.listed)"
-    guard let move = set.move, !set.isMovingBack else { return apReports }
+    let current = "quorums of \(set.nodes.listed)"
+    guard let move = set.move, !set.isMovingBack else { return current }
     let next = move.voters.map(\.node).listed
-    return move.stage.isJoint ? "\(apReports) and of \(next)" : "\(apReports); copying for \(next)"
+    return move.stage.isJoint ? "\(current) and of \(next)" : "\(current); copying for \(next)"
   }
 }

@@ -23,8 +23,8 @@ enum ReadCommands {
       Kvctl.keyspaceFlag,
       Flag(
         "context", isSetting: false,
-        "for one key in an ap keyspace with siblings, also print the token that lets 'put"
-          + " --context' supersede the values read"),
+        "also print a context token. Pass the token to 'put --context' to replace the values that"
+          + " were read. Needs a single key in an ap keyspace that keeps siblings"),
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
       "Exits with 3 if a key does not exist.",
@@ -106,7 +106,7 @@ enum ReadCommands {
     case .table: Console.out(ShownRecord.table(records, context))
     }
     Console.err(
-      "\(records.count) siblings, because no write superseded the others with --context; use 'kvctl"
+      "\(records.count) siblings (values written concurrently or without --context); use 'kvctl"
         + " resolve' to replace them with one value")
     return .ok
   }

@@ -20,7 +20,8 @@ enum RecordCommands {
   }
   private static let contextFlag = Flag(
     "context", value: "CONTEXT", isSetting: false,
-    "in an ap keyspace, supersede the values read by the 'get --context' that printed CONTEXT")
+    "context token printed by 'kvctl get --context'. The write replaces the siblings that the get"
+      + " returned. For ap keyspaces only")
 
   static let put = Kvctl.command(
     "put", "set a key to a value",

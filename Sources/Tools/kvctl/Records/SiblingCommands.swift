@@ -48,8 +48,8 @@ enum SiblingCommands {
       Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag, Kvctl.metaFlag,
     ],
     notes: [
-      "The command reads the key and supersedes the values it read. A value written concurrently is"
-        + " kept as a sibling. Exits with 3 if the key does not exist."
+      "The command reads the key and replaces the values that it read. A value that another client"
+        + " writes in the meantime is kept as a sibling. Exits with 3 if the key does not exist."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")

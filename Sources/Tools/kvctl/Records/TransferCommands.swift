@@ -37,8 +37,8 @@ enum TransferCommands {
       Flag("parallel", value: "N", default: "128", "number of requests in flight, 1 to 1000"),
       Flag(
         "failures", value: "FILE", isSetting: false,
-        "file in which to save failed lines for a retry, overwriting it; by default the input file"
-          + " name plus .failed, or .failed-2 and so on if that file exists"),
+        "save the failed lines to FILE for a retry, overwriting it. By default they are saved to"
+          + " the input file's name plus .failed (or .failed-2 and so on, if that file exists)"),
       Kvctl.keyspaceFlag, Kvctl.writeLevelFlag,
     ],
     notes: [

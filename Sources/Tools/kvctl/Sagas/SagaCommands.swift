@@ -10,7 +10,7 @@ internal import KVWire
 enum SagaCommands {
   static let all: [Subcommand] = [
     run, start, get, history, watch, list, validate, plan,
-    operatorCommand("abort", "abort and compensate a saga that has not passed its pivot"),
+    operatorCommand("abort", "abort a saga before its pivot step and compensate its steps"),
     operatorCommand("retry", "retry the failed step or compensation of a stuck saga"),
     operatorCommand("skip", "skip the failed step or compensation of a stuck saga"),
     operatorCommand("resolve", "end a stuck saga and keep its effects so far"),
@@ -22,7 +22,8 @@ enum SagaCommands {
   ]
   private static let idFlag = Flag(
     "id", value: "ID", isSetting: false,
-    "saga ID; repeating an ID does not start a second saga. If omitted, a new ID is generated")
+    "saga ID; generated if omitted. Running the command again with the same ID does not start a"
+      + " second saga")
 
   static let run = Kvctl.command(
     "saga run", "run a saga and wait for it to end",
@@ -35,7 +36,8 @@ enum SagaCommands {
     positionals: inputs, flags: [idFlag],
     notes: [
       "Exits with 0 if all steps took effect, 8 if the saga was compensated, and 9 if it needs an"
-        + " operator. Interrupting kvctl does not stop the saga; check it with 'kvctl saga get ID'."
+        + " operator or was resolved by one. Interrupting kvctl does not stop the saga; check it"
+        + " with 'kvctl saga get ID'."
     ]
   ) { context in
     let id = try await startSaga(context)

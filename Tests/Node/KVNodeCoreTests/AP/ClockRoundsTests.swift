@@ -14,8 +14,8 @@ import Testing
     var random = SeededRandom(seed: 1)
     var rounds = ClockRounds(&random)
     let (first, second) = (try begin(&rounds), try begin(&rounds))
-    let needsPublishing = rounds.recordResponse(second, by: NodeID(2))
-    #expect(needsPublishing)
+    let isNews = rounds.recordResponse(second, by: NodeID(2))
+    #expect(isNews)
     #expect(rounds.hasResponded(first, NodeID(2)) && !rounds.hasResponded(first, NodeID(3)))
     // It has not begun: whoever joins it waits for a clock that is read later.
     let next = rounds.requestRound()

@@ -16,7 +16,7 @@ import Testing
     _ cluster: TestCluster, sourceLocation: SourceLocation = #_sourceLocation
   ) throws {
     try cluster.run(milliseconds: 3000)
-    let left = cluster.nodes.map(\.core.leftOver)
+    let left = cluster.nodes.map(\.core.heldAPResources)
     #expect(left.allSatisfy { $0 == nil }, "\(left)", sourceLocation: sourceLocation)
   }
 

@@ -85,11 +85,11 @@ import Testing
       partition: PartitionID(0), from: set.others[0], to: set.own, epoch: Epoch(epoch),
       stable: HybridTime(8), clock: .zero, body: .readAnswer(operation: 1, nil))
     var (alarms, outputs) = (UInt64(0), NodeOutputs())
-    let isUpOrSuspect = ReplicaIntake.adoptStableTime(
+    let isHeard = ReplicaIntake.adoptStableTime(
       message, ReplicaMembership(set, &random), now: Now(instant: .zero, wallMilliseconds: 1),
       &alarms,
       &log, &node, &outputs)
-    #expect(isUpOrSuspect == (epoch == 9) && log.stable == (isUpOrSuspect ? HybridTime(8) : .zero))
+    #expect(isHeard == (epoch == 9) && log.stable == (isHeard ? HybridTime(8) : .zero))
     #expect(alarms == 0)
   }
 

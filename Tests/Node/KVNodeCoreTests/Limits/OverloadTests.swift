@@ -110,7 +110,7 @@ import Testing
     } else {
       #expect(try QuorumTests.receipt(reply).responders.count == 2)
     }
-    #expect(cluster.nodes[0].core.leftOver == nil)
+    #expect(cluster.nodes[0].core.heldAPResources == nil)
 
     cluster.nodes[2].isUnderPressure = false
     try QuorumBoundsTests.expectNothingLeftOver(cluster)

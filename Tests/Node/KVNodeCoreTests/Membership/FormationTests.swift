@@ -15,14 +15,14 @@ import Testing
       #expect(node.map.isBootstrapped && node.map == cluster.nodes[0].map)
       #expect(node.fatal == nil)
     }
-    let hasReader = try cluster.nodes.indices.contains { at in
+    let isServed = try cluster.nodes.indices.contains { at in
       if case .applied? = try cluster.ask(at, cluster.put("a", "1"), timeout: 200) {
         true
       } else {
         false
       }
     }
-    #expect(hasReader)
+    #expect(isServed)
   }
 
   // MARK: No disk was lost
@@ -219,7 +219,7 @@ import Testing
     for (at, peer) in peers.enumerated() {
       formation.peerAccepted(NodeID(peer.0), peer.1, now: .zero, &outputs)
       if formation.admitIfReady(&orders) { return at + 1 }
-      if at == 0, let refusing { formation.refused(by: NodeID(refusing)) }
+      if at == 0, let refusing { formation.decisionDeferred(by: NodeID(refusing)) }
     }
     return nil
   }

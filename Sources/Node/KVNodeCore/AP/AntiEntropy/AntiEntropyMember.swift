@@ -63,12 +63,12 @@ struct AntiEntropyMember: Sendable {
   mutating func takeMark(
     _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
   ) -> (AntiEntropyMessage, ReplicaID)? {
-    guard let hinted = pendingMark, mark >= hinted.requestedAt,
-      MoveMember.takesPart(in: hinted.epoch, joined: joined)
+    guard let request = pendingMark, mark >= request.requestedAt,
+      MoveMember.takesPart(in: request.epoch, joined: joined)
     else { return nil }
     pendingMark = nil
     let lowest = earliest.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
-    return (.mark(round: hinted.round, lowest), hinted.to)
+    return (.mark(round: request.round, lowest), request.to)
   }
 
   /// Whether an anti-entropy round is needed, for one of these reasons:

@@ -21,16 +21,16 @@ struct LostRecords: Sendable {
   ) -> UInt64 {
     guard !nodes.isEmpty else { return 0 }
     defer { nodes = [] }
-    let needsPublishing = nodes.contains { !reportedNodes.contains($0) }
-    guard needsPublishing || now - reportedAt > Self.alarmInterval else { return 0 }
+    let hasNewNodes = nodes.contains { !reportedNodes.contains($0) }
+    guard hasNewNodes || now - reportedAt > Self.alarmInterval else { return 0 }
     reportedNodes =
-      needsPublishing && now - reportedAt <= Self.alarmInterval ? reportedNodes + nodes : nodes
+      hasNewNodes && now - reportedAt <= Self.alarmInterval ? reportedNodes + nodes : nodes
     reportedAt = now
     let list = nodes.sorted().map { "\($0)" }.joined(separator: ", ")
     events.append(
       .note(
         .error,
-        "\(partition): possible data loss on \(list): a record older than the stable time is "
+        "\(partition): possible data loss on \(list): a record that should be on all replicas is "
           + "missing, but another replica has it. Quorum reads return the record, and no replica "
           + "is modified. Run 'kvctl repair' to list such records, or 'kvctl repair --restore' to "
           + "rewrite them"))

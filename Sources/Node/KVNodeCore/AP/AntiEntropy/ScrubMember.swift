@@ -191,10 +191,10 @@ struct ScrubMember: Sendable {
     alarmed = nodes
     alarmedAt = now
     func list(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
-    return "\(partition): possible data loss on \(list(nodes)): records older than the stable time "
-      + "are missing, but other replicas have them (\(step.undecided) in one scrub step; the first "
-      + "is on \(list(first.holders))). They were left unchanged; run 'kvctl repair --dry-run' to "
-      + "list them"
+    return "\(partition): possible data loss on \(list(nodes)): records that should be on all "
+      + "replicas are missing, but other replicas have them (\(step.undecided) in the last batch "
+      + "compared; the first is on \(list(first.holders))). They were left unchanged; run "
+      + "'kvctl repair --dry-run' to list them"
   }
 }
 
