@@ -136,6 +136,10 @@ struct RequestRouter: Sendable {
     }
     guard case .start(let plan) = request else { return nil }
     for step in plan.steps {
+      // A step there would overwrite saga records, which a node has to decode when it starts.
+      guard step.keyspace != .sagas else {
+        return Self.malformed("saga steps cannot use the internal keyspace that stores sagas")
+      }
       if let failure = problem(withKeyspace: step.keyspace) { return failure }
       let keyspace = map.keyspace(step.keyspace)
       guard (keyspace?.mode == .ap) == step.isAP else {

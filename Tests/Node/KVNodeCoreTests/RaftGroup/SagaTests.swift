@@ -52,6 +52,22 @@ import Testing
     }
   }
 
+  /// Such a step left a record that no replica could decode at its next start.
+  @Test(arguments: [KeyspaceID.sagas, .sagaState])
+  func aStepInAnInternalKeyspaceIsRejected(_ keyspace: KeyspaceID) throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 500)
+    let leader = try #require(cluster.leader(of: "x"))
+    let step = SagaOperation(keyspace, "a", .add(delta: 1), role: .compensatable)
+    let start = SagaRequest.start(Self.plan([step])).encoded
+    let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", .put(value: start)))
+    let reply = try #require(try cluster.ask(leader, request, timeout: 300))
+    guard case .failed = reply else {
+      Issue.record("the saga was accepted: \(reply)")
+      return
+    }
+  }
+
   private static func context() -> ShardContext {
     ShardContext(
       node: NodeID(1), linearizableReads: .readIndex, electionTimeout: .milliseconds(300),
