@@ -127,7 +127,7 @@ extension Reply {
       Reply.failed(
         Failure(
           .resourceExhausted, .none, notStarted: true,
-          "the values of these keys exceed \(Limits.multiGetBytes >> 20) MiB: request fewer keys"
+          "the values of these keys are more than \(Limits.multiGetBytes >> 20) MiB: ask for fewer"
         )
       ).encode(into: &writer)
     case .keyspaceDropped:

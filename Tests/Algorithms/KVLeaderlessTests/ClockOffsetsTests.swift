@@ -46,7 +46,9 @@ import Testing
     var clocks = Clocks(own: -412, others: [0, 0])
     clocks.askAll()
     let sentence = try #require(clocks.offsets.quarantineReason(now: clocks.now))
-    #expect(sentence == "this node's clock is 411 ms behind the clocks of the other nodes: set it")
+    #expect(
+      sentence
+        == "this node's clock is 411 ms behind the clocks of the other nodes; correct the clock")
   }
 
   @Test func aComparisonIsConclusiveWhereOneAgreesOrTwoWereHeard() {
@@ -114,7 +116,7 @@ import Testing
     // What was set meanwhile is seen without another answer.
     clocks.own += 400
     let sentence = clocks.offsets.quarantineReason(now: clocks.now)
-    #expect(sentence?.hasSuffix("and was last compared with them 600 s ago: set it") ?? false)
+    #expect(sentence?.hasSuffix("(last compared 600 s ago); correct the clock") ?? false)
   }
 
   /// A peer that is gone has no say where others have.

@@ -167,21 +167,21 @@ import Testing
   @Test func whatCanNotBeCarriedOutIsRefused() {
     let good = ["id": "o1", "count": "3"]
     for (inputs, old, new, what) in [
-      (["id": "o1"], "", "", "'count' has no value"),
+      (["id": "o1"], "", "", "missing input 'count'"),
       (good.merging(["idd": "x"]) { $1 }, "", "", "did you mean 'id'"),
-      (["id": "o1", "count": "many"], "", "", "'-many' is no whole number"),
-      (["id": "", "count": "3"], "", "", "a key of 0 bytes"),
-      (good, "\"stock\"", "\"lost\"", "no keyspace 'lost'"),
+      (["id": "o1", "count": "many"], "", "", "'-many' is not an integer"),
+      (["id": "", "count": "3"], "", "", "invalid key length 0"),
+      (good, "\"stock\"", "\"lost\"", "unknown keyspace 'lost'"),
       (good, "\"stock\"", "\"carts\"", "an ap keyspace"),
-      (good, "\"key\": \"paid/${id}\"", "\"key\": \"${book.version}\"", "the key can't depend"),
+      (good, "\"key\": \"paid/${id}\"", "\"key\": \"${book.version}\"", "the key cannot depend"),
       (
         good, "\"keyspace\": \"orders\", \"key\": \"${id}\", \"value\": \", sent\"",
         "\"keyspace\": \"orders\", \"key\": \"x\", \"value\": \", sent\"",
-        "no step before the pivot has"
+        "no step before the pivot changes"
       ),
-      (good, "500", "5", "10 ms to a day"),
-      (good, "\"timeout_ms\": 500", "\"retry\": {\"times\": 101}", "0 to 100"),
-      (good, "\"timeout_ms\": 500", "\"retry\": {\"pause_ms\": 1}", "needs the field 'times'"),
+      (good, "500", "5", "between 10 ms and one day"),
+      (good, "\"timeout_ms\": 500", "\"retry\": {\"times\": 101}", "between 0 and 100"),
+      (good, "\"timeout_ms\": 500", "\"retry\": {\"pause_ms\": 1}", "missing field 'times'"),
     ] {
       let text = old.isEmpty ? Self.order : Self.order.replacing(old, with: new)
       let problem = #expect(throws: SagaProblem.self) { try plan(inputs, text) }
@@ -191,19 +191,22 @@ import Testing
 
   /// What is changed in the transfer, the line that is named, and what is said.
   @Test(arguments: [
-    ("\"lock\": true", "\"lock\": 1", 5, "true or false, not a number"),
+    ("\"lock\": true", "\"lock\": 1", 5, "true or false, found a number"),
     ("\"delta\": \"-${amount}\"", "\"delta\": \"-${amuont}\"", 6, "did you mean 'amount'?"),
     ("\"minimum\": 0", "\"minimun\": 0", 6, "did you mean 'minimum'?"),
-    ("\"name\": \"credit\"", "\"name\": \"debit\"", 7, "another step has the name"),
-    ("${debit.sum}", "${debit.total}", 10, "answers no 'total'"),
+    ("\"name\": \"credit\"", "\"name\": \"debit\"", 7, "duplicate step name"),
+    ("${debit.sum}", "${debit.total}", 10, "has no result 'total'"),
     ("${debit.sum}", "${debt.sum}", 10, "did you mean 'debit'?"),
-    ("${debit.sum}", "${debit.sum", 10, "does not end"),
-    ("\"put\": {", "\"putt\": {", 9, "a step has one of"),
-    ("\"name\": \"note\"", "\"name\": \"note\", \"lock\": true", 9, "nothing takes a lock"),
-    ("\"name\": \"note\"", "\"name\": \"note\", \"pivot\": true", 9, "one at most"),
-    ("\"name\": \"transfer\",", "", 1, "needs the field 'name'"),
-    ("\"steps\": [", "\"steps\": [,", 4, "not JSON"),
-    ("\"keyspace\": \"log\"", "\"keyspace\": 7", 10, "a text that is not empty"),
+    ("${debit.sum}", "${debit.sum", 10, "unterminated reference"),
+    ("\"put\": {", "\"putt\": {", 9, "use exactly one of"),
+    (
+      "\"name\": \"note\"", "\"name\": \"note\", \"lock\": true", 9,
+      "after the pivot 'credit' cannot take a lock"
+    ),
+    ("\"name\": \"note\"", "\"name\": \"note\", \"pivot\": true", 9, "only one pivot"),
+    ("\"name\": \"transfer\",", "", 1, "missing the field 'name'"),
+    ("\"steps\": [", "\"steps\": [,", 4, "invalid JSON"),
+    ("\"keyspace\": \"log\"", "\"keyspace\": 7", 10, "a non-empty string"),
   ])
   func whatIsWrongIsSaidWithItsPlace(
     _ old: String, _ new: String, _ line: Int, _ text: String
@@ -218,7 +221,7 @@ import Testing
     let delete = "{\"name\": \"a\", \"delete\": {\"keyspace\": \"k\", \"key\": \"1\"}"
     #expect(problem(saga(delete + "}"))?.text.contains("\"lock\": true") == true)
     #expect(problem(saga(delete + ", \"lock\": true}")) == nil)
-    #expect(problem(saga(""))?.text.contains("there are 0 steps") == true)
+    #expect(problem(saga(""))?.text.contains("steps, found 0") == true)
     let explicit = """
       {"name": "a", "add": {"keyspace": "k", "key": "1", "delta": 5},
        "compensate": {"add": {"delta": -5, "minimum": 0}}}
@@ -227,7 +230,7 @@ import Testing
     let plan = try plan([:], saga(explicit))
     #expect(
       plan.steps[0].compensation == .mutation(.add(delta: -5, minimum: 0, maximum: .max)))
-    #expect(problem("[1]")?.text.contains("a saga is an object, not a list") == true)
+    #expect(problem("[1]")?.text.contains("a saga must be an object, found an array") == true)
   }
 
   /// Whatever stands there: a problem, never a trap.

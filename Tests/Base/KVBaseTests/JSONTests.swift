@@ -60,7 +60,7 @@ import Testing
   }
 
   @Test func anErrorSaysWhere() {
-    #expect(throws: JSONError(at: 5, text: "} stands where a value of JSON should")) {
+    #expect(throws: JSONError(at: 5, text: "expected a JSON value, found }")) {
       try JSON(parsing: "{\"a\":}".utf8)
     }
     #expect("\(JSONError(at: 5, text: "x"))" == "x at column 6")

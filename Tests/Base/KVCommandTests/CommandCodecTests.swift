@@ -77,7 +77,9 @@ import Testing
     }
     #expect(throws: Never.self) { try decoded([set, set, set]) }
     for count in [0, 1, 4] {
-      #expect(throws: WireError.invalid("map: its groups do not fit its epoch")) {
+      #expect(
+        throws: WireError.invalid("cluster map: the number of groups does not match its epoch")
+      ) {
         try decoded(Array(repeating: set, count: count))
       }
     }
@@ -107,7 +109,7 @@ import Testing
         body: .mutate(keyspace: .default, key: Bytes(), .put(value: "v"))
       ).encode(into: &$0)
     }
-    #expect(throws: WireError.invalid("key: it is empty")) { try Command(decoding: empty) }
+    #expect(throws: WireError.invalid("key: must not be empty")) { try Command(decoding: empty) }
     let bounds = bytes {
       Command(
         session: .none,

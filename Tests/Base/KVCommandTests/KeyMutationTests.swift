@@ -28,7 +28,7 @@ import Testing
 
   @Test func limitsAreSaidInSentences() {
     let long = Bytes([UInt8](repeating: 0, count: Limits.valueBytes + 1))
-    let sentence = "a value of 1048577 bytes: the limit is 1048576"
+    let sentence = "value too large: 1048577 bytes, the limit is 1048576"
     #expect(KeyMutation.put(value: long).problem == sentence)
     #expect(KeyMutation.put(value: "v", condition: .ifValue(long)).problem == sentence)
     #expect(KeyMutation.delete(condition: .ifValue(long)).problem == sentence)
@@ -85,10 +85,10 @@ import Testing
       CommandResult.conditionFailed(current: at).conclusion == .conditionFailed(current: at))
     #expect(
       CommandResult.outOfBounds(current: 5).conclusion
-        == .outOfRange("the sum would leave its bounds: the value is 5"))
+        == .outOfRange("the sum would be out of bounds (the current value is 5)"))
     #expect(
       CommandResult.valueTooLong(current: 9).conclusion
-        == .outOfRange("the value would become too long: it has 9 of at most 1048576 bytes"))
+        == .outOfRange("the value would become too long (currently 9 bytes, limit 1048576)"))
     for result in [
       CommandResult.sessionExpired(renewAt: 3), .createdAhead(renewAt: 3), .sequenceTooLow,
       .tooManyUnacknowledged,

@@ -28,8 +28,8 @@ import Testing
     #expect(taken >= .milliseconds(600) && taken <= .milliseconds(1200))
     #expect(failure.code == .unavailable)
     #expect(failure.reason == .noQuorum)
-    #expect(failure.message.contains("(1 of 3 replicas answered; "))
-    #expect(failure.message.contains("down for 12 s"))
+    #expect(failure.message.contains("(1 of 3 replicas responded; "))
+    #expect(failure.message.contains("connection refused for 12 s"))
     #expect(failure.message.contains("--consistency stale"))
   }
 
@@ -76,7 +76,7 @@ import Testing
       return
     }
     #expect(cluster.now - before <= .milliseconds(1200))
-    #expect(failure.message.contains("no node can be reached"))
+    #expect(failure.message.contains("no node is reachable"))
   }
 
   @Test func aFullWindowWaitsAndAFullQueueRefuses() {

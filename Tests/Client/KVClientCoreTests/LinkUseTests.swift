@@ -103,9 +103,10 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    let versions = "versions 97 to 98, this client \(Hello.protocolVersion)"
+    let versions = "the node supports 97 to 98, this client uses \(Hello.protocolVersion)"
     #expect(failure.message.contains(versions))
-    #expect(failure.message.hasSuffix("use a client of the cluster's release, then retry"))
+    #expect(
+      failure.message.hasSuffix("use a client from the same release as the cluster, then retry"))
   }
 
   @Test func anUnexpectedFrameEndsTheConnectionAndTheCallGoesOn() {
@@ -135,15 +136,25 @@ import Testing
 
   /// Each cause has the advice that fits it, and no other's.
   @Test(arguments: [
-    (FakeCluster.Health.down, "h1:1 down", "start what is down, or correct its address"),
     (
-      .blackHole, "h1:1 does not answer|h1:1 can't be reached",
-      "see whether it hangs, or a firewall or the network"
+      FakeCluster.Health.down, "h1:1: connection refused",
+      "check that kvnode is running and that its address is correct"
     ),
-    (.mute, "h1:1 accepts connections and says nothing", "check that the address is a kvnode's"),
-    (.hangsUp, "h1:1 closed the connection without a word", "check that the address is a kvnode's"),
     (
-      .babbles, "h1:1 does not speak the protocol of kvnode", "check that the address is a kvnode's"
+      .blackHole, "h1:1 is not responding|h1:1 unreachable",
+      "check for a hung node, a firewall or a network problem"
+    ),
+    (
+      .mute, "h1:1 accepted the connection but sent no handshake",
+      "check that a kvnode runs at this address and is not stalled"
+    ),
+    (
+      .hangsUp, "h1:1 closed the connection before the handshake",
+      "check that a kvnode runs at this address and is not stalled"
+    ),
+    (
+      .babbles, "h1:1 does not speak the kvnode protocol",
+      "check that the address belongs to a kvnode"
     ),
   ])
   func adviceFitsTheCause(_ health: FakeCluster.Health, _ state: String, _ advice: String) {
@@ -153,7 +164,9 @@ import Testing
       let message = refusal(cluster, operation)
       #expect(state.split(separator: "|").contains { message.contains($0) }, "\(message)")
       #expect(message.contains(advice), "\(message)")
-      for other in ["start what", "check that", "see whether"] where !advice.hasPrefix(other) {
+      for other in [
+        "check that kvnode", "check that the address", "check that a kvnode", "check for",
+      ] where !advice.hasPrefix(other) {
         #expect(!message.contains(other), "\(message)")
       }
       #expect(message.hasSuffix("then retry"))
@@ -165,7 +178,8 @@ import Testing
     cluster.unknownAddresses = ["nowhere:1": "the name has no address"]
     let message = refusal(cluster, .get(key: "a"))
     #expect(message.contains("nowhere:1: the name has no address"), "\(message)")
-    #expect(message.hasSuffix("check that the address is a kvnode's, then retry"), "\(message)")
+    #expect(
+      message.hasSuffix("check that the address belongs to a kvnode, then retry"), "\(message)")
   }
 
   @Test func severalCausesHaveTheirAdvicesOnce() {
@@ -174,8 +188,8 @@ import Testing
     let message = refusal(cluster, .get(key: "a"))
     #expect(
       message.hasSuffix(
-        "start what is down, or correct its address; check that the address is a kvnode's, then "
-          + "retry"), "\(message)")
+        "check that kvnode is running and that its address is correct; "
+          + "check that the address belongs to a kvnode, then retry"), "\(message)")
   }
 
   /// Where a node answers that it can't serve yet, that is what is said.
@@ -188,7 +202,7 @@ import Testing
     }
     let message = refusal(cluster, .get(key: "a"))
     #expect(
-      message.contains("(said starting)") && message.hasSuffix("nothing was done; retry"),
+      message.contains("(said starting)") && message.hasSuffix("nothing was changed; retry"),
       "\(message)")
     // And what each endpoint says of itself is there all the same.
     guard case .status(let report)? = cluster.run(.statusAt(endpoint: "h1:1")) else {
@@ -196,7 +210,8 @@ import Testing
       return
     }
     #expect(report.node == NodeID(1))
-    #expect(refusal(cluster, .statusAt(endpoint: "h9:1")).contains("none of the endpoints"))
+    #expect(
+      refusal(cluster, .statusAt(endpoint: "h9:1")).contains("not one of the client's endpoints"))
   }
 
   /// Two endpoints of one node: one of them is an alias of the other.

@@ -27,27 +27,30 @@ import Testing
     Case(
       keyspace: "carts",
       operation: .mutate(key: "k", .put(value: "v", condition: .ifAbsent)),
-      advice: "has no conditional put: put with the context"),
+      advice: "do not support conditional put: pass the context from a read"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .delete(condition: .ifVersion(LogIndex(3)))),
-      advice: "has no conditional delete: delete with the context"),
+      advice: "do not support conditional delete: delete with the context"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .add(delta: 1)),
       advice:
-        "has no counters: put the count of each writer under a key of its own, or use a cp keyspace"
+        "do not support counters: store each writer's count under a separate key, "
+        + "or use a cp keyspace"
     ),
     Case(
-      keyspace: "carts", operation: .mutate(key: "k", .append(suffix: "x")), advice: "has no append"
+      keyspace: "carts", operation: .mutate(key: "k", .append(suffix: "x")),
+      advice: "do not support append"
     ),
     Case(
       keyspace: "carts", operation: put, change: level(.linearizable),
-      advice: "an ap keyspace has no writes at level linearizable: use quorum, one or all"),
+      advice: "ap keyspaces do not support writes at level linearizable: use quorum, one or all"),
     Case(keyspace: "carts", operation: put, change: level(.session), advice: "quorum, one or all"),
     Case(
       keyspace: "carts", operation: get, change: level(.stale),
-      advice: "an ap keyspace has no reads at level stale: use quorum, one, all or session"),
+      advice: "ap keyspaces do not support reads at level stale: use quorum, one, all or session"),
     Case(
-      keyspace: "carts", operation: get, change: level(.session), advice: "kvctl: --session FILE"),
+      keyspace: "carts", operation: get, change: level(.session), advice: "in kvctl, --session FILE"
+    ),
     Case(
       keyspace: "carts", operation: .scan(ScanQuery()),
       change: {
@@ -56,22 +59,22 @@ import Testing
       }, advice: "use quorum, one or all"),
     Case(
       keyspace: "carts", operation: get, change: { $0.after = LogIndex(5) },
-      advice: "read with the token"),
+      advice: "after a log index; use a session token"),
     Case(
       keyspace: "carts", operation: get, change: { $0.context = "c" },
-      advice: "for puts and deletes"),
+      advice: "only puts and deletes accept a context"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .delete()),
-      change: { $0.timeToLive = .seconds(1) }, advice: "for puts"),
+      change: { $0.timeToLive = .seconds(1) }, advice: "only puts accept a time to live"),
     Case(
       keyspace: "default", operation: put, change: level(.one),
-      advice: "a cp keyspace has no writes at level one: use linearizable or quorum"),
+      advice: "cp keyspaces do not support writes at level one: use linearizable or quorum"),
     Case(
       keyspace: "default", operation: get, change: level(.all),
       advice: "use linearizable, quorum, session or stale"),
     Case(
       keyspace: "default", operation: put, change: { $0.context = "c" },
-      advice: "on condition of the version"),
+      advice: "conditional on the version"),
     Case(
       keyspace: "default", operation: put, change: { $0.timeToLive = .seconds(1) },
       advice: "use an ap keyspace"),

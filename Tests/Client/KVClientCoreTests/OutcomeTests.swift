@@ -109,7 +109,7 @@ import Testing
     #expect(failure.code == .deadlineExceeded)
     #expect(!failure.notStarted)
     // The session ends with the call, so that a repetition would be another request.
-    #expect(failure.message.contains("read the key before sending it again"))
+    #expect(failure.message.contains("read the key before repeating the write"))
     #expect(!failure.message.contains("repeat it"))
   }
 
@@ -123,7 +123,7 @@ import Testing
     }
     #expect(failure.code == .unavailable)
     #expect(failure.notStarted)
-    #expect(failure.message.contains("nothing was done"))
+    #expect(failure.message.contains("nothing was changed"))
   }
 
   @Test func aDeadlineBeforeAnythingWasSentIsRejected() {
@@ -154,7 +154,7 @@ import Testing
       return
     }
     #expect(!failure.notStarted)
-    #expect(failure.message.contains("read the key before sending it again"))
+    #expect(failure.message.contains("read the key before repeating the write"))
     #expect(!failure.message.contains("retry when"))
   }
 

@@ -304,7 +304,7 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    #expect(failure.message.contains("n3 down"))
+    #expect(failure.message.contains("n3: connection refused"))
     #expect(cluster.now == before)
   }
 

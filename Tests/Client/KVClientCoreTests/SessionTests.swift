@@ -122,7 +122,7 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    #expect(failure.message.contains("forgotten this client"))
+    #expect(failure.message.contains("client session has expired"))
     #expect(clients(cluster, of: "a").count == 1 + Int(Limits.sessionRenewals))
   }
 
@@ -156,7 +156,7 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    #expect(failure.code == .invalidArgument && failure.message.contains("another command"))
+    #expect(failure.code == .invalidArgument && failure.message.contains("a different command"))
   }
 
   // MARK: Leaving

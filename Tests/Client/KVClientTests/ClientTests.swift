@@ -83,7 +83,7 @@ import Testing
       }
       #expect(long?.kind == .outOfRange && long?.outcome == .rejected)
       #expect(
-        long?.message == "the value would become too long: it has 1 of at most 1048576 bytes")
+        long?.message == "the value would become too long (currently 1 bytes, limit 1048576)")
     }
   }
 

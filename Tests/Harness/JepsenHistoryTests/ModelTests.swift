@@ -64,7 +64,7 @@ private func compare(
     let verdict = checker.check(history, model: .list)
     #expect(verdict.status == .violated)
     #expect(verdict.witness?.operations.count == 2)
-    #expect(verdict.text.contains("neither begins the other"))
+    #expect(verdict.text.contains("neither is a prefix of the other"))
   }
 
   @Test func lostAppendIsCaught() {

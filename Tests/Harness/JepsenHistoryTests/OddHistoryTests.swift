@@ -102,7 +102,7 @@ import Testing
   func aFieldUnderAnotherNameIsMissed(_ fields: String, _ missing: String) {
     #expect(
       problem(#"{"process":1,"key":"a","start_ns":0,"end_ns":1,"# + fields + "}")
-        == "line 1: \(missing) is missing: what is absent is written as null")
+        == "line 1: \(missing) is missing; write null for an absent value")
   }
 
   @Test func aReadOfAKeyAndNothingIsOfManyKeys() throws {
@@ -111,7 +111,7 @@ import Testing
       + "{:process 0, :type :ok, :f :write, :value [0 3], :time 2}"
       + "{:process 0, :type :invoke, :f :read, :value [0 nil], :time 3}"
       + "{:process 0, :type :ok, :f :read, :value [0 3], :time 4}"
-    #expect(problem(history).contains("say --independent"))
+    #expect(problem(history).contains("pass --independent"))
     var options = ReadingOptions()
     options.isIndependent = true
     #expect(try read(history, options).operations.map(\.key) == ["0", "0"])

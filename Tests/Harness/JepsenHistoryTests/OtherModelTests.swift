@@ -150,7 +150,8 @@ private func status(
     #expect(verdict.witness?.operations.map(\.kind) == [.read])
     #expect(
       verdict.witness?.explanation.contains(
-        "Before it at least 3 and at most 5 can have been added to 0, but it found 2.") == true,
+        "The counter started at 0 and the adds before this operation total at least 3 and at "
+          + "most 5, but the operation saw 2.") == true,
       "\(verdict)")
   }
 
@@ -208,7 +209,7 @@ private func status(
     for seed in UInt64(0)..<20 {
       let verdict = checker.check(HistoryBench.hard(seed: seed), model: .register)
       if verdict.status == .unknown {
-        #expect(verdict.text.contains("steps were not enough"))
+        #expect(verdict.text.contains("step limit reached"))
         return
       }
     }

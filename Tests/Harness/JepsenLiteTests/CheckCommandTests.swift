@@ -74,17 +74,17 @@ import Testing
   }
 
   static let wrong: [([String], String)] = [
-    ([], "a history is needed: name its file, or - for standard input"),
-    (["a", "b"], "one history is checked at a time, not 2"),
+    ([], "no history given; pass a file name, or - for standard input"),
+    (["a", "b"], "expected one history file, got 2"),
     (["a", "--model"], "--model needs a value"),
     (
       ["a", "--model", "tree"],
-      "there is no model tree: register, counter, list, set, bank, scan, ids, locks"
+      "unknown model tree; expected one of register, counter, list, set, bank, scan, ids, locks"
     ),
-    (["a", "--failed-cas", "maybe"], "--failed-cas is observed or ignored, not maybe"),
+    (["a", "--failed-cas", "maybe"], "--failed-cas must be observed or ignored, not maybe"),
     (["a", "--seconds", "nan"], "--seconds needs a number above 0, not nan"),
     (["a", "--memory", "-1"], "--memory needs a number of megabytes, not -1"),
-    (["a", "--what"], "there is no option --what"),
+    (["a", "--what"], "unknown option --what"),
   ]
 
   @Test(arguments: wrong)
@@ -107,11 +107,11 @@ import Testing
     }
     #expect(
       sentence("no/such/file")
-        == "no/such/file can't be opened: No such file or directory; name a history, or - for"
+        == "cannot open no/such/file: No such file or directory; pass a history file, or - for"
         + " standard input")
     let folder = FileManager.default.temporaryDirectory.path
     #expect(
-      sentence(folder) == "\(folder) is a folder: name the history within it, as"
+      sentence(folder) == "\(folder) is a directory; pass the history file in it, such as"
         + " \(folder)/history.jsonl")
   }
 

@@ -30,10 +30,10 @@ import Testing
   }
 
   @Test(arguments: [
-    ("list", "[5]", "--initial is for registers, counters and banks"),
-    ("set", "[5]", "--initial is for registers, counters and banks"),
-    ("counter", "abc", "--initial of a counter is a whole number, not abc"),
-    ("bank", "7", "--initial of a bank is its balances"),
+    ("list", "[5]", "--initial applies only to registers, counters and banks"),
+    ("set", "[5]", "--initial applies only to registers, counters and banks"),
+    ("counter", "abc", "--initial must be an integer for a counter, not abc"),
+    ("bank", "7", "--initial must be a map of balances for a bank"),
   ])
   func anInitialValueThatIsNotUsedIsRefused(
     _ model: String, _ value: String, _ sentence: String
@@ -60,7 +60,7 @@ import Testing
     #expect(try judge(lines(refusing: false), ["--model", "counter"]).verdict.status == .passed)
     let refused = try judge(lines(refusing: true), ["--model", "counter"]).verdict
     #expect(refused.status == .invalid)
-    #expect(refused.text.contains("0 of 20 add operations had their effect"))
+    #expect(refused.text.contains("0 of 20 add operations succeeded"))
   }
 
   @Test func aLeaseEndsALock() throws {

@@ -25,7 +25,7 @@ import Testing
     looks.add(0, jump)
     #expect(!looks.isAsExpected(jump))
     looks.add(-5_000_000_000, jump)
-    #expect(looks.isAsExpected(jump) && looks.text == "-5.0 s off at 1 of 12 looks")
+    #expect(looks.isAsExpected(jump) && looks.text == "-5.0 s off in 1 of 12 samples")
     let strobe = ClockFault.strobe(milliseconds: 1500, periodMilliseconds: 100)
     var one = ClockSamples()
     one.add(1_500_000_000, strobe)

@@ -94,8 +94,10 @@ import Testing
     #expect(NemesisCatalog.problem(["ring"], three)?.contains("needs 5 nodes") == true)
     #expect(NemesisCatalog.problem(["duplicate"], three)?.contains("frames") == true)
     #expect(NemesisCatalog.problem(["slow-disk"], three)?.contains("fault library") == true)
-    #expect(NemesisCatalog.problem(["membership"], Self.five)?.contains("only in") == true)
-    #expect(NemesisCatalog.problem(["no-such"], three)?.contains("choose among none") == true)
+    #expect(
+      NemesisCatalog.problem(["membership"], Self.five)?.contains("membership changes require")
+        == true)
+    #expect(NemesisCatalog.problem(["no-such"], three)?.contains("choose from none") == true)
     #expect(NemesisCatalog.problem([], three) != nil)
     // A mixture has only what the stage can do.
     let mixture = NemesisCatalog.mixture(three).map(\.name)

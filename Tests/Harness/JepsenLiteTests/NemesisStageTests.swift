@@ -84,7 +84,7 @@ private struct IdleControl: MemberControl {
       for (kind, node) in [(MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1)] {
         let change = MemberChange(kind: kind, node: node)
         let effect = await MemberOperation(change, on: stage, within: .zero).execute()
-        #expect(!effect.tookEffect && effect.proof.hasPrefix("not complete"), "\(effect)")
+        #expect(!effect.tookEffect && effect.proof.hasPrefix("did not complete"), "\(effect)")
       }
     }
   }
@@ -94,7 +94,7 @@ private struct IdleControl: MemberControl {
       stage.node(1).isPresent = false
       _ = await stage.node(1).terminate(by: SIGKILL)
       #expect(
-        await inject(stage, .kill(.explicit([1])), milliseconds: 1).reason == "n1 was no member")
+        await inject(stage, .kill(.explicit([1])), milliseconds: 1).reason == "n1 was not a member")
       #expect(await inject(stage, .kill(.follower(0)), milliseconds: 1).nodes == [3])
       #expect(await stage.heal().status == .passed)
       #expect(!stage.node(1).isRunning)
@@ -105,7 +105,8 @@ private struct IdleControl: MemberControl {
     try await withStage(Sleepers(nodes: 3, leading: nil, hasLeaders: false)) { stage in
       let record = await inject(stage, .kill(.leader), milliseconds: 100)
       #expect(record.tookEffect && record.nodes.count == 1, "\(record)")
-      #expect(record.reason.contains("was drawn") && record.scheduleLine.contains("kill n"))
+      #expect(
+        record.reason.contains("was chosen at random") && record.scheduleLine.contains("kill n"))
     }
   }
 
@@ -114,7 +115,7 @@ private struct IdleControl: MemberControl {
       let before = stage.node(2).pid
       let record = await inject(stage, .kill(.leader), milliseconds: 200)
       #expect(record.tookEffect && record.nodes == [2], "\(record)")
-      #expect(record.proof.contains("ended by signal 9, started again"))
+      #expect(record.proof.contains("exited with signal 9, restarted"))
       #expect(stage.node(2).pid != nil && stage.node(2).pid != before)
       #expect(stage.unexpectedExits().isEmpty)
       let conditions = stage.nodeStates.filter { $0.node == 2 }.map(\.condition)
@@ -169,7 +170,8 @@ private struct IdleControl: MemberControl {
       try await Task.sleep(for: .milliseconds(800))
       let found = stage.unexpectedExits()
       #expect(
-        found.count == 1 && found.first?.text.contains("n2 ended by itself (exit code 7)") == true)
+        found.count == 1
+          && found.first?.text.contains("n2 exited unexpectedly (exit code 7)") == true)
       #expect(found.first?.text.contains("said last") == true)
       #expect(found.first?.isViolation == false)
     }
@@ -209,7 +211,8 @@ private struct IdleControl: MemberControl {
       let found = stage.unexpectedExits()
       #expect(
         found.map(\.isViolation) == [true] && stage.node(2).allowedExitStatus == nil, "\(found)")
-      #expect(found.first?.text.contains("not as it may where its disk was full") == true)
+      #expect(found.first?.text.contains("in an unexpected way (") == true)
+      #expect(found.first?.text.contains(") after its disk was full") == true)
     }
   }
 
@@ -219,7 +222,7 @@ private struct IdleControl: MemberControl {
     try await withStage(system) { stage in
       let before = (1...3).map { stage.node($0).pid }
       let record = await inject(stage, .kill(.leader), milliseconds: 100)
-      #expect(!record.tookEffect && record.nodes == [] && record.summary.hasPrefix("not done"))
+      #expect(!record.tookEffect && record.nodes == [] && record.summary.hasPrefix("skipped"))
       #expect((1...3).map { stage.node($0).pid } == before)
     }
   }
@@ -228,10 +231,10 @@ private struct IdleControl: MemberControl {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let killed = await inject(stage, .kill(.leader), milliseconds: 100)
       #expect(
-        killed.nodes == [2] && killed.reason.hasPrefix("n2 led the group of k, as the system"))
+        killed.nodes == [2] && killed.reason.hasPrefix("n2 led the group of key k, as reported"))
       #expect(killed.jsonLine.contains("\"reason\":\"n2 led"))
       let paused = await inject(stage, .pause(.explicit([1])), milliseconds: 100)
-      #expect(paused.reason == "drawn from the seed")
+      #expect(paused.reason == "chosen at random")
     }
   }
 

@@ -54,7 +54,7 @@ import Testing
         Issue.record("\(entry.name) was taken")
         continue
       }
-      #expect(problem.text.contains("needs consensus") && problem.text.contains("--mode cp"))
+      #expect(problem.text.contains("rely on consensus") && problem.text.contains("--mode cp"))
     }
   }
 
@@ -173,12 +173,13 @@ import Testing
 
   @Test func runsThatProveNothingAreInvalid() {
     #expect(validity { $0.requiredRate = 91 }.text.contains("90.0 operations"))
-    #expect(validity { $0.counts.unknown = 901 }.text.contains("ended unknown"))
+    #expect(validity { $0.counts.unknown = 901 }.text.contains("have an unknown outcome"))
     #expect(validity { $0.faults = [] }.text.contains("never injected"))
-    #expect(validity { $0.faults[0].tookEffect = false }.text.contains("none of the 1 faults"))
+    #expect(
+      validity { $0.faults[0].tookEffect = false }.text.contains("none of the 1 kill-one faults"))
     #expect(validity { $0.nemeses.append("halves") }.text.contains("halves"))
     #expect(validity { $0.finalReadsFailed = 1 }.status == .invalid)
-    #expect(validity { $0.wasInterrupted = true }.text.contains("told to"))
+    #expect(validity { $0.wasInterrupted = true }.text.contains("was interrupted"))
     #expect(validity { $0.wasInterrupted = true }.status == .invalid)
     #expect(validity { $0.otherProblems = ["x"] }.status == .invalid)
   }
@@ -197,7 +198,7 @@ import Testing
         $0.faults = [bitten, missed, missed]
       }
       #expect(fewer.status == .invalid)
-      #expect(fewer.text.contains("only 1 of the 3 faults of \(nemesis) bit"))
+      #expect(fewer.text.contains("only 1 of the 3 \(nemesis) faults took effect"))
     }
   }
 
@@ -219,12 +220,14 @@ import Testing
     #expect(mixed([fault("full-disk", false), fault("full-disk", true)]).status == .passed)
     let never = mixed([fault("full-disk", false), fault("full-disk", false)])
     #expect(never.status == .invalid)
-    #expect(never.text.contains("none of the 2 faults of full-disk bit"))
+    #expect(never.text.contains("none of the 2 full-disk faults took effect"))
     // What came up once may miss, and is listed.
     let once = mixed([fault("full-disk", false)])
-    #expect(once.status == .passed && once.text.contains("Missed: full-disk at 0.0 s"))
+    #expect(
+      once.status == .passed && once.text.contains("Faults without effect: full-disk at 0.0 s"))
     let many = mixed(["a", "b", "c", "d", "e", "f", "g"].map { fault($0, false) })
-    #expect(many.status == .invalid && many.text.contains("only 20 of the 27 faults of mix bit"))
+    #expect(
+      many.status == .invalid && many.text.contains("only 20 of the 27 mix faults took effect"))
   }
 
   @Test func aQuarterOfAKindMayMiss() {
@@ -259,7 +262,7 @@ import Testing
     #expect(counter((0..<200).map { _ in operation(.add, .ok) }).status == .passed)
     let none = counter((0..<200).map { _ in refused })
     #expect(none.status == .invalid && none.text.contains("0 of 200 add operations"))
-    #expect(counter([]).text.contains("no add operation was tried"))
+    #expect(counter([]).text.contains("no add operation was attempted"))
     let few = counter((0..<1991).map { _ in refused } + (0..<9).map { _ in operation(.add, .ok) })
     #expect(few.status == .invalid && few.text.contains("9 of 2000 add operations"))
   }

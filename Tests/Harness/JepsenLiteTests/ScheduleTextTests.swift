@@ -63,12 +63,17 @@ import Testing
   }
 
   @Test(arguments: [
-    ("", "no fault"), ("cut n3 for 5 s", "'at' is expected"), ("at 10: cut n3 for 5 s", "no time"),
-    ("at 0 s: cut n3 for 5 s", "1 s at the earliest"), ("at 5 s: cut 3 for 5 s", "names no nodes"),
-    ("at 5 s: cut n3", "'for' is expected"), ("at 5 s: cut n3 for 0 s", "lasts for some time"),
-    ("at 5 s: burn n3 for 1 s", "no order 'burn'"), ("at 5 s: cut n1->n1 for 1 s", "no link"),
-    ("at 5 s: cut n1/n1 for 1 s", "no groups"), ("at 5 s: kill n1 for 5 s now", "too much"),
-    ("at 5 s: throttle many for 5 s", "no whole number"),
+    ("", "no fault"), ("cut n3 for 5 s", "must start with 'at'"),
+    ("at 10: cut n3 for 5 s", "invalid time"),
+    ("at 0 s: cut n3 for 5 s", "can't start before 1 s"),
+    ("at 5 s: cut 3 for 5 s", "invalid node list"),
+    ("at 5 s: cut n3", "expected 'for'"),
+    ("at 5 s: cut n3 for 0 s", "duration must be greater than zero"),
+    ("at 5 s: burn n3 for 1 s", "unknown fault type 'burn'"),
+    ("at 5 s: cut n1->n1 for 1 s", "invalid link"),
+    ("at 5 s: cut n1/n1 for 1 s", "invalid node groups"),
+    ("at 5 s: kill n1 for 5 s now", "unexpected text"),
+    ("at 5 s: throttle many for 5 s", "not a whole number"),
     ("at 5 s: clock n1 for 5 s", "clock n1 by 5000 ms for 5 s"),
     ("at 5 m: cut n1 for 5 s", "'5 m'"),
   ])
@@ -108,8 +113,8 @@ import Testing
   @Test func faultsThatCanNotBeAreRefused() throws {
     let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
     for (text, what) in [
-      ("kill n4", "no n4"), ("cut n1->n5", "no n5"), ("power-loss n1", "fault library"),
-      ("duplicate 10", "frames"), ("cut n1,n2,n3", "nothing would be cut"), ("cut n9", "no n9"),
+      ("kill n4", "no node n4"), ("cut n1->n5", "no node n5"), ("power-loss n1", "fault library"),
+      ("duplicate 10", "frames"), ("cut n1,n2,n3", "cuts no links"), ("cut n9", "no node n9"),
     ] {
       let faults = try FaultSchedule.parse("at 5 s: \(text) for 5 s")
       #expect(NemesisCatalog.problem(with: faults, three)?.contains(what) == true, "\(text)")
@@ -141,7 +146,7 @@ import Testing
   @Test func aReplayIsHeldAgainstItsRun() {
     var done = faults(3)
     done[1].startMilliseconds += 40
-    #expect(ReplayCommand.difference(faults(3), done).contains("within 40 ms"))
+    #expect(ReplayCommand.difference(faults(3), done).contains("by at most 40 ms"))
     done[2].action = .kill(.explicit([1]))
     #expect(ReplayCommand.difference(faults(3), done).contains("other faults"))
   }

@@ -88,7 +88,7 @@ import Testing
       100 of 400 runs, 0 violated
       seed 10 at 14.866353: real-time order: c5's read of r2-0: was old
         replay: jepsen-lite sim
-      caught by a check that is there for it: real-time order
+      caught by an expected check: real-time order
       VIOLATED by 1 of 11 seeds
       """
     let caught = SelfTestOutput(text: seed, backend: simulation).finding(.code(1))
@@ -103,8 +103,8 @@ import Testing
     let invalid = SelfTestOutput(text: "invalid  rate: too low\nINVALID\n", backend: run)
     #expect(
       invalid.finding(.code(4)).outcome == .inconclusive("exit code 4: invalid  rate: too low"))
-    #expect(invalid.finding(nil).outcome == .inconclusive("did not end in time"))
-    #expect(invalid.finding(.signal(9)).outcome == .inconclusive("ended by signal 9"))
+    #expect(invalid.finding(nil).outcome == .inconclusive("timed out"))
+    #expect(invalid.finding(.signal(9)).outcome == .inconclusive("killed by signal 9"))
   }
 
   /// That something fails is not enough: it must be what is there to catch the fault.
@@ -112,11 +112,11 @@ import Testing
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let other = """
       seed 10 at 14.866353: node stopped: n1 stopped
-      not caught by its own checks (real-time order), but by node stopped
+      not caught by an expected check (real-time order), but by node stopped
       VIOLATED by 1 of 11 seeds
       """
     let found = SelfTestOutput(text: other, backend: simulation).finding(.code(1))
-    #expect(found.outcome == .inconclusive("not by its checks: seed 10: node stopped"))
+    #expect(found.outcome == .inconclusive("unexpected check: seed 10: node stopped"))
     let control = SelfTestOutput(text: other, backend: simulation, isPlanted: false)
     #expect(control.finding(.code(1)).outcome == .violated)
     let run = SelfTestBackend.run(workload: "counter", nemesis: "none")
@@ -131,7 +131,7 @@ import Testing
     report.violations = [Violation(timeNanoseconds: 1, check: .liveness, what: "late")]
     #expect(
       SimulationCommand.plantedFaultVerdict(of: "nonsense", report).hasPrefix(
-        "not caught by its own"))
+        "not caught by an expected check"))
     #if PlantedFaults
       report.violations[0].check = .sentBeforeDurable
       #expect(

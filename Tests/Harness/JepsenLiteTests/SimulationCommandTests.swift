@@ -84,23 +84,23 @@ import Testing
     #expect(mute.problems.count == 1)
     var toothless = SimulationSummary()
     toothless.add(try report(definite: 500, unknown: 20, injected: 9, bit: 0))
-    #expect(toothless.problems == ["crash was injected 9 times and never bit"])
+    #expect(toothless.problems == ["fault crash was injected 9 times and never took effect"])
     var missing = SimulationSummary()
     missing.add(try report(definite: 500, unknown: 20, injected: 30, bit: 9))
-    #expect(missing.problems == ["crash was injected 30 times and bit 9 times only"])
+    #expect(missing.problems == ["fault crash was injected 30 times but took effect only 9 times"])
     // Reads alone made up what was definite: every add was refused.
     var useless = try report(definite: 500, unknown: 20, injected: 9, bit: 1)
     useless.counts.kinds[OperationKind.add.index].tried = 100
     useless.counts.kinds[OperationKind.add.index].succeeded = 0
     var refused = SimulationSummary()
     refused.add(useless)
-    #expect(refused.problems == ["0 of 100 add operations succeeded"])
+    #expect(refused.problems == ["only 0 of 100 add operations succeeded"])
     var hoarding = SimulationSummary()
     hoarding.add(try report(definite: 10_000, unknown: 20, injected: 9, bit: 1))
-    #expect(hoarding.problems == ["10000 operations, and no log was ever compacted"])
+    #expect(hoarding.problems == ["no log was compacted in 10000 operations"])
     // Nobody lags where there are no faults.
     for (injected, problems) in [
-      (9, ["10000 operations, and no snapshot was ever installed"]), (0, []),
+      (9, ["no snapshot was installed in 10000 operations"]), (0, []),
     ] as [(UInt64, [String])] {
       var compacted = try report(definite: 10_000, unknown: 20)
       compacted.faults = FaultKind.allCases.map { _ in FaultCount() }

@@ -155,7 +155,7 @@ import Testing
     ]
     let short = KVReports(two, copies: 3)
     #expect(!short.hasConverged && !short.convergence.isPassed)
-    #expect(short.convergence.text.contains("2 of 3 copies: on n1, n2"))
+    #expect(short.convergence.text.contains("2 of 3 replicas, on n1, n2"))
     #expect(KVReports(two, copies: 2).hasConverged)
     // By the map: as it says, one missing, one left behind.
     let before = [[NodeID]](repeating: [], count: Int(two[0].groups[0].group.rawValue))

@@ -119,9 +119,9 @@ import Testing
     let (cp, one) = (
       words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
     )
-    #expect(cp.contains("those beside n3 could neither read nor write"))
+    #expect(cp.contains("clients of n3 could neither read nor write"))
     #expect(cp.contains("None of 1,400 acknowledged additions was lost"))
-    #expect(one.contains("Clients on both sides went on reading and writing"))
+    #expect(one.contains("Clients on both sides continued to read and write"))
     #expect(one.contains("7 of 1,400 acknowledged additions were lost"))
     #expect(one.contains("400 ms after the failure"))
   }
@@ -129,7 +129,7 @@ import Testing
   @Test func textFitsTheScreenAndThePageIsWellFormed() throws {
     let text = Report.text(Self.record)
     for line in text.split(separator: "\n") { #expect(line.count <= 80, "\(line)") }
-    #expect(text.contains("Promises: PASSED"))
+    #expect(text.contains("Guarantees: PASSED"))
     let page = Report.html(Self.record)
     #expect(page.contains("a keyspace &lt;cp&gt;") && !page.contains("<script"))
     let json = try JSONSerialization.jsonObject(with: Data(Report.summaryJSON(Self.record).utf8))

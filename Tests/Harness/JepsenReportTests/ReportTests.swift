@@ -34,7 +34,7 @@ import Testing
     run.faults = []
     run.verdicts = []
     #expect(run.status == .invalid)
-    #expect(Report.html(run).contains("Nothing was injected"))
+    #expect(Report.html(run).contains("No faults were injected"))
     #expect(!Report.text(run).isEmpty && !Report.junit(run).isEmpty)
     #expect(RunAnalysis(run).rate == 0)
   }
@@ -53,7 +53,7 @@ import Testing
   @Test func thePageHoldsEverythingAndLoadsNothing() throws {
     let page = Report.html(SampleRun.make())
     for text in [
-      "violated", "n1 cut off from n2 &amp; n3", "n2 killed &lt;at once&gt;", "did not bite",
+      "violated", "n1 cut off from n2 &amp; n3", "n2 killed &lt;at once&gt;", "had no effect",
       "12,345 bytes blocked", "0.16", "jepsen-lite run --workload register",
     ] {
       #expect(page.contains(text), "\(text) is missing")
@@ -73,7 +73,7 @@ import Testing
   @Test func textFitsATerminal() {
     let text = Report.text(SampleRun.make())
     for line in text.split(separator: "\n") { #expect(line.count <= 80, "\(line)") }
-    #expect(text.contains("VIOLATED") && text.contains("DID NOT BITE"))
+    #expect(text.contains("VIOLATED") && text.contains("HAD NO EFFECT"))
   }
 
   @Test func summaryIsJSON() throws {

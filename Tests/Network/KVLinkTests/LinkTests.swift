@@ -247,7 +247,7 @@ import Testing
     #expect(link.brokenInvariant(now: earlier) == nil)
     _ = link.dial(now: now)
     #expect(link.brokenInvariant(now: now) == nil)
-    #expect(link.brokenInvariant(now: earlier)?.contains("connects") ?? false)
+    #expect(link.brokenInvariant(now: earlier)?.contains("connect deadline") ?? false)
     _ = link.opened(now: now)
     #expect(link.brokenInvariant(now: now) == nil)
     #expect(link.brokenInvariant(now: earlier)?.contains("HELLO") ?? false)
@@ -265,12 +265,12 @@ import Testing
     var link = dialed()
     _ = link.dial(now: now)
     #expect(broken(link, after: .zero) == nil)
-    #expect(broken(link, after: .seconds(60))?.contains("connects") ?? false)
+    #expect(broken(link, after: .seconds(60))?.contains("still connecting") ?? false)
     _ = link.opened(now: now)
     #expect(broken(link, after: .seconds(60))?.contains("HELLO") ?? false)
     #expect(broken(ready(), after: .seconds(60))?.contains("silence") ?? false)
     _ = link.closed(isRefused: true, now: now)
-    #expect(broken(link, after: .seconds(60))?.contains("dialed again") ?? false)
+    #expect(broken(link, after: .seconds(60))?.contains("reconnect was due") ?? false)
     _ = link.tick(now: now + .seconds(60))
     now = now + .seconds(60)
     #expect(broken(link, after: .zero) == nil)
@@ -281,7 +281,7 @@ import Testing
       var link = ready()
       link.plantedFault = .linkNeverReconnects
       _ = link.closed(isRefused: false, now: now)
-      #expect(link.brokenInvariant(now: now)?.contains("backs off") ?? false)
+      #expect(link.brokenInvariant(now: now)?.contains("back-off delay") ?? false)
     }
 
     @Test mutating func plantedFaultsTakeTheirRuleAway() {

@@ -160,12 +160,14 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
 
   @Test func checksumsCanBeRequired() {
     let plain = encoded([Frame(type: .ping, flags: [], stream: 0, payload: Bytes())])
-    #expect(throws: WireError.invalid("frame: it has no checksum")) {
+    #expect(throws: WireError.invalid("frame: the required checksum is missing")) {
       try decodeFrames(plain, decoder: FrameDecoder(requiresChecksums: true))
     }
     var peer = plain
     peer[5] = FrameType.peer.rawValue
-    #expect(throws: WireError.invalid("frame: it has no checksum")) { try decodeFrames(peer) }
+    #expect(throws: WireError.invalid("frame: the required checksum is missing")) {
+      try decodeFrames(peer)
+    }
   }
 
   @Test func anErrorIsFinal() throws {

@@ -265,7 +265,7 @@ import Testing
     for command in ["status", "health"] {
       let said = try nodes.ask(command).text.replacing("\n", with: " ")
       expect(said, .lostDisk)
-      #expect(!said.contains("start what is down"), "\(said)")
+      #expect(!said.contains("check that kvnode is running"), "\(said)")
     }
     try nodes.replaceThird()
     try nodes.expect(["a", "b"])

@@ -44,6 +44,6 @@ import Testing
     try nodes.startAll()
     for id in 2...3 { try nodes.stop(id) }
     let refused = try nodes.ask("members", "remove", "3", "--lost")
-    #expect(refused.code == 5 && refused.text.contains("start nodes"), "\(refused.text)")
+    #expect(refused.code == 5 && refused.text.contains("start enough nodes"), "\(refused.text)")
   }
 }

@@ -164,7 +164,7 @@ final class RealNodes {
   func awaitMoves() throws {
     try wait("the end of all moves") {
       guard let said = try? ask("members"), said.code == 0 else { return false }
-      return !said.text.contains("moving") && !said.text.contains("not met yet")
+      return !said.text.contains("Replica moves") && !said.text.contains("not met yet")
     }
   }
 

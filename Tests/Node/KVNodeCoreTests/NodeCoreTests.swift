@@ -112,10 +112,10 @@ import Testing
       Issue.record("a restarted node vouched for an age")
       return
     }
-    #expect(unknown.message.contains("of any age"))
+    #expect(unknown.message.contains("has an unknown age"))
     // No limit would do.
-    #expect(unknown.message.contains("leave --max-age out"))
-    #expect(!unknown.message.contains("higher --max-age"))
+    #expect(unknown.message.contains("omit --max-age"))
+    #expect(!unknown.message.contains("raise or omit --max-age"))
   }
 
   @Test func aWipedDiskUnderAnOldIdIsRefusedWithAdvice() throws {

@@ -101,7 +101,7 @@ import Testing
       service: .raft, from: ReplicaID(node: NodeID(1)), to: ReplicaID(node: NodeID(3)))
     var writer = ByteWriter()
     Self.message(.raft(.timeoutNow)).encode(after: &shared, into: &writer)
-    #expect(throws: WireError.invalid("peer message: no envelope before it")) {
+    #expect(throws: WireError.invalid("peer message: missing envelope")) {
       try Self.decoded(writer.take())
     }
   }
@@ -137,7 +137,9 @@ import Testing
             .init(
               previousIndex: LogIndex(4), previousTerm: Term(2), commit: LogIndex(3), round: 9,
               entries: [Self.entry(5), Self.entry(7)])))))
-    #expect(throws: WireError.invalid("append: indexes with a gap")) { try Self.decoded(bytes) }
+    #expect(throws: WireError.invalid("append: gap in the entry indexes")) {
+      try Self.decoded(bytes)
+    }
   }
 
   @Test func garbageNeverTraps() {

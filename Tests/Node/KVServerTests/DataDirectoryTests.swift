@@ -110,16 +110,16 @@ final class TemporaryDirectory {
     var quorums = Self.configuration(path)
     quorums.node.defaultMode = .ap
     for (other, said) in [
-      (Self.configuration(path, nodes: 3), "the --peers ids 1, and this one has 1, 2, 3,"),
-      (Self.configuration(path, partitions: 8), "--partitions 4, and this one has 8,"),
-      (copies, "--replication 3, and this one has 2,"),
-      (zoned, "no --zones, and this one has some,"),
-      (quorums, "--mode cp, and this one has ap,"),
-      (Self.configuration(path, nodes: 3, partitions: 8), "other --peers ids, --partitions,"),
+      (Self.configuration(path, nodes: 3), "the --peers ids 1, but the current ids are 1, 2, 3,"),
+      (Self.configuration(path, partitions: 8), "--partitions 4, but the current value is 8,"),
+      (copies, "--replication 3, but the current value is 2,"),
+      (zoned, "no --zones, but zones are now specified,"),
+      (quorums, "--mode cp, but the current value is ap,"),
+      (Self.configuration(path, nodes: 3, partitions: 8), "different --peers IDs, --partitions,"),
     ] {
       var other = other
       let error = #expect(throws: StorageError.self) { try OpenedStores(&other, log: { _ in }) }
-      #expect(error?.description.contains("was made by a start with " + said) == true)
+      #expect(error?.description.contains("was created with " + said) == true)
     }
   }
 
@@ -134,7 +134,7 @@ final class TemporaryDirectory {
     let error = #expect(throws: StorageError.self) {
       try OpenedStores(&configuration, log: { _ in })
     }
-    #expect(error?.description.contains("is not empty and no data directory of kvnode") == true)
+    #expect(error?.description.contains("is not empty and is not a kvnode data directory") == true)
     #expect(error?.description.contains("thesis.txt") == true)
     #expect(try temporary.image(of: "n1").keys.sorted() == ["thesis.txt"])
     try FileManager.default.removeItem(atPath: path + "/thesis.txt")

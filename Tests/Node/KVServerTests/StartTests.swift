@@ -64,7 +64,7 @@ import Testing
 
   @Test func aNameWithoutAnAddressIsSaidSo() throws {
     let text = try refusal(listen: "nobody.invalid:7401")
-    #expect(text.hasPrefix("the host 'nobody.invalid' to listen on has no address"), "\(text)")
+    #expect(text.hasPrefix("can't resolve the listen host 'nobody.invalid'"), "\(text)")
     #expect(try refusal(listen: "7401").contains("is not HOST:PORT"))
   }
 
@@ -91,7 +91,7 @@ import Testing
   @Test func aClusterOfOneIsFormedWithAWord() {
     let formed = Self.map([1])
     let said = notices(of: 1, map: nil, clusterID: 0)
-    #expect(said.count == 1 && said[0].hasPrefix("forming a cluster of one node"))
+    #expect(said.count == 1 && said[0].hasPrefix("creating a single-node cluster"))
     #expect(said[0].contains("in ./kvnode-1") && said[0].contains("--peers 1=127.0.0.1:7401,"))
     // Once, and not where there are others.
     #expect(notices(of: 1, map: formed, clusterID: 7).isEmpty)
@@ -102,8 +102,10 @@ import Testing
     let said = notices(of: 3, map: Self.map([1]), clusterID: 7)
     #expect(said.count == 1)
     // Its own entry still counts.
-    #expect(said[0].hasPrefix("warning: of --peers only this node's own entry counts"), "\(said)")
-    #expect(said[0].contains("formed of node 1, and --peers names nodes 1, 2, 3"), "\(said)")
+    #expect(
+      said[0].hasPrefix("warning: --peers is ignored except for this node's own address"), "\(said)"
+    )
+    #expect(said[0].contains("created with node 1, but --peers lists nodes 1, 2, 3"), "\(said)")
     #expect(notices(of: 3, map: Self.map([1, 2, 3]), clusterID: 7).isEmpty)
     // Later starts need no --peers.
     #expect(notices(of: 1, map: Self.map([1, 2, 3]), clusterID: 7).isEmpty)
@@ -142,6 +144,6 @@ import Testing
     server.beginShutdown()
     isStopped.wait()
     server.join()
-    #expect(lines.withLock { $0 }.contains { $0.hasPrefix("forming a cluster of one node") })
+    #expect(lines.withLock { $0 }.contains { $0.hasPrefix("creating a single-node cluster") })
   }
 }

@@ -145,7 +145,7 @@ import Testing
       damaged[name] = nil
       try expectDamage(kind, damaged, log.options, name)
     }
-    try expectDamage(kind, [:], log.options, "holds no log segment")
+    try expectDamage(kind, [:], log.options, "contains no log segments")
     // One that took the place of another.
     var swapped = image
     swapped[segments[1]] = image[segments[2]]
@@ -244,9 +244,9 @@ import Testing
     let cases: [(LogImage, NodeID, UInt64, String)] = [
       (
         image, NodeID(4), TestLog.digest,
-        "is the log of node n3, and the identity beside it that of node n4"
+        "is the log of node n3, but the identity file belongs to node n4"
       ),
-      (image, TestLog.node, 1, "and the identity beside it were made with different"),
+      (image, TestLog.node, 1, "and the identity file were created with different"),
       (
         newer, TestLog.node, TestLog.digest,
         "log format 9 by a newer build, and this build reads format 4: start the newer build again"

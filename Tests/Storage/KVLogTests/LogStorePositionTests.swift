@@ -259,7 +259,7 @@ import Testing
         Issue.record("\(result)")
         continue
       }
-      #expect(text.contains("needed from position \(span.start) on"), "\(text)")
+      #expect(text.contains("needs from position \(span.start) onward"), "\(text)")
       #expect(after == image)
     }
   }

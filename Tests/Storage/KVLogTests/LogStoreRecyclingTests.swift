@@ -133,7 +133,7 @@ import Testing
     let again = try #require(throws: StorageError.self) {
       try FileLog.create(directory: path, nodeID: NodeID(1), creationDigest: 2)
     }
-    #expect(again.description.contains("holds a log already"))
+    #expect(again.description.contains("already contains a log"))
     log = try FileLog.open(directory: path, nodeID: NodeID(1), creationDigest: 2)
     #expect(log?.recovered.map(\.group) == [busy])
   }

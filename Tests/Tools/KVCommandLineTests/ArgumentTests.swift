@@ -52,14 +52,14 @@ import Testing
     #expect(problem(["k", "--timout", "1s"])?.contains("did you mean --timeout?") == true)
     #expect(problem(["k", "--time", "1s"])?.contains("did you mean --timeout?") == true)
     #expect(problem(["k", "--xyzzy"])?.contains("did you mean") == false)
-    #expect(problem(["k", "-x"])?.contains("has no flag -x") == true)
-    #expect(problem(["k", "-x"])?.contains("write -- before an argument") == true)
+    #expect(problem(["k", "-x"])?.contains("unknown flag -x") == true)
+    #expect(problem(["k", "-x"])?.contains("put -- before an argument") == true)
     #expect(problem(["k", "--timeout"]) == "--timeout needs a value: --timeout TIME")
-    #expect(problem(["k", "--hex=maybe"])?.contains("no value for it") == true)
-    #expect(problem(["k", "--timeout", "1s", "--timeout", "2s"])?.contains("twice") == true)
+    #expect(problem(["k", "--hex=maybe"])?.contains("invalid value 'maybe' for --hex") == true)
+    #expect(problem(["k", "--timeout", "1s", "--timeout", "2s"])?.contains("only once") == true)
     #expect(
-      problem([]) == "KEY is missing: usage: tool do KEY [VALUE] [flags]")
-    #expect(problem(["a", "b", "c"])?.contains("'c' is one argument too many") == true)
+      problem([]) == "missing argument KEY; usage: tool do KEY [VALUE] [flags]")
+    #expect(problem(["a", "b", "c"])?.contains("unexpected argument 'c'") == true)
   }
 
   @Test func helpWinsOverMistakes() throws {
@@ -95,8 +95,9 @@ import Testing
     }
     #expect(problem("timeout = 1s\ntimout = 2s")?.contains("the.conf, line 2") == true)
     #expect(problem("timout = 2s")?.contains("did you mean timeout?") == true)
-    #expect(problem("timeout") == "the.conf, line 1: 'timeout' is not of the form 'flag = value'")
-    #expect(problem("hex = 1\nhex = 0")?.contains("stands in line 1 already") == true)
+    #expect(
+      problem("timeout") == "the.conf, line 1: invalid line 'timeout': expected 'flag = value'")
+    #expect(problem("hex = 1\nhex = 0")?.contains("is already set on line 1") == true)
     #expect(problem("hex = 7")?.contains("the.conf, line 1") == true)
     #expect(self.problem(["k", "--config", "none"]) == "none can't be opened")
   }
@@ -104,7 +105,7 @@ import Testing
   @Test func valuesAreChecked() throws {
     let all = try settings(["k", "--timeout", "soon", "-o", "jsn", "-k", "12"])
     let error = #expect(throws: UsageError.self) { try all.duration("timeout") }
-    #expect(error?.description.hasSuffix("or 2 for 2 seconds") == true)
+    #expect(error?.description.hasSuffix("(a bare number is seconds)") == true)
     #expect(try all.integer("keyspace", in: 1...20) == 12)
     #expect(throws: UsageError.self) { try all.integer("keyspace", in: 13...20) }
     do {

@@ -59,13 +59,13 @@ import Testing
         n3  -       4      3     -      -      1   1.0G  2.0G
         n4  -       0      3     3   3.0G      -      -     -
 
-        3 of 4 partitions move, 3.0 GiB: about 1 m 36 s at the present rate.
-        Meanwhile 4 partitions can survive 1 further failure.
+        3 of 4 partitions move (3.0 GiB), taking about 1 m 36 s at the current rate.
+        During the change, 4 partitions can survive 1 further failure.
 
         """)
     #expect(
       PlanListing(status(joining), after: joining).text(width: 80).contains(
-        "n4 has less free space"))
+        "n4 has too little free space"))
   }
 
   @Test func whatWouldCostAMajorityOrAReplicaIsObjectedTo() {
@@ -102,13 +102,13 @@ import Testing
         PARTITION  FROM  TO  STAGE  SIZE  COPIED
                 1  n3    n4  cp     1.0G  [#####               ]  25 %
 
-        1 moving and 2 queued, 3.0 GiB in all: about 1 m 36 s at the present rate.
-        Limits: 4 partitions at once, 50.0 MiB/s a node.
+        1 moving and 2 queued, 3.0 GiB in total; about 1 m 36 s at the current rate.
+        Limits: 4 partitions at once, 50.0 MiB/s per node.
 
         """)
     #expect(
       MovesListing(status(joining, down: 4)).text(width: 80).contains(
-        "3 moves can't end without n4"))
+        "3 moves cannot finish without n4"))
     #expect(MovesListing(status(map())).isSettled && !MovesListing(status(joining)).isSettled)
   }
 
@@ -118,6 +118,7 @@ import Testing
     #expect(
       LeaderListing(status(map())).text(width: 80).contains("n1      5          5  meta 0 1 2 3"))
     #expect(
-      LeaderListing(status(map(), down: 1)).text(width: 80).hasSuffix("No leader: meta 0 1 2 3\n"))
+      LeaderListing(status(map(), down: 1)).text(width: 80).hasSuffix(
+        "Groups without a leader: meta 0 1 2 3\n"))
   }
 }

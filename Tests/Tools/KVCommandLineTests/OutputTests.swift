@@ -72,9 +72,9 @@ import Testing
         n2  127.0.0.1:7401  up         1       5    7  64.0M  1.1G    1h2m  0.1.0
         n3  127.0.0.1:7401  down       -       -    -      -     -       -  -
 
-        1 keyspace, 4 partitions, replication 3, map 1. n1 leads 2, n2 leads 1, n3 leads
-        0; 2 of 5 groups have no leader (2, 3).
-        n3 down: start it (n1 lost it 12 s ago)
+        1 keyspace, 4 partitions, replication factor 3, map epoch 1. n1 leads 2, n2
+        leads 1, n3 leads 0; 2 of 5 groups have no leader (2, 3).
+        n3 down: start it (n1 lost contact 12 s ago)
 
         """)
   }
@@ -85,7 +85,9 @@ import Testing
     status.rows[1].report?.peers = [.init(node: NodeID(3), link: .refused, sinceMilliseconds: 1)]
     let text = status.text().replacing("\n", with: " ")
     #expect(text.contains("n3  127.0.0.1:7401  refused      -"))
-    #expect(text.contains("n3 was refused by n2: it came with another data directory"), "\(text)")
+    #expect(
+      text.contains("n3 was refused by n2 because its data directory is not the one registered"),
+      "\(text)")
     #expect(text.contains("\(DirectoryAdvice.lostDisk)") && !text.contains("start it (n1"))
     guard case .array(let nodes) = try JSON(parsing: status.json().line.utf8)["nodes"] else {
       Issue.record("no nodes")
@@ -133,7 +135,7 @@ import Testing
         n1  127.0.0.1:7401  starting
         -   127.0.0.1:7402  down
 
-        No node serves: the cluster is not formed yet.
+        No node is serving requests: the cluster has not been bootstrapped yet.
         n1: this node is new; not met: n2 (nobody listens at 127.0.0.1:7402)
         127.0.0.1:7402 down: start it
 
@@ -164,9 +166,10 @@ import Testing
       text.contains(
         """
 
-        n1: ap: the stable time is 2 m 5 s behind; 1,200 deletions kept; 4,321 records
-        (3.0 MiB) owed to n3; 1 alarm, which the log of the node names; it coordinates
-        no writes: this node's clock is 300 ms ahead of the clocks of the other nodes
+        n1: ap: the stable time is 2 m 5 s behind (replicas may differ on newer writes);
+        1,200 tombstones; hints for n3: 4,321 records (3.0 MiB); 1 alarm (see the node's
+        log); not coordinating writes: this node's clock is 300 ms ahead of the clocks
+        of the other nodes
         """), "\(text)")
     // There is nothing to do about it.
     #expect(!text.contains("n2: ap:"))
@@ -180,12 +183,12 @@ import Testing
 
   @Test func hintsAreListedByTheNodeThatIsOwedThem() {
     var status = status()
-    #expect(HintList(status.rows).text() == "no node is owed anything\n")
+    #expect(HintList(status.rows).text() == "no pending hints\n")
     status.rows[0].report?.apReport = Self.quorum
     #expect(
       HintList(status.rows).text() == """
-        OWED TO  KEPT BY  RECORDS  BYTES   AGE
-        n3       n1         4,321   3.0M  2m5s
+        TARGET  STORED ON  RECORDS  BYTES   AGE
+        n3      n1           4,321   3.0M  2m5s
 
         """)
   }
@@ -204,8 +207,8 @@ import Testing
     let lines = summary.text(seconds: 2).split(separator: "\n")
     #expect(
       lines.prefix(3) == [
-        "1,200 records compared in 2.0 s, 10 differ, 8 repaired; replicas sent each other",
-        "2.0 MiB", "not reached, and not compared: n3",
+        "1,200 records compared in 2.0 s, 10 differ, 8 repaired; replicas exchanged 2.0",
+        "MiB", "unreachable nodes that were not compared: n3",
       ])
     #expect(lines.allSatisfy { $0.count <= 80 } && lines.last?.contains("delete them") == true)
     #expect(summary.json(seconds: 2)["undecided"] == .unsigned(1))
@@ -292,7 +295,7 @@ import Testing
     }
     #expect(
       Levels.explanation(.stale, .ap) == [
-        "ap: not there; reads have quorum, one, all, session"
+        "ap: not supported; the read levels are quorum, one, all, session"
       ])
   }
 }

@@ -65,7 +65,7 @@ import Testing
     #expect(failures.count == 2 && failures.lines == [[2], [4]])
     #expect(
       failures.summary(path: "f", command: "again") == ", 2 failed; 1 of them must be corrected in "
-        + "f; then 'again' tries all again")
+        + "f; then retry all with 'again'")
   }
 
   @Test func manyFailuresAreKeptAndTenAreShown() {
@@ -78,9 +78,9 @@ import Testing
     #expect(said.count == 11 && said.first == "line 1: down")
     #expect(failures.lines.count == 1000)
     #expect(
-      failures.summary(path: "f", command: "again") == ", 1,000 failed; 'again' tries them again")
+      failures.summary(path: "f", command: "again") == ", 1,000 failed; retry them with 'again'")
     #expect(
-      failures.summary(path: nil, command: "again").contains("give --failures FILE"))
+      failures.summary(path: nil, command: "again").contains("use --failures FILE"))
   }
 
   @Test func linesThatCanNeverBeStoredAreNotOfferedAsTheyAre() {
@@ -89,7 +89,7 @@ import Testing
     _ = failures.end(1, [1], .init("not a JSON object", isPermanent: true))
     #expect(
       failures.summary(path: "f", command: "again")
-        == ", 1 failed; correct them in f, then 'again' tries them again")
+        == ", 1 failed; correct them in f, then retry with 'again'")
   }
 
   @Test func whatAnEarlierImportLeftIsNotReplaced() {

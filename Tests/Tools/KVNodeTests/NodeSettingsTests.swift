@@ -93,7 +93,7 @@ import Testing
     #expect(try node(proxied).peerAddresses.map(\.address) == ["127.0.0.1:9"])
     #expect(
       try refusal(["--id", "2", "--peers", peers, "--peer-address", "2=127.0.0.1:9"])
-        .contains("names node 2 itself"))
+        .contains("lists this node (2)"))
   }
 
   @Test(arguments: [
@@ -113,11 +113,11 @@ import Testing
     let three = ["--id", "1", "--peers", "1=h:1,2=h:2,3=h:3"]
     for (arguments, said) in [
       (three + ["--replication", "5"], "--replication 5 needs at least 5 nodes"),
-      (three + ["--zones", "1=a"], "--zones leaves out node 2"),
-      (three + ["--zones", "1=a,2=a,3=b,9=d"], "--zones names node 9"),
+      (three + ["--zones", "1=a"], "--zones omits node 2"),
+      (three + ["--zones", "1=a,2=a,3=b,9=d"], "--zones lists node 9"),
       (["--id", "1", "--peers", ""], "--peers is empty"),
-      (["--id", "1", "--peers", "1=h:1,2=h:1"], "gives nodes 1 and 2 one address, h:1"),
-      (["--id", "1", "--mode", "foo"], "it must be one of cp, ap"),
+      (["--id", "1", "--peers", "1=h:1,2=h:1"], "gives nodes 1 and 2 the same address, h:1"),
+      (["--id", "1", "--mode", "foo"], "expected one of cp, ap"),
     ] {
       let text = try refusal(arguments)
       #expect(text.contains(said), "\(text)")

@@ -21,7 +21,7 @@ import Testing
       try plan(["-k", "carts", "--consistency", "one"])
     }
     #expect(
-      error?.description.contains("give --mode ap --level LEVEL") == true,
+      error?.description.contains("use --mode ap --level LEVEL") == true,
       "\(String(describing: error))")
     #expect(try plan(["--mode", "ap", "--level", "one"]).writeOptions.consistency == .one)
   }
@@ -35,7 +35,7 @@ import Testing
     ]
     #expect(
       try plan(["-k", "carts"]).problem(in: map)
-        == "'carts' is an ap keyspace: give --mode ap --level LEVEL")
+        == "'carts' is an ap keyspace; use --mode ap --level LEVEL")
     for arguments in [[], ["-k", "later"], ["--mode", "ap", "-k", "carts"]] {
       #expect(try plan(arguments).problem(in: map) == nil)
     }
@@ -53,6 +53,6 @@ import Testing
     #expect(problem(.ap, APSettings()) == nil)
     #expect(problem(.ap, APSettings(conflict: .siblings))?.contains("keeps siblings") == true)
     #expect(problem(.ap, APSettings(isPeriodic: true))?.contains("durability") == true)
-    #expect(problem(.cp, APSettings())?.contains("of another mode") == true)
+    #expect(problem(.cp, APSettings())?.contains("with a different mode") == true)
   }
 }

@@ -44,7 +44,8 @@ import Testing
     for key: Bytes in ["a", "b", "b", "b", "c", "a"] { siblings.add(key) }
     #expect(siblings.count == 2)
     #expect(
-      siblings.warning(in: "notes").contains("2 lines have the key of the line before: 'notes'"))
+      siblings.warning(in: "notes").contains(
+        "2 lines repeat the previous line's key; keyspace 'notes'"))
   }
 
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])

@@ -30,7 +30,7 @@ import Testing
       let put = try context("put", ["a", "b", "--consistency", level])
       let error = #expect(throws: UsageError.self) { try put.options() }
       #expect(
-        error?.description.hasSuffix("must be one of linearizable, quorum, one, all") == true)
+        error?.description.hasSuffix("expected one of linearizable, quorum, one, all") == true)
     }
     let get = try context("get", ["a", "--consistency", "strong"])
     let error = #expect(throws: UsageError.self) { try get.options() }
@@ -47,7 +47,7 @@ import Testing
   @Test func aReadAtLevelSessionNeedsWhatTheSessionHasSeen() throws {
     let get = try context("get", ["a", "--consistency", "session"])
     let error = #expect(throws: UsageError.self) { try get.options() }
-    #expect(error?.description.contains("give --session FILE, or --after INDEX") == true)
+    #expect(error?.description.contains("pass --session FILE, or --after INDEX") == true)
   }
 
   @Test func aLevelUnderTheNameOfAnotherCommandsFlagIsGuessed() throws {
@@ -79,7 +79,7 @@ import Testing
     #expect(all.consistency == .all)
     try Data("no token".utf8).write(to: URL(filePath: path))
     let error = #expect(throws: UsageError.self) { try put.options() }
-    #expect(error?.description.contains("holds no session token") == true)
+    #expect(error?.description.contains("is not a valid session file") == true)
   }
 
   @Test func anEndpointThatIsNoneIsWrongUsage() throws {
@@ -93,17 +93,17 @@ import Testing
   @Test func theHelpOfWhatMayBeDoneTwiceSaysToReadFirst() throws {
     for name in ["append", "incr"] {
       let text = try help(name)
-      #expect(text.contains("exits with 6 it is not known whether it was done"), "\(text)")
-      #expect(text.contains("read the key first."))
+      #expect(text.contains("Exit code 6 means that the outcome is unknown"), "\(text)")
+      #expect(text.contains("Read the key before you run the command again"))
     }
-    #expect(try help("append").contains("writes the whole value again"))
+    #expect(try help("append").contains("rewrites the whole value"))
     #expect(try help("append").contains("up to 1 MiB"))
     #expect(try help("put").contains("up to 1 MiB"))
   }
 
   @Test func theHelpSaysWhichCommandsHaveTablesAndWhatABareNumberIs() throws {
-    #expect(try help("incr").contains("elsewhere the same as simple"))
-    #expect(try help("get").contains("or 2 for 2 seconds"))
+    #expect(try help("incr").contains("no table format print the simple format"))
+    #expect(try help("get").contains("a bare number is seconds"))
   }
 
   @Test func theListOfCommandsIsInColumnsAndSaysTheExitCodes() throws {
@@ -117,7 +117,7 @@ import Testing
     #expect(columns.count == 1, "\(columns)")
     #expect(lines.allSatisfy { $0.count <= 80 })
     let text = lines.joined(separator: " ")
-    for code in ["0 ok", "3 not found", "5 unavailable", "6 deadline"] {
+    for code in ["0 success", "3 not found", "5 unavailable", "6 timeout"] {
       #expect(text.contains(code), "\(code)")
     }
   }

@@ -30,9 +30,9 @@ private func op(
     #expect(verdict.witness?.operations == history)
     #expect(
       verdict.witness?.explanation == [
-        "operation 3 (read -> a) shows what is of operation 1 (write a).",
-        "operation 2 (write b) began after that had ended, and was acknowledged before the read"
-          + " began.",
+        "operation 3 (read -> a) returned the value from operation 1 (write a).",
+        "operation 2 (write b) started after that value was written, and was acknowledged"
+          + " before the read started.",
       ])
   }
 
@@ -234,21 +234,21 @@ private func op(
     #expect(beyond.status == .violated)
     #expect(
       beyond.text
-        == "of 4 reads 2 were stale; versions behind: p50 0, p99 2, max 2, allowed 1")
+        == "2 of 4 reads were stale; versions behind: p50 0, p99 2, max 2, allowed 1")
     #expect(Guarantees(history).timeStaleness(boundNanoseconds: 30).status == .passed)
     let late = Guarantees(history).timeStaleness(boundNanoseconds: 29)
     #expect(late.status == .violated)
     #expect(late.witness?.operations.map(\.value) == ["a", "b", "a"])
     #expect(
       late.text
-        == "of 4 reads 2 were stale; replaced before the read by: p50 0 ns, p99 30 ns,"
+        == "2 of 4 reads were stale; time since overwrite: p50 0 ns, p99 30 ns,"
         + " max 30 ns, allowed 29 ns")
   }
 
   @Test func whatNobodyWroteIsNeverFresh() {
     let verdict = Guarantees([op(1, .read, "z", 0, 1)]).versionStaleness(bound: 1000)
     #expect(verdict.status == .violated)
-    #expect(verdict.text.hasSuffix("; 1 reads showed what nobody had written"))
+    #expect(verdict.text.hasSuffix("; 1 reads returned a value that had not been written"))
   }
 
   // MARK: ends
@@ -278,8 +278,8 @@ private func op(
     #expect(OutcomeCounts.verdict([known, refused]).status == .invalid)
     #expect(
       OutcomeCounts.verdict([known, known, known, refused]).text
-        == "0 of 1 read operations were answered, at least 1 must be (4 operations: 3 ok, 0 found"
-        + " another value, 1 refused, 0 unknown)")
+        == "only 0 of 1 read operations completed (minimum 1) (4 operations: 3 ok, 0 failed"
+        + " cas, 1 refused, 0 unknown)")
   }
 }
 

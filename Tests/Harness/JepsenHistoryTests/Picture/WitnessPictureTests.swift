@@ -31,13 +31,13 @@ import Testing
          2  p1 write 2                                     |----|
          3  p2 cas 2 -> 3 (outcome unknown)           |- - - - - - - - - - - - - - - - >
          4  p3 read -> 1                                             |----|
-         (in order of time, not to scale; > has no known end)
+         (in time order, not to scale; > marks an operation with no known end)
 
-            process     start        end  operation
-         1  0        0.000 ms   1.000 ms  write 1
-         2  1        1.500 ms   8.000 ms  write 2
-         3  2        1.200 ms  no answer  cas 2 -> 3 (outcome unknown)
-         4  3        8.100 ms   8.200 ms  read -> 1
+            process     start          end  operation
+         1  0        0.000 ms     1.000 ms  write 1
+         2  1        1.500 ms     8.000 ms  write 2
+         3  2        1.200 ms  no response  cas 2 -> 3 (outcome unknown)
+         4  3        8.100 ms     8.200 ms  read -> 1
 
           operation 4 (read -> 1) shows what is of operation 1 (write 1), and operation
           2 began after that.

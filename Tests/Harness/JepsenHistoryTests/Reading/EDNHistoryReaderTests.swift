@@ -120,46 +120,46 @@ import Testing
   static let broken: [(String, String)] = [
     (
       "{:type :invoke, :f :read, :process 0}\n{:type :invoke, :f :read, :process 0}",
-      "line 2, column 1: process 0 invokes :read while its :read of line 1 is open"
+      "line 2, column 1: process 0 invokes :read while its :read from line 1 is still pending"
     ),
     (
       "{:type :ok, :f :read, :process 0}",
       "line 1, column 1: process 0 completes an operation that it never invoked"
     ),
-    ("{:type :invoke, :f :read", "line 1, column 25: the history ends within brackets"),
-    ("{:type :invoke, :f :read]", "line 1, column 25: ] stands where a form of EDN should"),
+    ("{:type :invoke, :f :read", "line 1, column 25: unexpected end of history in brackets"),
+    ("{:type :invoke, :f :read]", "line 1, column 25: expected an EDN form, found ]"),
     ("{:type}", "line 1, column 1: a map has a key without a value"),
     (
       "[{:type :invoke, :f :read, :process 0}\n",
-      "line 2, column 1: the history ends, and the bracket of line 1 is not closed"
+      "line 2, column 1: unexpected end of history: the bracket opened on line 1 is not closed"
     ),
-    ("[] {:type :ok}", "line 1, column 4: something follows after the end of the history"),
+    ("[] {:type :ok}", "line 1, column 4: unexpected data after the end of the history"),
     (
       "{:type :invoke, :f :enqueue, :value 1, :process 0}",
-      "line 1, column 1: there is no check for :f :enqueue: known are :read, :write, :cas,"
-        + " :delete, :add, :append, :transfer, :generate, :acquire, :release and :txn of one"
+      "line 1, column 1: unsupported :f :enqueue; supported are :read, :write, :cas,"
+        + " :delete, :add, :append, :transfer, :generate, :acquire, :release and :txn with one"
         + " operation"
     ),
     (
       "\n {:type :invoke, :f :cas, :value 1, :process 0}",
-      "line 2, column 2: 1 stands where the values of a cas should, [old new]"
+      "line 2, column 2: expected the two values of a cas, [old new], found 1"
     ),
     ("{:type :invoke, :f :read}", "line 1, column 1: :process is missing"),
     (
       "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:r 2 nil]]}",
-      "line 1, column 1: a :txn is checked here only where it is one :r, :w or :append, as in"
-        + " [[:append 5 1]], and this is [[:r 1 nil] [:r 2 nil]]"
+      "line 1, column 1: unsupported :txn [[:r 1 nil] [:r 2 nil]]: a transaction must be a single"
+        + " :r, :w or :append, as in [[:append 5 1]]"
     ),
     (
       "{:type :invoke, :f :read, :process 0, :time 5} {:type :ok, :f :read, :process 0, :time 4}",
-      "line 1, column 48: process 0 completes at :time 4, before it invokes at 5"
+      "line 1, column 48: process 0 completes at :time 4, before its invocation at 5"
     ),
     (
       "{:type :invoke, :f :read, :process 0, :time 5} {:type :ok, :f :read, :process 0}",
       "line 1, column 48: :time is missing, though earlier operations have it"
     ),
-    ("{:a \"\\q\"}", "line 1, column 6: there is no such escape in a string of EDN"),
-    (":a", "line 1, column 1: :a stands where a map of an operation should"),
+    ("{:a \"\\q\"}", "line 1, column 6: invalid escape sequence in an EDN string"),
+    (":a", "line 1, column 1: expected an operation map, found :a"),
   ]
 
   @Test(arguments: broken)

@@ -120,47 +120,50 @@ enum RandomHistory {
   static let broken: [(String, String)] = [
     (
       #"{"process":1,"op":"raed","key":"a"}"#,
-      "line 1, column 19: there is no such op: it is one of read, write, cas, delete, add, append,"
+      "line 1, column 19: unknown op; expected one of read, write, cas, delete, add, append,"
         + " transfer, scan, generate, acquire, release"
     ),
     (start + #""end_ns":5,"ok":true}"#, "line 1: start_ns is missing"),
     (start + #""start_ns":9,"end_ns":5,"ok":true}"#, "line 1: end_ns 5 is before start_ns 9"),
     (
       start + #""start_ns":4,"end_ns":5,"ok":"maybe"}"#,
-      #"line 1, column 75: ok is true, false or "unknown""#
+      #"line 1, column 75: ok must be true, false or "unknown""#
     ),
     (
       start + #""start_ns":4,"end_ns":5,"ok":1}"#,
-      #"line 1, column 75: 1 stands where true, false or "unknown" for ok should"#
+      #"line 1, column 75: expected true, false or "unknown" for ok, found 1"#
     ),
     (start + #""start_ns":4,"end_ns":5}"#, "line 1: ok is missing"),
     (
       start + #""start_ns":4,"ok":true}"#,
-      "line 1: end_ns is missing, though ok says that an answer came"
+      "line 1: end_ns is missing, but ok indicates that the operation completed"
     ),
     (
       whole + "\n\n" + start,
-      "line 3, column 46: the line ends where a name in quotes should stand"
+      "line 3, column 46: expected a name in quotes, found the end of the line"
     ),
-    (whole + "\n" + whole + "x", "line 2, column 80: x stands where the end of the line should"),
-    (start + #""start_ns":-4}"#, "line 1, column 57: start_ns is less than 0"),
+    (whole + "\n" + whole + "x", "line 2, column 80: expected the end of the line, found x"),
+    (start + #""start_ns":-4}"#, "line 1, column 57: start_ns must not be negative"),
     (
       start + #""start_ns":1.5}"#,
-      "line 1, column 57: a number with a fraction or exponent stands where a number of start_ns"
-        + " should"
+      "line 1, column 57: expected a number for start_ns, found a number with a fraction or"
+        + " exponent"
     ),
-    (start + #""start_ns":99999999999999999999}"#, "line 1, column 57: a number is beyond 64 bits"),
-    (start + #""key":"b"}"#, "line 1, column 46: a field stands twice"),
-    (#"{"key":"\ud800"}"#, "line 1, column 11: half of a surrogate pair stands alone"),
+    (
+      start + #""start_ns":99999999999999999999}"#,
+      "line 1, column 57: number does not fit in 64 bits"
+    ),
+    (start + #""key":"b"}"#, "line 1, column 46: duplicate field"),
+    (#"{"key":"\ud800"}"#, "line 1, column 11: unpaired surrogate in a Unicode escape"),
     (#"{"key":null}"#, "line 1, column 8: key must be a string"),
-    (#"{"value":[1,null]}"#, "line 1, column 13: null stands within a list or a map"),
-    (#"{"value":{"a":1,"a":2}}"#, "line 1, column 10: a map has a field twice"),
+    (#"{"value":[1,null]}"#, "line 1, column 13: null is not allowed in a list or a map"),
+    (#"{"value":{"a":1,"a":2}}"#, "line 1, column 10: duplicate field in a map"),
     (
       "{\"value\":" + String(repeating: "[", count: 100),
-      "line 1, column 74: brackets stand within brackets more than 64 deep"
+      "line 1, column 74: arrays and objects are nested more than 64 levels deep"
     ),
-    ("hello", "line 1, column 1: h stands where an object of JSON should"),
-    ("{\"process\":\"a\"}", "line 1, column 12: \" stands where the number of a process should"),
+    ("hello", "line 1, column 1: expected a JSON object, found h"),
+    ("{\"process\":\"a\"}", "line 1, column 12: expected a process number, found \""),
   ]
 
   @Test(arguments: broken)
@@ -182,7 +185,7 @@ enum RandomHistory {
     options.limits.operations = 1
     #expect(
       problem(Self.whole + "\n" + Self.whole, options)
-        == "line 2: there are more than 1 operations")
+        == "line 2: too many operations: the limit is 1")
   }
 
   @Test func nothingIsAHistoryOfNothing() throws {

@@ -46,7 +46,7 @@ import Testing
         Issue.record("\(String(describing: reply))")
         continue
       }
-      #expect(failure.message.contains("none that a read of this key gave"), "\(failure)")
+      #expect(failure.message.contains("not returned by a read of this key"), "\(failure)")
     }
     let read = try QuorumTests.get(cluster, carts, at: 0, .quorum)
     #expect(try QuorumTests.values(read) == ["precious"])
@@ -57,7 +57,7 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "tea", at: 0, .all))
     let refused = try QuorumTests.failure(
       try QuorumTests.put(cluster, carts, nil, at: 0, .quorum))
-    #expect(refused.notStarted && refused.message.contains("deletes nothing"), "\(refused)")
+    #expect(refused.notStarted && refused.message.contains("would delete nothing"), "\(refused)")
     let read = try QuorumTests.get(cluster, carts, at: 0, .quorum)
     try Self.put(cluster, carts, nil, at: 0, after: read)
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .quorum)) == [])

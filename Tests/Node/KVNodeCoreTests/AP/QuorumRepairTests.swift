@@ -57,7 +57,7 @@ import Testing
       #expect(found.records.map(\.held.key).sorted() == (0..<5).map(Self.key))
       #expect(found.records.allSatisfy { $0.others == [NodeID(2)] })
     }
-    #expect(cluster.nodes[0].errors.contains { $0.contains("n2 lacks records") })
+    #expect(cluster.nodes[0].errors.contains { $0.contains("possible data loss on n2: records") })
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.alarms > 0)
     // The others hold them still, and a new version is taken by all.
     for number in 0..<5 {
@@ -97,7 +97,8 @@ import Testing
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let alarms = cluster.nodes[reader].errors
     #expect(
-      alarms.count == 1 && alarms[0].hasPrefix("\(partition): n2 lacks a record"), "\(alarms)")
+      alarms.count == 1 && alarms[0].hasPrefix("\(partition): possible data loss on n2: a record"),
+      "\(alarms)")
     #expect(cluster.nodes[reader].core.report(now: cluster.now).apReport.alarms == 1)
     let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
     #expect(found.undecided == 1 && found.records.first?.others == [NodeID(2)])
@@ -202,7 +203,7 @@ import Testing
     let errors = asked.events.compactMap { event in
       if case .note(.error, let text) = event { text } else { nil }
     }
-    #expect(errors.count == 1 && errors.allSatisfy { $0.contains("was never asked") })
+    #expect(errors.count == 1 && errors.allSatisfy { $0.contains("did not include this replica") })
     #expect(batch == nil, "\(String(describing: batch))")
   }
 
@@ -214,20 +215,20 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 2000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.first?.node == NodeID(3))
-    #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("node 3 is owed records") })
+    #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("storing hints for node 3") })
     cluster.milliseconds += Limits.hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
-    #expect(cluster.nodes[0].warnings.contains { $0.contains("it is left to a round") })
-    #expect(cluster.nodes[0].notes.contains("node 3 is owed no records any more"))
+    #expect(cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })
+    #expect(cluster.nodes[0].notes.contains("no hints are pending for node 3 any more"))
     #expect(
       cluster.nodes[0].warnings.contains {
-        $0.hasPrefix("deletions in ap keyspaces have been kept") && $0.contains("n3")
+        $0.hasPrefix("tombstones in ap keyspaces have not been purged") && $0.contains("n3")
       })
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
-    #expect(cluster.nodes[0].notes.contains("deletions in ap keyspaces are forgotten again"))
+    #expect(cluster.nodes[0].notes.contains("tombstone purging in ap keyspaces has resumed"))
   }
 
   @Test func whereNoHintsAreKeptARoundBringsWhatWasMissed() throws {
@@ -236,7 +237,7 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
-    #expect(!cluster.nodes[0].warnings.contains { $0.contains("it is left to a round") })
+    #expect(!cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })
     let rounds = cluster.nodes.flatMap(\.rounds).count
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)

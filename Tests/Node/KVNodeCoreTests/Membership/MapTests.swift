@@ -68,8 +68,9 @@ import Testing
       #expect(refusal.reason == .starting && refusal.notStarted)
       #expect(refusal.retryAfter > .zero)
       let missing =
-        "not met: n2 (nobody listens at 127.0.0.1:7402), n3 (nobody listens at 127.0.0.1:7403)"
-      #expect(refusal.message.contains(isAlone ? missing : "is being formed"))
+        "not connected: n2 (connection refused at 127.0.0.1:7402), "
+        + "n3 (connection refused at 127.0.0.1:7403)"
+      #expect(refusal.message.contains(isAlone ? missing : "is bootstrapping"))
     }
     guard case .health(let health)? = try cluster.ask(0, Request(.health)),
       case .status(let report)? = try cluster.ask(0, Request(.status))

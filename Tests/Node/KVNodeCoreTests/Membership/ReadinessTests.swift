@@ -78,7 +78,8 @@ import Testing
     let alone = try waiting(cluster, 0)
     #expect(
       alone.hasSuffix(
-        "not met: n2 (nobody listens at 127.0.0.1:7402), n3 (nobody listens at 127.0.0.1:7403)"),
+        "not connected: n2 (connection refused at 127.0.0.1:7402), "
+          + "n3 (connection refused at 127.0.0.1:7403)"),
       "\(alone)")
     // Whoever is turned away hears the same, and the log once.
     guard case .failed(let failure)? = try cluster.ask(0, cluster.get("a")) else {
@@ -90,7 +91,7 @@ import Testing
     for at in 1..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 3_000)
     #expect(try waiting(cluster, 0).isEmpty)
-    #expect(cluster.nodes[0].notes.last == "waiting no longer")
+    #expect(cluster.nodes[0].notes.last == "no longer waiting for other nodes")
     #expect(cluster.nodes[0].notes.count { $0 == alone } == 1)
   }
 
@@ -100,15 +101,16 @@ import Testing
     }
     try cluster.run(milliseconds: 3_000)
     let refused = try waiting(cluster, 1)
-    #expect(refused.contains("n1 (it refuses this node: nodes 2 and 1 were started with different"))
-    #expect(refused.contains("n3 (it refuses this node: nodes 2 and 3 were started with different"))
+    #expect(refused.contains("n1 (rejected this node: nodes 2 and 1 were started with different"))
+    #expect(refused.contains("n3 (rejected this node: nodes 2 and 3 were started with different"))
   }
 
   @Test func anInterpretersReasonIsSaid() throws {
     let cluster = try TestCluster(down: 1..<3)
     cluster.unknownAddresses = ["127.0.0.1:7402": "the name has no address"]
     try cluster.run(milliseconds: 1_000)
-    #expect(try waiting(cluster, 0).contains("n2 (the name has no address), n3 (nobody listens"))
+    #expect(
+      try waiting(cluster, 0).contains("n2 (the name has no address), n3 (connection refused"))
   }
 
   /// One that comes back into a formed cluster waits as well, and one that is cut off later.
@@ -121,8 +123,8 @@ import Testing
     try cluster.setDown(2)
     try cluster.run(milliseconds: 2_000)
     let text =
-      "waiting for a majority of the nodes; not reached: n2 (nobody listens at 127.0.0.1:7402), "
-      + "n3 (nobody listens at 127.0.0.1:7403)"
+      "waiting for a majority of the nodes; unreachable: "
+      + "n2 (connection refused at 127.0.0.1:7402), n3 (connection refused at 127.0.0.1:7403)"
     #expect(try waiting(cluster, 0) == text)
     try cluster.restart(0)
     try cluster.run(milliseconds: 2_000)
@@ -131,14 +133,14 @@ import Testing
     try cluster.restart(1)
     try cluster.run(milliseconds: 2_000)
     #expect(try waiting(cluster, 0).isEmpty)
-    #expect(cluster.nodes[0].notes == [text, "waiting no longer"])
+    #expect(cluster.nodes[0].notes == [text, "no longer waiting for other nodes"])
   }
 
   @Test func nodesThatStartTogetherLogNoWait() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 3_000)
     for node in cluster.nodes {
-      #expect(node.notes.allSatisfy { !$0.contains("not met") && !$0.contains("waiting") })
+      #expect(node.notes.allSatisfy { !$0.contains("not connected") && !$0.contains("waiting") })
     }
   }
 

@@ -183,7 +183,8 @@ import Testing
       body: .raft(.timeoutNow)
     ).encode(after: &envelope, into: &writer)
     let payload = writer.take()
-    #expect(throws: WireError.invalid("peer message: another's replica")) {
+    #expect(throws: WireError.invalid("peer message: the sending replica belongs to another node"))
+    {
       try bench.shard.peerFrame(from: NodeID(2), payload, now: bench.now, &bench.outputs)
     }
   }
