@@ -10,8 +10,8 @@
 
 struct clock_settings clock_settings(void) {
   struct clock_settings now = {0};
-  // Retries are bounded because the harness may die during an update. The last values read are then
-  // used.
+  // Retries are bounded because the harness may die during an update and leave the sequence number
+  // odd. After the last attempt, the settings are used as they were read.
   for (int attempt = 0; attempt < 1000; attempt++) {
     uint64_t before = setting(FAULT_CLOCK_SEQUENCE);
     now.is_active = setting(FAULT_CLOCK_ACTIVE) != 0;

@@ -12,7 +12,7 @@ struct clock_settings {
   uint64_t strobe_period, anchor;
 };
 
-/// Returns a consistent snapshot of the clock settings.
+/// Reads the clock settings, retrying (up to 1,000 attempts) if the harness is updating them.
 struct clock_settings clock_settings(void);
 
 bool is_wall_clock(clockid_t clock);

@@ -86,8 +86,8 @@ struct file {
   // Linked list of this file's undo records: the journal offsets of the first and last record (0 if
   // the list is empty), and the number of records. Protected by the journal lock.
   uint64_t first, last, records;
-  /// The journal's next sequence number when the latest sync of this file started. That sync may
-  /// cover the records with lower numbers.
+  /// The undo journal's next sequence number at the start of this file's latest sync. Records with
+  /// lower numbers may be covered by a sync that has already started.
   uint64_t sync_begun;
 };
 
@@ -121,19 +121,20 @@ bool find_place(int directory, const char *path, struct place *place);
 bool journal_start(const char *folder, uint64_t capacity);
 /// Records that `length` bytes at `offset` are about to be overwritten, or that the file is about
 /// to be resized to `length`. The caller holds the file's lock. Returns the record's sequence
-/// number.
+/// number, or 0 if the journal is full.
 uint64_t journal_write(struct file *file, int descriptor, uint64_t offset, uint64_t length,
                        uint64_t size);
 uint64_t journal_resize(struct file *file, int descriptor, uint64_t length, uint64_t size);
-/// Records a directory operation before it is performed. Returns the record's sequence number.
+/// Records a directory operation before it is performed. Returns the record's sequence number, or 0
+/// if the journal is full.
 uint64_t journal_name(enum fault_record_kind kind, const struct place *place,
                       const struct place *other, const char *kept);
 /// Cancels the record of a directory operation that failed.
 void journal_cancel_name(uint64_t sequence);
 /// Returns a lower bound for the sequence numbers of all future records.
 uint64_t journal_sequence(void);
-/// Records the result of a sync that covers the file's undo records with sequence numbers in [low,
-/// high).
+/// Records the result of a sync. The sync covers the file's undo records for which low <= sequence
+/// number < high.
 void journal_synced(struct file *file, uint64_t low, uint64_t high, bool succeeded);
 void journal_directory_synced(struct file *directory, uint64_t high);
 /// Discards the records of an inode that was just created or deleted. They describe an earlier file

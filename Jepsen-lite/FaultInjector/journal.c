@@ -101,7 +101,8 @@ static struct fault_record *reserve(uint64_t size) {
   return record;
 }
 
-/// Adds a completed record to the journal. Must be called before the change itself is made.
+/// Adds a fully written record to the journal. Must be called before the change that the record
+/// describes is made.
 static uint64_t publish(struct fault_record *record, struct file *file) {
   record->sequence = fault_add(head, FAULT_JOURNAL_NEXT_SEQUENCE, 1);
   enlist(record, (uint64_t)((char *)record - journal), file);

@@ -10,7 +10,8 @@ static int pass_on(int descriptor, enum kind kind) {
 }
 
 /// Starts a sync and returns a sequence number. The sync covers the file's undo records below that
-/// number. The lock ensures that every journaled change has also been performed.
+/// number. A change is journaled and performed under one lock, so taking that lock here ensures
+/// that every covered change has already been performed.
 static uint64_t begin(struct file *file) {
   pthread_mutex_t *lock = file->is_directory ? &names_lock : &file->lock;
   pthread_mutex_lock(lock);

@@ -14,7 +14,7 @@
 
 static uint64_t scaled(const struct clock_settings *settings, uint64_t length) {
   if (!settings->scales_waits || settings->rate == 0) return length;
-  // Round up, because a timer that fires too early would only be armed again.
+  // Round up so that the timer does not fire early, in which case the program would just rearm it.
   double factor = 1000000.0 / (1000000.0 + (double)settings->rate);
   return (uint64_t)((double)length * factor) + 1;
 }

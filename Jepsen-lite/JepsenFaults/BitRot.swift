@@ -14,9 +14,9 @@ package struct BitRot: Sendable {
   package let flips: [Flip]
   private let copies: [(file: String, copy: String)]
 
-  /// Flips `bits` bits in randomly chosen files, weighted by size. All-zero 512-byte blocks are
-  /// skipped because space that was never written holds no data. The original files are backed up
-  /// for `restore()`.
+  /// Flips `bits` bits at random positions in the matching files. All-zero 512-byte blocks are
+  /// skipped because space that was never written holds no data. A file is therefore chosen in
+  /// proportion to the size of its other blocks. The original files are backed up for `restore()`.
   ///
   /// - Parameter pattern: A substring of the paths to corrupt, such as `/log/` or `.sst`.
   /// - Parameter backup: Directory for the backups, outside `folder`. It is created or emptied.

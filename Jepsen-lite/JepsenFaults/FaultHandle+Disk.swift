@@ -20,7 +20,8 @@ extension FaultHandle {
   /// Allows `bytes` more bytes to be written, after which writes fail with ENOSPC.
   ///
   /// - Parameter countsOverwrites: If true, overwrites also consume space, as on a copy-on-write
-  ///   file system. Otherwise a preallocated file can still be filled.
+  ///   file system. Otherwise only writes that grow a file consume space, so a preallocated file
+  ///   can still be filled.
   package func limitSpace(
     toBytes bytes: Int, of pattern: String = "", countsOverwrites: Bool = false
   ) {

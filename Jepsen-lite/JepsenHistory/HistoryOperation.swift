@@ -10,7 +10,8 @@ package struct HistoryOperation: Hashable, Sendable {
     case read
     /// `value` is the value written.
     case write
-    /// Compare-and-set: `value` replaces `expected`. A `nil` value means that the key is absent.
+    /// Compare-and-set: `value` replaces `expected`. In both fields, `nil` means that the key is
+    /// absent.
     case cas
     case delete
     /// For a counter, `value` is the number added and `result` is the sum returned. For a set,
@@ -21,8 +22,8 @@ package struct HistoryOperation: Hashable, Sendable {
     /// A bank transfer or a workflow (saga).
     ///
     /// For a bank, `value` has the fields `from`, `to` and `amount`. For a workflow, `key` is the
-    /// workflow ID and `result` is the final state. `value` then lists the amount added to each
-    /// counter and the records created.
+    /// workflow ID, `value` lists the amount added to each counter and the records created, and
+    /// `result` is the workflow's final state.
     case transfer
     /// `value` is the sorted list of keys found under the prefix `key`.
     case scan

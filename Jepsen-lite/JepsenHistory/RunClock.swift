@@ -1,7 +1,7 @@
 internal import Glibc
 
-/// Measures nanoseconds since a run's load started. The history, the faults and the node states all
-/// use the same clock.
+/// Measures the nanoseconds elapsed since the clock was created. A run creates one clock before its
+/// load starts, and uses that clock for the history, the faults and the node states.
 package struct RunClock: Sendable {
   private let beganNanoseconds: UInt64
 

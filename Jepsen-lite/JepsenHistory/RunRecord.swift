@@ -107,7 +107,7 @@ package struct FaultRecord: Hashable, Sendable {
 /// An interval during which a node stayed in one state.
 package struct NodeState: Hashable, Sendable {
   package enum Condition: String, Hashable, Sendable {
-    /// The node is running and leads the monitored group (or most of the groups).
+    /// The node is running and leads the Raft group that the harness monitors.
     case leader
     case follower
     /// The node is running, but its role is unknown.

@@ -5,8 +5,8 @@ package struct Verdict: Hashable, Sendable {
     case violated
     /// The check could not reach a decision, so nothing can be concluded.
     case unknown
-    /// The run proves nothing: a fault had no effect, too few operations succeeded, or the cluster
-    /// did not recover.
+    /// The run or history proves nothing. For example, a fault had no effect, too few operations
+    /// succeeded, the cluster did not recover, or the history could not be interpreted.
     case invalid
   }
 
@@ -18,7 +18,8 @@ package struct Verdict: Hashable, Sendable {
   package var method: String
   /// The findings in one or more sentences, with numbers.
   package var text: String
-  /// A small set of operations that demonstrates the finding, if the check produced one.
+  /// A small set of operations that demonstrates the violation, if the check produced one. The
+  /// linearizability checks try to shrink the set until no operation can be left out.
   package var witness: Witness?
   /// False if the system does not guarantee this property. The verdict is then informational.
   package var isGuaranteed = true
@@ -44,7 +45,7 @@ package struct Witness: Hashable, Sendable {
   package var key: String
   /// Sorted by start time.
   package var operations: [HistoryOperation]
-  /// Sentences that explain, step by step, why the operations cannot be linearized.
+  /// Sentences that explain, step by step, why the operations are a violation.
   package var explanation: [String]
 
   package init(key: String, operations: [HistoryOperation], explanation: [String]) {

@@ -80,7 +80,7 @@ enum Descriptor {
     throw NetworkError("no port on 127.0.0.1 is free for both TCP and UDP")
   }
 
-  /// Opens a UDP socket bound to `port`. Returns `nil` if the port is in use.
+  /// Opens a UDP socket bound to `port`. Returns `nil` on failure, such as when the port is in use.
   static func bindDatagrams(to port: UInt16) -> Int32? {
     let kind = SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
     let made = socket(AF_INET, Int32(kind), 0)

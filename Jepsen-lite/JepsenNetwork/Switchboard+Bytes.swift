@@ -6,7 +6,7 @@ extension Switchboard {
     guard end.isOpen else { return }
     switch connection.phase {
     case .identifying, .held:
-      // The opener closed the connection before it was established upstream.
+      // Drop the connection if the opener closed it before the proxy connected to the target.
       if events & (Readiness.peerEnded | Readiness.failed) != 0 {
         return drop(connection, resets: false)
       }
@@ -231,7 +231,7 @@ extension Switchboard {
   }
 
   /// Handles a pipe with one closed socket. If the sending socket is closed, resets the connection.
-  /// While the link is cut, the reset is deferred, because it could not cross the link.
+  /// A reset cannot cross a cut link, so it is deferred until the link is restored.
   private func propagateClose(_ connection: ProxyConnection, _ pipe: Pipe) {
     if !pipe.source.isOpen, !pipe.link.rule.isCut {
       drop(connection, resets: true)

@@ -111,9 +111,9 @@ extension Switchboard {
     }
   }
 
-  /// Handles a socket that failed abruptly, by resetting the connection. If the link from that
-  /// socket is cut, the reset is deferred, because it could not cross the link any more than data
-  /// can.
+  /// Handles a socket that failed abruptly, by resetting the connection. The reset travels to the
+  /// other endpoint over the same link as the failed socket's data. If that link is cut, the reset
+  /// is therefore deferred until the link is restored.
   func handleSocketFailure(_ connection: ProxyConnection, _ end: Socket) {
     close(end, resets: false)
     connection.pipe(from: end)?.discardAll()

@@ -63,7 +63,7 @@ package struct ComparisonRecord: Sendable {
   }
 
   /// Returns `history` with an end time for every operation. An operation without a response is
-  /// taken to last until its client starts the next one.
+  /// taken to last until its client starts the next operation, or else until the load ends.
   func withEnds(_ history: [HistoryOperation]) -> [HistoryOperation] {
     var history = history
     var next = [UInt64](repeating: run.loadEndNanoseconds, count: run.clients + 1)

@@ -44,8 +44,8 @@ enum MachineReport {
       """
   }
 
-  /// Returns JUnit XML for CI systems, with one test case per verdict. A violation is a failure; an
-  /// unknown or invalid verdict is an error.
+  /// Returns JUnit XML for CI systems, with one test case per verdict. A violation is a failure if
+  /// the violated property is guaranteed. An unknown or invalid verdict is an error.
   static func junit(_ run: RunRecord) -> String {
     let escaped = Markup.escaped
     let name = "jepsen-lite \(run.workload) \(run.nemeses.joined(separator: ","))"

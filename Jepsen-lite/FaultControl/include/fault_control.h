@@ -167,7 +167,7 @@ enum fault_record_state {
   /// The sync that covered this change failed, so the change never becomes durable.
   FAULT_RECORD_FAILED,
   /// Synced, but the record is kept because an older change to the same file is not durable. A
-  /// rollback undoes both changes and then reapplies this one.
+  /// rollback undoes both changes and then reapplies the synced change.
   FAULT_RECORD_DURABLE,
   /// The change is durable or never happened, so there is nothing to undo.
   FAULT_RECORD_DEAD

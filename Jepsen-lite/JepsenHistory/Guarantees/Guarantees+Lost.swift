@@ -54,8 +54,9 @@ extension Guarantees {
     return counts
   }
 
-  /// Returns the acknowledged register writes that were lost, meaning that the key's final read
-  /// returned the value of an earlier write. That earlier write becomes the `survivor`.
+  /// Finds the registers whose final read returned the value of a write that a later acknowledged
+  /// write should have replaced. Returns one lost write per register: the last to start among those
+  /// acknowledged before the final read. The `survivor` is the write whose value was read.
   package func lostWrites(finalFrom: UInt64) -> [LostWrite] {
     var lost: [LostWrite] = []
     for key in keys where key.isRegister {
@@ -90,7 +91,8 @@ extension Guarantees {
   }
 
   /// Measures how stale each read of a set was, by counting the elements that the read missed. An
-  /// element counts if it was acknowledged before the read started and is in the final set.
+  /// element counts if it was acknowledged before the read started and is in the final set. The
+  /// final reads, which start at or after `finalFrom`, are not measured.
   package func setStaleness(finalFrom: UInt64) -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isSet(history) {

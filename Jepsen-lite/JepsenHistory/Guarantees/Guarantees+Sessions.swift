@@ -97,7 +97,8 @@ extension Guarantees {
     }
   }
 
-  /// Returns an earlier operation of the session that saw a newer value than `read` did, if any.
+  /// Returns an earlier operation of the session that read or wrote a newer value than `read`
+  /// returned, or `nil` if there is none.
   private func newerOperation(_ read: Int, than seen: Seen, _ key: KeyHistory) -> Int? {
     let operation = history[read]
     if let index = operation.index, let highest = seen.index, index < highest.highest {

@@ -49,8 +49,8 @@ extension Guarantees {
     return result
   }
 
-  /// Checks that no read is more than `bound` acknowledged writes behind. With a bound of 0, every
-  /// read must reflect all writes acknowledged before it started.
+  /// Checks that no read is more than `bound` acknowledged writes behind. With a bound of 0, no
+  /// read may return a value that an acknowledged write had replaced before the read started.
   package func versionStaleness(bound: Int) -> Verdict {
     stalenessVerdict("k-staleness") { age in
       age.versions > bound

@@ -25,6 +25,8 @@ package struct Guarantees: Sendable {
     }
 
     /// Builds the verdict. `what` is a plural noun for the operations examined, such as `reads`.
+    /// `fault` describes a violation, such as `returned a deleted value`. `more` is appended to the
+    /// verdict's text.
     func verdict(
       _ name: String, method: String, what: String, fault: String, more: String = ""
     ) -> Verdict {
@@ -42,9 +44,9 @@ package struct Guarantees: Sendable {
     }
   }
 
-  /// Builds a witness from the history indexes in `sources`; -1 denotes the initial value.
-  /// `explain` writes the explanation. It receives a display name for each index, such as
-  /// `operation 2 (write 5)`.
+  /// Builds a witness from the history indexes in `sources`; -1 denotes the initial value. The
+  /// closure `explain` returns the explanation. Its argument maps each index to a display name,
+  /// such as `operation 2 (write 5)`.
   func witness(
     _ key: String, _ sources: [Int], explain: ([Int: String]) -> [String]
   ) -> Witness {

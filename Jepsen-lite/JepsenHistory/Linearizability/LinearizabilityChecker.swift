@@ -3,11 +3,11 @@
 /// Register and counter histories are split by key, and each key is checked separately. This is
 /// sufficient because linearizability is a local property (Herlihy and Wing, 1990).
 ///
-/// If a register's written values are unique, Gibbons and Korach's zone algorithm decides it
-/// without a search (`RegisterZones`). Otherwise two searches race: just-in-time linearization and
-/// a depth-first search. The keys take turns, each for a limited number of search steps, so that a
-/// hard key does not starve the others. The other models have their own algorithms, in the `Models`
-/// directory.
+/// If a register's written values are unique, Gibbons and Korach's zone algorithm can usually
+/// decide the key without a search (`RegisterZones`). For an undecided key, two searches race:
+/// just-in-time linearization and a depth-first search. The keys take turns, each for a limited
+/// number of search steps, so that a hard key does not starve the others. The other models have
+/// their own algorithms, in the `Models` directory.
 package struct LinearizabilityChecker: Sendable {
   package enum Model: String, Sendable, CaseIterable {
     /// Operations: read, write, cas, delete. The register starts as `initial`, absent by default.

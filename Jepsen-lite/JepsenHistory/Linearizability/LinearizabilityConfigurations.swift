@@ -1,13 +1,15 @@
 /// The set of visited search configurations, stored in one flat array. A configuration is one state
 /// of the search; `SearchExpansion` describes its contents.
 ///
-/// A configuration is discarded if another one dominates it, that is, can be extended in every way
-/// that it can. A dominates B if all of the following hold:
+/// The store discards a configuration B if another configuration A dominates it. Any way to
+/// linearize the rest of the history from B then also works from A. A dominates B if all of the
+/// following hold:
 ///
 /// - Both have the same model state, the same position in the history and the same linearized
 ///   updates.
 /// - For every action, A has used no more operations with unknown outcomes than B.
-/// - Every operation that is "free" in B (needs no further linearizing) is also free in A.
+/// - Every operation that is "free" in B is also free in A. A free operation needs no further
+///   linearizing.
 struct ConfigurationStore {
   private static let dead = UInt64.max
 
@@ -15,8 +17,8 @@ struct ConfigurationStore {
   /// Number of leading words of a configuration that form its hash key. They hold the model state,
   /// the position in the history and the bitmap of linearized updates.
   private let keyWords: Int
-  /// Offset of the words of a configuration that count the used unknown-outcome operations. The
-  /// bitmap of operations that need no further linearizing ends here.
+  /// Word offset within a configuration at which the counters of unknown-outcome operations start.
+  /// The counters follow the bitmap of "free" operations, which need no further linearizing.
   private let freeEnd: Int
   private(set) var words: [UInt64] = []
   private(set) var count = 0

@@ -3,12 +3,13 @@
 ///
 /// Position r is the moment just before the r-th return in the history. A configuration at position
 /// r has linearized every operation that returned earlier. It also records which of the operations
-/// in progress are linearized, and how many unknown-outcome operations of each action.
+/// in progress are linearized. For each action, it counts the unknown-outcome operations that have
+/// taken effect.
 ///
 /// Operations are linearized just in time (Lowe, "Testing for linearizability", 2017). The
 /// "returning operation" is the one that returns at r. Once it is linearized, the search moves on
-/// to the next position. This misses no linearization, because any other operation can be deferred
-/// until after that return.
+/// to the next position. This misses no linearization, because the operations that are ordered
+/// after the returning operation can still be linearized at a later position.
 ///
 /// A blind write is legal in every state and always produces the same state. The search does not
 /// branch on blind writes that no operation observes. When a blind write is linearized, every other
@@ -259,8 +260,9 @@ struct SearchExpansion<Model: SearchModel> {
     let returning = Int(space.slots[Int(space.returns[cursor.position])])
     let isReturning = !candidate.isOfClass && candidate.slot == returning
     if !isReturning {
-      // On this branch, the next operation to return may not count as overwritten, so clear its
-      // bit. Another branch covers that case, by deferring the candidate until after the return.
+      // Clear the bit that lets the next operation to return count as overwritten. Another branch
+      // of the search covers that case: it skips that operation and defers the candidate until
+      // after the return.
       target[firstFreeWord + returning >> 6] &= ~(1 << UInt64(returning & 63))
     }
     let wasSeen = observe(&target)

@@ -61,9 +61,9 @@ struct SearchSpace: Sendable {
   let deaths: [(position: Int, number: Int)]
 
   var slotWords: Int { (slotCount + 63) / 64 }
-  /// Size of a search configuration in 64-bit words. It holds the model state, the position in the
-  /// history, two bitmaps of the operations in progress, and one counter for each group of
-  /// identical unknown-outcome operations.
+  /// Size of a search configuration in 64-bit words. A configuration holds the model state, the
+  /// position in the history, two bitmaps of the operations in progress, and `classSlotCount`
+  /// counters of unknown-outcome operations.
   var stride: Int { 2 + slotWords * 2 + classSlotCount }
 
   init<Model: SearchModel>(_ input: [Input], model: Model) {

@@ -7,9 +7,9 @@
 /// balances start at 0. If it has none, the possible initial balances are derived from the first
 /// read to complete, by undoing subsets of the transfers that had started by then.
 ///
-/// The check first compares the totals of all reads. It then searches for a linearization, treating
-/// all balances together as one state. If negative balances are forbidden, a transfer that would
-/// produce one is illegal.
+/// If the history has no writes, the check first compares the totals of all reads. The check then
+/// searches for a linearization, treating all balances together as one state. If negative balances
+/// are forbidden, a transfer that would produce one is illegal.
 final class BankModel: SearchModel {
   static let name = "linearizability of banks"
   /// Maximum number of candidate initial states when the initial balances are unknown.
@@ -218,11 +218,15 @@ final class BankModel: SearchModel {
   }
 
   /// Derives the possible initial balances from the first read to complete, by undoing transfers. A
-  /// transfer that ended before that read started is always undone. Any other transfer that started
-  /// before the read ended is tried both ways. Returns `nil` if there are too many candidates.
+  /// transfer that definitely took effect before that read started is always undone. Any other
+  /// transfer that started before the read ended is tried both ways. Returns `nil` if there are too
+  /// many candidates.
+  ///
+  /// If the history has writes or `input` has no read, the only candidate is a bank with all
+  /// balances at 0.
   ///
   /// - Parameter isFree: True if `input` is only part of a history, and the earlier operations are
-  ///   unknown.
+  ///   unknown. If the history also has writes, the result is `nil`.
   private func initialStates(_ input: [SearchSpace.Input], isFree: Bool = false) throws -> [Int64]?
   {
     var first: SearchSpace.Input?
@@ -290,9 +294,9 @@ final class BankModel: SearchModel {
     if case .transfer = actions[action] { true } else { false }
   }
 
-  /// Transfers commute in a history without writes, because balances are sums. This also holds if
-  /// negative balances are forbidden: a transfer that is legal now yields the same balances before
-  /// or after another transfer.
+  /// Returns true for a transfer in a history without writes, because balances are sums. If
+  /// negative balances are forbidden, the amount must also be non-negative. A transfer that is
+  /// legal now yields the same balances whether it precedes or follows another transfer.
   func commutes(_ action: Int) -> Bool {
     guard !hasWrites, case .transfer(_, _, let amount) = actions[action] else { return false }
     return allowsNegative || amount >= 0

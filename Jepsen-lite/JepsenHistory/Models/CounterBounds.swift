@@ -5,8 +5,9 @@
 /// ones and the upper bound the positive ones. The same bounds apply to the sum that an add
 /// returns, which includes that add itself.
 enum CounterBounds {
-  /// Finds the first operation that observed a sum outside its bounds. Returns its index in
-  /// `steps`, and in `cause` also the indexes of the adds that determine the violated bound.
+  /// Finds the first operation that observed a sum outside its bounds. `step` is that operation's
+  /// index in `steps`. `cause` lists that index and the indexes of the adds that determine the
+  /// violated bound.
   static func violation(
     _ steps: [LinearizabilityStep], initial: Int64
   ) -> (step: Int, cause: [Int])? {
@@ -82,8 +83,8 @@ enum CounterBounds {
   }
 
   /// Returns true if a sum observed in `part` cannot be reached from the initial value or from an
-  /// earlier observed sum. `initial` is `nil` if the initial value is unknown. Returns false
-  /// without checking if `part` has more than `maximumSums` observed sums.
+  /// earlier observed sum. `initial` is `nil` if the initial value is unknown. If `part` has more
+  /// than `maximumSums` observed sums, skips the check and returns false.
   static func isViolated(
     in part: [SearchSpace.Input], _ model: StepModel, initial: Int64?
   ) -> Bool {

@@ -122,8 +122,8 @@ struct ListSearch: SearchModel {
     needed(by: Int(input.action)).map { Int($0) }
   }
 
-  /// Finds the reads that returned a longer list than every read in `started`, and so reveal more
-  /// of the element order. Returns the indexes of the shortest and the longest such read.
+  /// Finds the reads that saw a longer list than every read in `returned`, and so reveal more of
+  /// the element order. Returns the indexes of the shortest and the longest such read.
   private func longerReads(_ input: [SearchSpace.Input], _ started: [Int]) -> [Int] {
     let most = started.reduce(0) { max($0, count(input[$1]) ?? 0) }
     let more = input.indices.filter { count(input[$0]) ?? 0 > most }
@@ -132,8 +132,9 @@ struct ListSearch: SearchModel {
     return first == last ? [first] : [first, last]
   }
 
-  /// Returns candidate witnesses: the last 8, 16, 32, … operations of `started`, by start time.
-  /// Each candidate also includes one read from `later`, which reveals the element order.
+  /// Returns candidate witnesses: the last 8, 16, 32, … operations of `returned`, by start time.
+  /// Unless `later` is empty, each candidate also includes one of its reads, which reveals the
+  /// element order.
   private func seeds(
     _ input: [SearchSpace.Input], _ started: [Int], _ later: [Int]
   ) -> [[Int]] {

@@ -8,13 +8,14 @@
 ///   token. This rule is skipped for locks without tokens.
 /// - A process holds the lock from the end of its acquire to the start of its release. An acquire
 ///   by another process that starts and ends in that interval is a violation, unless the holder's
-///   lease had expired by then. The lease counts from the start of the holder's acquire.
-/// - A guarded write must be refused if its token is lower than a token used before the write
+///   lease had expired when that acquire ended. The lease counts from the start of the holder's
+///   acquire.
+/// - A guarded write must be refused if a write with a higher token was acknowledged before it
 ///   started.
 ///
 /// A release with an unknown outcome may take effect at any later time. If it has no token, it may
-/// free a lock that the same process acquires later. Mutual exclusion is therefore not checked for
-/// those later acquires.
+/// free a lock that the same process acquires later. After such a release, the process is therefore
+/// never assumed to hold the lock.
 enum LockModel {
   static let name = "locks with fencing"
   private static let method = "order of the tokens"

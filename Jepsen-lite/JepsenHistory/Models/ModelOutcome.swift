@@ -12,8 +12,8 @@ struct ModelFinding {
   var text: String
   var operations: [Int]
   var explanation: [String] = []
-  /// True if `operations` is already as small as it needs to be or can be made, so that
-  /// `AnyTimeWitness` does not try to shrink it.
+  /// True if `AnyTimeWitness` should leave `operations` unchanged, because shrinking is unnecessary
+  /// or impossible.
   var isReduced = false
 }
 
@@ -103,15 +103,15 @@ extension HistoryOperation {
 ///
 /// The required order is given as a rank for each operation. Ranks never decrease in a valid
 /// linearization, and operations of equal rank may occur in any order. If an operation is not
-/// `isFixed`, its rank is only a lower bound.
+/// `isFixed`, its rank is only a lower bound, and is raised as far as real time requires.
 ///
-/// A valid order exists if and only if no operation ended before an operation of lower rank
+/// A valid order then exists if and only if no operation ended before an operation of lower rank
 /// started. Sorting by rank, and by start time within a rank, yields that order.
 struct RankedOrder {
   struct Operation {
     var source: Int
     var start: UInt64
-    /// `nil` if the operation may never have ended.
+    /// `nil` if the outcome is unknown.
     var end: UInt64?
     var rank: Int
     var isFixed = true

@@ -7,11 +7,11 @@
 /// fixes the order of the operations, which is expressed as ranks:
 ///
 /// - A read of Sk has rank 2k + 1.
-/// - An element that first appears in Sk was added just before the reads of Sk, so its add has rank
-///   2k.
-/// - If that element was added several times, the add that started first has rank 2k. Choosing it
-///   is safe, because a later start would only constrain the other operations more. The other adds
-///   have rank 2k or higher.
+/// - An element that first appears in Sk was added after the reads of the smaller sets and before
+///   the reads of Sk, so its add has rank 2k.
+/// - If that element was added several times, one add must have rank 2k, and the others rank 2k or
+///   higher. The add that started first gets rank 2k. This choice is safe, because any operation
+///   that must precede that add must also precede the adds that started later.
 /// - An acknowledged add that no read saw ranks anywhere after the last read.
 ///
 /// Every rank is therefore either fixed or a lower bound. `RankedOrder` raises each lower bound as

@@ -13,8 +13,8 @@ package enum WitnessPicture {
   /// Length in characters at which a single word is truncated.
   private static let longestWord = 800
 
-  /// Returns the timeline, at most `columns` wide, followed by a table of times and the
-  /// explanation.
+  /// Returns the timeline, followed by a table of times and the explanation. The timeline is at
+  /// most `max(columns, minimumColumns)` characters wide.
   package static func text(_ witness: Witness, columns: Int = 80) -> String {
     var lines = picture(witness, columns: columns)
     guard !lines.isEmpty else { return "" }

@@ -1,7 +1,7 @@
 internal import KVBase
 
 /// Parses EDN forms from a byte buffer. Malformed input throws a `ByteProblem` and never traps. If
-/// the input is merely truncated, the problem has `isIncomplete` set.
+/// the buffer ends within a form and more input may follow, the problem has `isIncomplete` set.
 struct EDNCursor {
   let bytes: [UInt8]
   var at: Int

@@ -63,8 +63,8 @@ package struct HistoryReader {
       format: options.format ?? .json, operations: json?.operations ?? [], bytes: bytes)
   }
 
-  /// Maximum number of bytes of whitespace and comments before the format is detected. Input that
-  /// exceeds it is rejected.
+  /// Maximum number of bytes, such as leading whitespace, to buffer while the format is still
+  /// unknown. Input that exceeds this limit is rejected.
   private static let undecidedBytes = 1 << 20
 
   private static let noHistory = HistoryProblem(

@@ -53,8 +53,8 @@ extension Witness {
       if positions.isEmpty && !isFound { return nil }
     }
 
-    /// Shrinks the operations in `candidates` to a witness, and keeps it if it is the smallest so
-    /// far. Returns whether `candidates` contained a violation.
+    /// Shrinks the operations in `candidates` to a witness, and keeps the witness if it is the
+    /// smallest so far. Returns false if no violation could be confirmed within the limits.
     private mutating func improve(
       _ candidates: [Int], whole: Bool, _ way: WitnessRegister.DroppedWrites,
       _ register: WitnessRegister
@@ -72,8 +72,8 @@ extension Witness {
       return true
     }
 
-    /// Returns all indexes of `steps`: the suspects first, then the other operations by their
-    /// distance in time from the suspects.
+    /// Returns all indexes of `steps`, starting with `suspects`. The other operations follow in
+    /// ascending order of their distance in time from the nearest of the first 16 suspects.
     private static func byNearness(_ steps: [LinearizabilityStep], _ suspects: [Int]) -> [Int] {
       let points = suspects.prefix(16).map { steps[$0] }
       let isSuspect = Set(suspects)

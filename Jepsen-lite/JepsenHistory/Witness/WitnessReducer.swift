@@ -27,7 +27,8 @@ struct WitnessReducer {
 
   /// Finds a prefix of `candidates` that contains a violation and shrinks it, dropping large chunks
   /// first and single operations last. `candidates` must be sorted with the most suspicious first.
-  /// Returns `nil` if no violation is confirmed even with all candidates.
+  /// Returns `nil` if no violation is confirmed even with all candidates, or if a limit is reached
+  /// before one is confirmed.
   mutating func reduce(
     _ candidates: [Int], firstSize: Int = 16, isViolated: ([Int]) -> Bool?
   ) -> Reduction? {

@@ -3,11 +3,12 @@
 ///
 /// Dropping a read or a failed cas only removes information. A dropped write may still have taken
 /// effect once, so it remains as an optional write. With `.anyTime` it may take effect at any time.
-/// With `.ownTime` it may do so only between its start and its end, and before its value was first
-/// observed. A dropped cas is weakened to such a write.
+/// With `.ownTime` it may do so only between its start and its end. If it is the only source of its
+/// value, it must also take effect before that value was first observed. A dropped cas is weakened
+/// to such a write.
 ///
 /// Only the dropped writes that could matter are included. These are the writes of values that the
-/// subhistory refers to, plus one other write for each failed cas.
+/// subhistory reads or expects, plus enough other writes to explain each failed cas.
 struct WitnessRegister {
   enum DroppedWrites: Sendable { case anyTime, ownTime }
 

@@ -84,8 +84,8 @@ struct StepWitnessBuilder {
   }
 
   /// Returns the possible initial counter values for the subhistory `part`, or `nil` if there are
-  /// too many. Takes the earliest observed sum and subtracts every subset of the adds that may
-  /// precede it.
+  /// too many. Among the operations that observed a sum, takes the one that ended first. From its
+  /// sum, subtracts every subset of the adds that may precede it.
   private static func sums(before part: [SearchSpace.Input], _ model: StepModel) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where !input.isOptional && model.needed(by: Int(input.action)) != nil {
@@ -125,9 +125,10 @@ struct StepWitnessBuilder {
     return ["No order of these operations that respects real time explains their results."]
   }
 
-  /// Explains a counter violation by stating the range of amounts that could have been added.
-  /// Applies if the witness has one read (adds before it) or two non-overlapping reads (adds
-  /// between them). Otherwise returns `nil`.
+  /// Explains a counter violation by stating the range of amounts that could have been added. With
+  /// one read in the witness, the range covers the adds before that read. With two non-overlapping
+  /// reads, it covers the adds between them. Returns `nil` for any other witness, or if the
+  /// observed change is within the range.
   private func counterExplanation(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
     guard !witness.model.hasSymbolicStates else { return nil }
     let reads = found.positions.filter {

@@ -2,10 +2,10 @@
 /// write, the chain of successful compare-and-sets that starts from its value, and the reads of
 /// those values.
 ///
-/// The operations of a block are contiguous in every linearization. So if any operation of block A
-/// ended before any operation of block B started, all of A precedes all of B. Two blocks that must
-/// each precede the other are a contradiction. Without such a pair, a valid order exists (see
-/// docs/testing/checkers.md).
+/// Two blocks never interleave in a linearization. So if any operation of block A ended before any
+/// operation of block B started, all of A precedes all of B. Two blocks that must each precede the
+/// other are a contradiction. Without such a pair, the blocks can be ordered consistently with real
+/// time (see docs/testing/checkers.md).
 ///
 /// A block's "zone" is the interval between the earliest end and the latest start of its
 /// operations. The zone is "forward" if the earliest end comes first, and "backward" if all the

@@ -90,10 +90,12 @@ struct ZoneContradiction {
     /// `late` must be linearized after `early`, but ended before `early` started. Either `late`
     /// read the value that `early` writes, or its value comes later in the same cas chain.
     case order(early: Int, late: Int)
-    /// Two blocks (cas chains) must each precede the other. `ended` ended before `beforeStartOf`
-    /// started, and `and` ended before `beforeStartOfOwn` started. The first and the last belong to
-    /// one block, the middle two to the other. `ended` is `nil` for the initial value, which
-    /// precedes all operations.
+    /// Two blocks (cas chains), A and B, must each precede the other. The four values are
+    /// operations.
+    /// - A precedes B, because `ended` (in A) ended before `beforeStartOf` (in B) started.
+    /// - B precedes A, because `and` (in B) ended before `beforeStartOfOwn` (in A) started.
+    ///
+    /// `ended` is `nil` for the initial value, which precedes all operations.
     case blocks(ended: Int?, beforeStartOf: Int, and: Int, beforeStartOfOwn: Int)
     /// A cas failed although the register held its expected value throughout. The operation `after`
     /// shows that the value had been written, and `before` that it had not been replaced yet.

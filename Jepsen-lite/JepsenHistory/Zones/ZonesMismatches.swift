@@ -3,9 +3,9 @@
 ///
 /// A mismatch that expected `e` must be linearized before `e` is written, or after `e` is replaced.
 /// The times of the operations in the block of `e` often determine which, and the mismatch then
-/// adds no constraint. The exception is a mismatch that must follow the last value of a block. Only
-/// another block's write can replace that value, so such a write must start before the mismatch
-/// ends.
+/// adds no constraint. The exception is a mismatch that must follow the last value of a block. No
+/// operation of that block replaces the value, so a write from outside the block must start before
+/// the mismatch ends.
 struct ZoneMismatches {
   private struct Open {
     var position: Int32
@@ -60,8 +60,8 @@ struct ZoneMismatches {
   /// Either choice changes the time span of the block (cas chain) that contains the value. "Before"
   /// raises the block's `lastStart` to the start of the cas. "After" lowers the block's `firstEnd`
   /// to the end of the cas. If one choice contradicts another block, the other choice is forced. If
-  /// both do, the history is not linearizable, and the cas and the two conflicting blocks are
-  /// returned.
+  /// both do, and no earlier choice for this block was a guess, the history is not linearizable. In
+  /// that case, returns the cas and the two conflicting blocks.
   mutating func choose(
     _ history: ZoneHistory, _ blocks: inout ZoneBlocks, forward: [Int32], prefersAfter: Bool
   ) -> (position: Int, around: [Int])? {

@@ -143,8 +143,8 @@ struct ZoneProof {
       if end(position) < end(theirs.0) { theirs.0 = position }
       if start(position) > start(theirs.1) { theirs.1 = position }
     }
-    // Shrink the proof. Each round fixes the two operations from one block, and looks in the other
-    // block for two that are closer together in their cas chain.
+    // Shrink the proof. Each step keeps the two operations chosen from one block, and searches the
+    // other block for two that are closer together in their cas chain.
     for _ in 0..<3 {
       mine = nearest(first, endedBefore: start(theirs.1), startedAfter: end(theirs.0)) ?? mine
       theirs = nearest(second, endedBefore: start(mine.1), startedAfter: end(mine.0)) ?? theirs

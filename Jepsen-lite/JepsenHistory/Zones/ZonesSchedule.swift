@@ -10,8 +10,8 @@
 struct ZoneSchedule {
   /// A heuristic for blocks (cas chains) that "wait" to be overwritten, because a failed cas needs
   /// their last value gone. Such a block can be moved ahead of a block that does not wait, which
-  /// then overwrites it. The cases differ in which blocks are moved. None always succeeds, so the
-  /// caller tries each in turn.
+  /// then overwrites it. The cases differ in which blocks are moved. No single case works for every
+  /// history, so the caller tries each in turn.
   enum Early: CaseIterable {
     /// Move only the blocks that wait to be overwritten and come directly next in the default
     /// order.
@@ -201,8 +201,8 @@ struct ZoneSchedule {
 }
 
 /// The "spare" operations: writes and compare-and-sets with unknown outcomes whose values were
-/// never observed. They may have taken effect, and are used only if a failed cas has no other
-/// explanation.
+/// never observed. They may have taken effect. `ZoneSchedule` inserts one only to explain a failed
+/// cas, when the next block in the default order starts too late to do so.
 struct ZoneSpares {
 
   private let history: ZoneHistory

@@ -35,8 +35,8 @@ package struct CrashArguments: Sendable {
   package var logKeep: String?
   package var reads = "read-index"
   package var isJSON = false
-  /// Planted fault for `kill-all`: after each kill, every node's data directory is rolled back to
-  /// its state at the previous kill.
+  /// Planted fault for `kill-all`: the nodes' data directories are copied after the first kill and
+  /// restored from these copies after every later kill.
   package var plantsRollback = false
 
   package static let usage = """

@@ -94,7 +94,7 @@ final class CrashCluster {
     await admin.close()
   }
 
-  /// Describes each node that should be running but has exited.
+  /// Describes each node that should be running but has exited. Such an exit is a violation.
   func unexpectedExits() -> [String] {
     Self.nodes.compactMap { node in
       guard let process = processes[node], let status = process.poll() else { return nil }
@@ -192,7 +192,7 @@ final class CrashCluster {
     return try Client(endpoints: endpoints)
   }
 
-  /// Waits until some node reports itself as leader for every group.
+  /// Waits until every group has a node that reports itself as the group's leader.
   func waitForLeaders(within timeout: Duration = HarnessLimits.recovery) async throws {
     let deadline = ContinuousClock.now + timeout
     let client = try await newClient(whenServing: Self.nodes, until: deadline)
@@ -207,8 +207,8 @@ final class CrashCluster {
   }
 
   /// Waits until `node` has applied everything that the leaders had applied when `node` started
-  /// serving. These target indexes are read only once, because a follower under load always lags
-  /// slightly: it learns of each commit only from the leader's next message.
+  /// serving. The leaders' applied indexes are read only once, because a follower under load never
+  /// reaches their current values: it learns of each commit only from the leader's next message.
   ///
   /// - Parameter asking: An already connected client, for use when the nodes reject new
   ///   connections.

@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// How long partitions were unavailable after a fault, in nanoseconds. It is computed from the
-/// operations that `Probe` issues once per millisecond.
+/// How long partitions were unavailable after a fault, in nanoseconds. The durations are computed
+/// from the operations that `Probe` issues once per millisecond.
 struct Outage: Sendable {
   /// The longest interval in which no operation succeeded on any of the measured partitions.
   var overall: UInt64

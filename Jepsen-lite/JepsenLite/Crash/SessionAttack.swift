@@ -7,8 +7,9 @@ internal import KVWire
 
 /// The `sessions` scenario: misbehaving clients attack a partition's client session table.
 ///
-/// They try to fill the table. They also use client IDs with future timestamps, because a partition
-/// refuses new sessions whose ID is no newer than that of an evicted session. Well-behaved clients
+/// They try to fill the table. They also use client IDs with future creation times. A partition
+/// refuses a new session whose creation time is no later than that of an evicted session, so
+/// evicting a session from the future would lock out all other new clients. Well-behaved clients
 /// must still be served, and an active client must keep its session.
 enum SessionAttack {
   private static let sessions = Limits.sessionsPerGroup + 4

@@ -107,7 +107,8 @@ enum TwoDown {
     for isPut in [true, false] {
       let name = isPut ? "put" : "get"
       let mine = answers.filter { $0.isPut == isPut }
-      // Ignore calls that started right at the kill, because a majority may still have served them.
+      // Ignore calls that started within 50 ms of the kill, because a majority may still have
+      // served them.
       let served = mine.filter { $0.error == nil && $0.began > 50_000_000 }
       if !served.isEmpty {
         report.violated("round \(round): \(served.count) \(name)s succeeded without a majority")

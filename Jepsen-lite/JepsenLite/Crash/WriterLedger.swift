@@ -80,8 +80,8 @@ struct WriterLedger: Sendable {
     counters[counter].sums.append(sum)
   }
 
-  /// Records a failed conditional write. This is a violation because no other client writes the
-  /// key.
+  /// Records a write whose condition failed. This is a violation because no other client writes the
+  /// key, so the condition must hold.
   mutating func conditionFailed(_ key: Int, _ sequence: UInt64, found: UInt64?) {
     violations.append(
       "\(name(ofKey: key)): conditional write \(sequence) expected version \(keys[key].version) "

@@ -8,8 +8,9 @@ internal import KVBase
 /// it. The first fault therefore starts after a random number of replica moves and targets the
 /// nodes present at that time. More faults follow while the change is in progress.
 struct MembershipNemesis {
-  /// Maximum number of rounds of faults during one membership change; the change then finishes
-  /// undisturbed. The limit is exceeded if more rounds are needed to use every nemesis.
+  /// Maximum number of rounds of faults during one membership change, after which the change
+  /// finishes undisturbed. A round injects the faults of one nemesis. The limit is exceeded if more
+  /// rounds are needed to use every nemesis.
   private static let maximumRounds = 3
   /// The first fault of a membership change starts after a random number of replica moves, up to
   /// this limit.

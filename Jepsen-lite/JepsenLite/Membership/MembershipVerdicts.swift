@@ -43,9 +43,10 @@ struct MembershipVerdicts {
       "\(text); \(hits) of \(others.count) other faults took effect during a change")
   }
 
-  /// Reports client latency and failed operations during joins and removals. Only failed operations
-  /// can fail the run, because latency depends on the machine. Returns `nil` if other faults would
-  /// distort the measurement.
+  /// Reports client latency and failed operations during joins and removals. High latency does not
+  /// fail the run, because latency depends on the machine. The run fails if an operation failed or
+  /// none completed. Returns `nil` if other faults would distort the measurement, if no node joined
+  /// or was removed, or if there is no baseline latency.
   func service(_ history: [HistoryOperation]) -> Verdict? {
     let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
     let moves = changes.filter { !kills.contains($0) }

@@ -15,9 +15,9 @@ struct DamagedBit: Sendable {
     around = Self.read(flip.file, at: start, count: 2 * Self.reach)
   }
 
-  /// Flips the bit back, but only if the surrounding bytes are unchanged. Otherwise the node has
-  /// overwritten the region and the damage is gone. Restoring the whole old file would be wrong
-  /// because the file may have grown since.
+  /// Flips the bit back, but only if the surrounding bytes are unchanged. If they have changed, the
+  /// node is assumed to have overwritten the damage. Restoring the whole old file would be wrong
+  /// because the file may have grown since the flip.
   ///
   /// - Returns: Whether the bit was restored.
   func restore() -> Bool {

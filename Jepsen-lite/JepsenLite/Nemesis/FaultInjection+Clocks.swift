@@ -97,8 +97,8 @@ extension FaultInjection {
   // MARK: Clock rates
 
   /// Runs each node's clocks at its own rate. After 40 % of the fault's duration, also isolates the
-  /// node that `choice` selects. That is normally the leader, so that only its lease protects it
-  /// from serving stale reads.
+  /// node that `choice` selects, normally the leader. Only its lease then prevents an isolated
+  /// leader from serving stale reads.
   mutating func driftClocks(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {
@@ -130,8 +130,8 @@ extension FaultInjection {
       tookEffect: clocks.tookEffect && blocked > 0)
   }
 
-  /// Slows a node's clocks and isolates the node at the same moment. A leader is thus cut off with
-  /// a freshly renewed lease that expires too late.
+  /// Slows a node's clocks and isolates the node at the same moment. If the node is a leader, it is
+  /// cut off with a freshly renewed lease, which the slow clock makes expire too late.
   mutating func slowClocks(_ victims: [Int], _ rate: Int) async -> FaultEffect {
     guard let victim = victims.first else { return noHandle("clocks at \(rate)/1000", []) }
     let what = "n\(victim): clocks run at \(rate)/1000 of normal speed, and the node is isolated"

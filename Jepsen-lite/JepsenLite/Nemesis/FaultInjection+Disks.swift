@@ -24,8 +24,8 @@ extension FaultInjection {
         what: what, nodes: victims, proof: "the nodes run without the fault library",
         tookEffect: false)
     }
-    // Start stalling syncs only just before the power loss, so that the lost writes contain client
-    // data rather than only the system's own bookkeeping.
+    // Start stalling syncs only just before the power loss. The last, unsynced writes should be
+    // client data that the system must preserve, not only the system's own bookkeeping.
     await waitForStart(before: Self.leadMilliseconds)
     for handle in handles { handle.stall(forMilliseconds: Self.stallMilliseconds) }
     for _ in 0..<Self.stallMilliseconds / 5

@@ -87,9 +87,9 @@ extension FaultInjection {
     return (text, stopped.contains { $0 > 0 } && isTight && silent.isEmpty && isOneWay)
   }
 
-  /// Returns the cut links on which the cut had no visible effect: they carried traffic before, but
-  /// nothing was blocked. Blocked traffic in either direction counts, because a node that only
-  /// sends responses goes quiet when requests stop arriving.
+  /// Returns the links between running nodes on which the cut had no visible effect: they carried
+  /// traffic before the cut, but nothing was blocked. Blocked traffic in either direction counts,
+  /// because a node that only sends responses goes quiet when requests stop arriving.
   private func silentPairs(
     _ inUse: [NodeLink], _ cuts: [NodeLink], _ stopped: [UInt64]
   ) -> [NodeLink] {

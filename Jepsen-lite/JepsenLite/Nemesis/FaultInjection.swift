@@ -133,7 +133,8 @@ struct FaultInjection: Sendable {
   }
 
   /// Asks the system for the current leader, retrying for a while if none is known. Picks a random
-  /// node if the system has no leaders.
+  /// node if the system has no leaders. Otherwise returns `nil` if the fault does not depend on the
+  /// leader or no leader was found.
   private mutating func findLeader() async -> ObservedLeader? {
     guard cluster.system?.hasLeaders ?? true else {
       let nodes = cluster.present

@@ -87,8 +87,9 @@ enum FaultSchedule {
   }
 
   /// Plans one to three overlapping faults of different families (network, process, clock), with
-  /// slightly staggered starts. The nemeses are drawn from `deck`, a shuffled queue, so that every
-  /// kind is used before any kind repeats.
+  /// slightly staggered starts. The nemeses are drawn from `deck`, a shuffled queue. Every nemesis
+  /// is therefore used before any repeats, unless it is postponed because its family is already in
+  /// the round.
   private static func mixture(
     from start: Int, longest: Int, _ nodes: [Int], _ abilities: ClusterCapabilities,
     _ deck: inout [Nemesis],

@@ -17,8 +17,8 @@ struct Nemesis: Sendable {
   var nodes = 1
   var needsFrames = false
   var needsFaultLibrary = false
-  /// Whether the `mix` nemesis never picks this nemesis. For example, the nemesis injects no fault,
-  /// or causes more clock drift than the system's guarantees allow for.
+  /// Whether the `mix` nemesis never picks this nemesis. Reasons include that it injects no fault,
+  /// or that it causes more clock drift than the system's guarantees allow for.
   var isExcludedFromMix = false
   /// Range of a fault's duration, in milliseconds.
   var length = 5_000...10_000

@@ -58,8 +58,9 @@ package enum RunCommand {
       settings.logKeep = arguments.logKeep
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
-      // If membership changes are the only faults, disable the harness's own retries, so that the
-      // cost of replica moves is measured as an application would see it.
+      // If membership changes are the only faults, let the client library choose the coordinators.
+      // The harness then does not retry a refused call on another node, so the cost of replica
+      // moves is measured as an application would see it.
       settings.rotatesCoordinators =
         MemberChanges(arguments).all.isEmpty || !arguments.faultNemeses.isEmpty
       return try KVSystem(nodes: arguments.nodes, settings: settings)

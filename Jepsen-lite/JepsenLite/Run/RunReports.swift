@@ -22,8 +22,8 @@ enum RunReports {
 
   static let lostFile = "lost.jsonl"
 
-  /// Returns a JSON line for each acknowledged write that was lost, with the write that raced with
-  /// it.
+  /// Returns a JSON line for each acknowledged write that was lost. The line also has the competing
+  /// write that survived, if there is one.
   private static func lostWrites(_ record: RunRecord) -> String {
     let guarantees = Guarantees(record.history)
     let lost =

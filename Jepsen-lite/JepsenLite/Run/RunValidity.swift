@@ -128,9 +128,9 @@ struct RunValidity {
 
   /// Returns the verdict on unexpected node behavior, or `nil` if there was none.
   ///
-  /// A crash is a violation, because the node detected a bug in itself. So is running on after a
-  /// failed sync, because durability is then not guaranteed. An exit for an unrelated reason only
-  /// makes the run invalid.
+  /// A crash is a violation, because the node detected a bug in itself. Continuing to run after a
+  /// failed sync is also a violation, because acknowledged data may not be durable. An exit for an
+  /// unrelated reason only makes the run invalid.
   static func verdict(ofEnds ends: [NodeFinding]) -> Verdict? {
     guard !ends.isEmpty else { return nil }
     return Verdict(

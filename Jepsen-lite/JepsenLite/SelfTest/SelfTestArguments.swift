@@ -15,8 +15,8 @@ package struct SelfTestArguments: Hashable, Sendable {
   package var tries = 3
   /// Maximum number of simulated seeds per fault and profile.
   package var seeds = 400
-  /// Time limit for catching one fault with one kind of run, in seconds. No new run starts after
-  /// the limit.
+  /// Time limit for catching one fault with one kind of run, in seconds. At the limit, a simulation
+  /// is stopped. A run on real processes may finish, but no new one starts.
   package var limit = 120
   package var out: String?
   package var isMarkdown = false

@@ -16,7 +16,8 @@ struct SelfTestRunner: Sendable {
       /// A check was violated.
       case violated
       case passed
-      /// The run was inconclusive or could not be started. The payload is the reason.
+      /// The run proved nothing, could not be started, or violated only checks that are not
+      /// expected to catch the planted fault. The payload is the reason.
       case inconclusive(String)
     }
 
@@ -28,7 +29,7 @@ struct SelfTestRunner: Sendable {
   }
 
   /// Repeats a run with the planted fault until a check catches the fault or the limit on attempts
-  /// or time is reached.
+  /// or time is reached. A simulation gets a single attempt, which covers many seeds.
   func tryToCatch(_ fault: SelfTestFault, _ way: SelfTestBackend) async -> Finding {
     let start = ContinuousClock.now
     let deadline = start + .seconds(arguments.limit)

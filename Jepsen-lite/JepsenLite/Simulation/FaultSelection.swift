@@ -20,8 +20,9 @@ package struct FaultSelection: Hashable, Sendable {
 
   package init(kept: [Kept]) { self.kept = kept }
 
-  /// Parses a list such as `3,7:120,12`, which selects three faults and limits fault 7 to 120 ms.
-  /// `none` selects no faults. Returns `nil` for any other syntax.
+  /// Parses a list such as `3,7:120,12`, which selects three faults and sets the duration of fault
+  /// 7 to 120 ms. The numbers must ascend. `none` selects no faults. Returns `nil` for any other
+  /// syntax.
   package init?(parsing text: String) {
     kept = []
     if text == "none" { return }
@@ -46,8 +47,7 @@ package struct FaultSelection: Hashable, Sendable {
     }.joined(separator: ",")
   }
 
-  /// Returns the selected faults of `plan`, or `nil` if the plan has no fault with a selected
-  /// number.
+  /// Returns the selected faults of `plan`, or `nil` if any selected number is not in the plan.
   func applied(to plan: KVSimulator.FaultPlan) -> KVSimulator.FaultPlan? {
     var faults: [PlannedFault] = []
     for one in kept {

@@ -13,8 +13,8 @@ struct FaultShrinker {
     var variant: UInt64 = 0
   }
 
-  /// Number of variants (runs with the same faults but different random choices) to try for each
-  /// candidate, once a single variant allows no further shrinking.
+  /// Number of variants (runs with the same faults but different random choices) in which the
+  /// removal of a fault is tried, once no more faults can be removed with a single variant.
   static let variants: UInt64 = 16
 
   /// Runs the simulation with these faults in each variant (set of random choices). Returns the
@@ -98,7 +98,8 @@ struct FaultShrinker {
     return false
   }
 
-  /// Halves the duration of each fault for as long as the run still fails.
+  /// Halves the duration of each fault for as long as the run still fails and the duration exceeds
+  /// 40 ms.
   private mutating func shorten(_ lengths: (Int) -> UInt64) async {
     for position in kept.indices {
       while isComplete {

@@ -21,8 +21,8 @@ package struct SimulationArguments: Sendable {
   package var endsAtFirst = false
   package var mayShrink = true
 
-  /// Whether to shrink a failing run's faults. False if the options ask to inspect one specific
-  /// run.
+  /// Whether to shrink a failing run's faults. False with `--no-shrink` or `--go-on`, if the
+  /// options ask to inspect one specific run, or if the profile has no fault plan.
   package var shrinks: Bool {
     mayShrink && !isTraced && !showsPlan && !continuesAfterViolation && faults == nil
       && variant == 0 && !hasNoPlan

@@ -137,8 +137,8 @@ package enum SimulationCommand {
       show("VIOLATED by \(summary.violated.count) of \(summary.runs) seeds")
       return .violated
     }
-    // With `--faults`, skip the checks that the run was a meaningful test. The user chose the
-    // faults, and they need not all take effect.
+    // With `--faults`, never report the run as too weak a test. The user chose the faults, and they
+    // need not all take effect.
     let problems = arguments.faults == nil ? summary.problems : []
     if summary.runs < arguments.seeds.count || !problems.isEmpty {
       for problem in problems { show("INVALID: \(problem)") }

@@ -18,11 +18,12 @@ package struct SimulationSummary: Sendable {
   /// After this many operations, every profile should have compacted its log, and every profile
   /// with faults should have installed a snapshot. Otherwise the runs are reported as invalid.
   private static let operationsThatFillALog: UInt64 = 10_000
-  /// Minimum number of injections of one fault kind before its success rate is checked.
+  /// Number of injections of one fault kind from which at least a third must have taken effect.
+  /// Otherwise the runs are invalid. A fault kind that never took effect makes them invalid after
+  /// only five injections.
   ///
-  /// The runs are invalid if fewer than a third of those injections took effect. The threshold is
-  /// low because some faults often do nothing: they wait for an election that does not happen, or
-  /// target a leader when there is none.
+  /// The required share is low because some faults often do nothing: they wait for an election that
+  /// does not happen, or target a leader when there is none.
   private static let minimumFaultSample: UInt64 = 12
   /// Minimum number of attempts of one operation kind before its success rate is checked. The runs
   /// are invalid if fewer than one attempt in `triesPerSuccess` succeeded.

@@ -37,7 +37,7 @@ package enum Call: Hashable, Sendable {
 
   package enum Level: Hashable, Sendable {
     case linearizable
-    /// The result is not older than anything that this client has already observed.
+    /// Requests a result that is not older than what this client's earlier calls returned.
     case session
     /// The local data of any replica, however old.
     case stale

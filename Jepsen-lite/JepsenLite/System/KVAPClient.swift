@@ -9,7 +9,8 @@ internal import KVClient
 /// then coordinate nearly all calls for the key, and clock skew between coordinators would hardly
 /// be tested.
 ///
-/// A client can also simulate an application that runs on one node. It then tries that node first.
+/// A client can also simulate an application that runs on one node. It then prefers that node
+/// instead of rotating.
 final class KVAPClient: SystemClient {
   /// Decides the order in which nodes are tried as coordinator.
   private struct Rotation: Sendable {
@@ -51,7 +52,7 @@ final class KVAPClient: SystemClient {
   private let holders: @Sendable (String) -> [Int]?
 
   /// - Parameter clients: One client per node, or a single client for all nodes.
-  /// - Parameter home: The node that this client is co-located with and tries first, numbered from
+  /// - Parameter localNode: The node that this client is co-located with and prefers, numbered from
   ///   1. `nil` rotates among the nodes.
   init(
     _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0, beside home: Int? = nil,

@@ -1,7 +1,7 @@
 internal import KVBase
 
 /// Checks the role changes and commits in the nodes' `--events` files against two Raft guarantees:
-/// at most one leader per term, and a commit index that never decreases.
+/// at most one leader per term, and a commit index that does not decrease while a node runs.
 struct KVEvents {
   private struct GroupTerm: Hashable {
     var group: Int
@@ -10,8 +10,8 @@ struct KVEvents {
 
   private struct Commit {
     var index: Int
-    /// Whether the node has logged a role change since this commit. If so, the node may have
-    /// restarted, and is allowed to report a lower commit index.
+    /// Whether the node has logged a role change since this commit. A restarted node logs its role
+    /// and starts from a lower commit index, so a lower index is allowed after a role change.
     var hasNewRole: Bool
   }
 

@@ -97,8 +97,8 @@ package final class KVSystem: SystemUnderTest {
     } else {
       let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
       command += ["--peers", peers.joined(separator: ",")]
-      // Raise the replication factor with the cluster size. Otherwise most faults would miss most
-      // keys.
+      // Raise the replication factor with the cluster size. Otherwise most faults would hit no
+      // replica of most keys.
       if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
     }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
@@ -116,8 +116,8 @@ package final class KVSystem: SystemUnderTest {
     try connect(client: number, to: settings.keyspaces[0], layout)
   }
 
-  /// Creates a client for `keyspace`. If `place` is given, the client is co-located with that node
-  /// (numbered from 1), so network partitions affect both in the same way.
+  /// Creates a client for `keyspace`. If `localNode` is given, the client is co-located with that
+  /// node (numbered from 1) and can reach only the nodes that `localNode` can reach.
   func connect(
     client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {

@@ -9,9 +9,9 @@ package protocol SystemUnderTest: Sendable {
   /// Number of nodes that bootstrap the cluster.
   var nodes: Int { get }
 
-  /// Whether each node can be given its own addresses for its peers, so that a connection's port
-  /// identifies the sending node. Otherwise the proxies identify the sender by the process that
-  /// opened the connection.
+  /// Whether different nodes can be given different addresses for the same peer. If so, each
+  /// directed link gets its own proxy port, which identifies the sending node. Otherwise the
+  /// proxies identify the sender by the process that opened the connection.
   var hasDirectedPorts: Bool { get }
   /// Whether traffic between nodes consists of frames with a big-endian 32-bit length prefix, so
   /// that the proxies can duplicate and reorder whole frames.
@@ -45,9 +45,9 @@ package protocol SystemUnderTest: Sendable {
   /// know a leader, and a description of the problem otherwise.
   func healthProblem() async -> String?
 
-  /// Checks the nodes' internal state after healing, when writes have stopped: for example equal
-  /// replicas, applied entries, and at most one leader per term. Empty if the system does not
-  /// expose such state.
+  /// Checks the nodes' internal state after healing, when writes have stopped. For example, the
+  /// replicas must be equal and have applied the same entries, and no term may have two leaders.
+  /// Returns no results if the system does not expose such state.
   func inspect(_ layout: Layout) async -> [Inspection]
 
   /// Returns the exit codes and log messages with which a node may exit under this fault.

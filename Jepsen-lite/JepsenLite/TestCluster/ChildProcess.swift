@@ -85,8 +85,9 @@ struct SpawnError: Error, CustomStringConvertible {
   var description: String
 }
 
-/// Starts child processes from a thread that lives as long as the harness. The kernel kills each
-/// child when its parent thread exits, so no child survives if the harness is killed.
+/// Starts child processes from a thread that lives as long as the harness. If `setpriv` is
+/// installed, each child is set up to be killed when that thread exits. No child then survives if
+/// the harness is killed.
 final class Spawner: Sendable {
   private let loop: EventLoop
   private static let setprivPath = "/usr/bin/setpriv"

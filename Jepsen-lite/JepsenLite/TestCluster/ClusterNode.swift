@@ -141,7 +141,8 @@ final class ClusterNode: Sendable {
     state.withLock { $0.allowedExits = (why, ends) }
   }
 
-  /// Reverts `allowExits`. An exit that happened before this call is still treated as allowed.
+  /// Reverts `allowExits`. An exit that happened before this call is still checked against the
+  /// allowed exits.
   func disallowExits() {
     checkForExit()
     state.withLock { $0.allowedExits = nil }

@@ -32,8 +32,8 @@ final class LocalCluster: Sendable {
   private struct RunState: Sendable {
     var system: (any SystemUnderTest)?
     var monitor: ClusterMonitor?
-    /// A key that the workload uses throughout the run. A fault that targets "the leader" hits the
-    /// leader of this key's Raft group.
+    /// One of the workload's keys. A fault that targets "the leader" hits the leader of this key's
+    /// Raft group.
     var hotKey = ""
   }
 

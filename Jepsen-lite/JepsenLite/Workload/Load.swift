@@ -55,7 +55,8 @@ struct Load {
     _ end: UInt64, _ stop: StopFlag
   ) async {
     let caller = caller(client, number, recorder)
-    // Use a separate random source for pacing, so that the workload's choices do not affect timing.
+    // Use a separate random source for pacing, so that the workload's random choices do not change
+    // when steps are due.
     var pacing = SeededRandom(seed: seed &* 7919 &+ UInt64(number))
     let interval = rate > 0 ? Duration.nanoseconds(1_000_000_000 * clients / rate) : .zero
     var next = ContinuousClock.now + interval * Double(pacing.below(1000)) / 1000

@@ -18,7 +18,7 @@ struct LockWorkload: Workload {
   }
 
   private let locks: Int
-  /// How long a client waits before it breaks a lock that another client holds.
+  /// A client breaks a lock once the same acquisition has been observed for longer than this.
   private let lease: Duration
   /// Whether writes to the guarded record check the fencing token. A test disables the check to
   /// show that stale lock holders can then write.

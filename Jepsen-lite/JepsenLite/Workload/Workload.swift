@@ -2,7 +2,8 @@ internal import JepsenHistory
 
 /// Defines the operations that clients perform and the checks that the resulting history must pass.
 protocol Workload: Sendable {
-  /// A key that is in use throughout the run. Nemeses target the leader of this key's group.
+  /// One of the workload's keys. A nemesis that targets the leader hits the leader of this key's
+  /// group.
   var hotKey: String { get }
 
   /// Writes the initial data before the load starts. These writes are recorded in the history too.
@@ -11,7 +12,7 @@ protocol Workload: Sendable {
   /// Runs one step of one client, consisting of one or a few operations.
   func step(_ caller: Caller) async
 
-  /// Reads all data after the cluster has healed, so that any lost write is detected.
+  /// Does the final reads after the cluster has healed, so that the checks can detect lost writes.
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async
 
   /// The checks to run on the history.
@@ -34,15 +35,17 @@ enum Check: Hashable, Sendable {
   case scans
   /// Each workflow's changes took effect completely or not at all.
   case workflows
-  /// Checks that no lock-protected record accepted a write from a client that had lost the lock.
-  /// Other clients may break a lock once `lease` has passed since it was requested.
+  /// Checks locks and their fencing tokens. A guarded record must reject a write whose token is
+  /// lower than that of an earlier write. Other clients may break a lock once `lease` has passed
+  /// since the lock was requested.
   case fencing(lease: Duration)
   case noLostWrites
   /// Checks linearizability although it is not guaranteed. A violation does not fail the run.
   case ifLinearizable(LinearizabilityChecker.Model)
   /// Counts lost writes without failing the run, for modes that are allowed to lose writes.
   case overriddenWrites
-  /// Counts lost set additions without failing the run, for modes that are allowed to lose them.
+  /// Counts lost set additions, for modes that are allowed to lose them. Losses fail the run only
+  /// if a set ends up empty despite acknowledged additions.
   case lostAdditions
   /// Measures how stale the reads of sets were.
   case setStaleness

@@ -169,8 +169,8 @@ package struct GossipCore: Sendable {
     if let number = own.nextReservation() { outputs.incarnation = number }
   }
 
-  /// Applies an update about a member. `isWhole` means that it came from a full state exchange and
-  /// may be outdated.
+  /// Applies an update about a member. `isFullState` means that the update came from a full state
+  /// exchange and may be outdated.
   private mutating func apply(
     _ update: MemberUpdate, isWhole: Bool, now: Instant, _ outputs: inout GossipOutputs
   ) {
@@ -276,8 +276,8 @@ package struct GossipCore: Sendable {
     if table.members[at].losesDatagrams { outputs.losingDatagrams.append(answerer) }
   }
 
-  /// Sends a message with piggybacked updates. Any suspicion of the receiver goes first, so that
-  /// the receiver can refute it (Lifeguard's buddy system, §IV.C).
+  /// Sends a message with piggybacked updates. If the receiver is suspected or down, that update
+  /// goes first, so that the receiver can refute it (Lifeguard's buddy system, §IV.C).
   private mutating func send(
     _ body: GossipMessage.Body, to at: Int, by transport: GossipOutputs.Transport,
     _ outputs: inout GossipOutputs
@@ -321,8 +321,8 @@ package struct GossipCore: Sendable {
         send(
           .ping(sequence: sequence, target: target, directoryID: directoryID), to: at,
           by: transport, &outputs)
-        // Also exchange state over TCP. The member may be up, but not know this node's address or
-        // not receive datagrams.
+        // If the member is considered down, also exchange state over TCP. It may be running, but
+        // not know this node's address or not receive datagrams.
         if table.members[at].isDown { sendFullState(isResponse: false, to: at, &outputs) }
       case .probeIndirectly(let target, let sequence):
         probeIndirectly(about: target, sequence, &outputs)

@@ -7,7 +7,8 @@ package import KVBase
 package struct GossipMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     /// A direct probe. The receiver sends `ack` only if it is `target` and has this data directory
-    /// ID, so that a node that reuses an address cannot respond for the previous owner.
+    /// ID, so that a node that reuses an address cannot respond for the previous owner. The ID 0
+    /// matches any data directory.
     case ping(sequence: UInt32, target: NodeID, directoryID: UInt64)
     /// Requests an indirect probe of `target`. The receiver sends `ack` if the target responds, and
     /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A).

@@ -14,8 +14,8 @@ package struct GossipSettings: Sendable {
   /// Interval between gossip rounds, and the number of members that each round sends updates to.
   package var gossipInterval: TimeAmount = .milliseconds(100)
   package var gossipFanout = 3
-  /// Retransmission multiplier: an update is sent this many times log2(cluster size), where the
-  /// logarithm is the number of binary digits.
+  /// Retransmission multiplier. The number of times that an update is sent is this value multiplied
+  /// by the number of binary digits of the cluster size (roughly its log2).
   package var transmissionsPerDigit = 2
   /// Expected number of members that probe a suspected member as soon as they learn of the
   /// suspicion.
@@ -24,12 +24,13 @@ package struct GossipSettings: Sendable {
   /// number of binary digits of the cluster size, roughly its log2.
   package var suspicionPerDigit: TimeAmount = .milliseconds(120)
   package var minSuspicionDigits = 7
-  /// A suspicion that no other member confirms lasts this many times the minimum timeout.
+  /// Ratio of the maximum suspicion timeout to the minimum. The maximum applies to a suspicion that
+  /// no other member confirms, if Lifeguard is enabled and the cluster has at least five members.
   package var maxSuspicionMultiplier: UInt64 = 6
   /// Interval between probes of down members, to detect a restart or a healed network partition.
   package var downProbeInterval: TimeAmount = .seconds(2)
-  /// Interval between full state exchanges for up to 32 members. It grows with each doubling of the
-  /// cluster size.
+  /// Interval between full state exchanges in a cluster of fewer than 64 members. From 64 members
+  /// on, the interval grows by this amount with each doubling of the cluster size.
   package var exchangeInterval: TimeAmount = .seconds(15)
   /// Enables Lifeguard: a node that appears to be slow itself waits longer before it suspects
   /// others, and a suspicion times out sooner as more members confirm it. Disable only to measure

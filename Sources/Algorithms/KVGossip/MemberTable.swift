@@ -9,8 +9,9 @@ package struct GossipMember: Hashable, Sendable {
   /// Whether the operator configured the address. If so, the member's advertised address is
   /// ignored.
   package var isAddressFixed: Bool
-  /// The member's address from this node's startup configuration, or empty if there is none. It is
-  /// also tried while the member is unknown or down.
+  /// The member's address from this node's startup configuration, or empty if there is none. Unless
+  /// `isAddressFixed` is set, datagrams also go to this address while the member is unknown or
+  /// down.
   package var seed: String
 
   package init(
@@ -87,7 +88,8 @@ struct MemberTable: Sendable {
       }
     }
 
-    /// Requires several consecutive losses, because any network drops a few datagrams.
+    /// Whether datagrams to or from the member are being lost. It takes several consecutive losses
+    /// to conclude that, because any network drops a few datagrams.
     var losesDatagrams: Bool { acksByLink >= 5 }
     var isDown: Bool { if case .down = state { true } else { false } }
 

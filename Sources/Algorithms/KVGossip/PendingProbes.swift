@@ -30,8 +30,9 @@ struct PendingProbes: Sendable {
 
   var nextDue: Instant { probes.map(\.due).min() ?? .distantFuture }
 
-  /// Number of probes on behalf of other members. They are limited to leave room for this node's
-  /// own.
+  /// Number of indirect probes in flight that other members requested. They may use only a quarter
+  /// of `Limits.openProbes`, so that this node can still start probes for its own failure
+  /// detection.
   private var requests: Int {
     probes.count { if case .request = $0.purpose { true } else { false } }
   }
@@ -54,8 +55,8 @@ struct PendingProbes: Sendable {
     return probes.remove(at: at)
   }
 
-  /// Records that a member asked to probe indirectly could not reach the target either. Its `nack`
-  /// shows that this node is not the cause of the missing response.
+  /// Records a `nack`: a member tried an indirect probe and could not reach the target either.
+  /// Receiving the `nack` shows that this node is not the cause of the missing response.
   mutating func nack(_ sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }),
       case .detection(nil, let missing) = probes[at].purpose

@@ -7,7 +7,8 @@ package import KVBase
 package enum APEntry: Hashable, Sendable {
   /// A write that a coordinator sent to the replicas.
   ///
-  /// - `floor`: The client's causal context covers all versions at or below this time.
+  /// - `floor`: The stable time in the client's causal context. The client counts as having seen
+  ///   all versions at or below this time.
   /// - `hints`: The replicas that were unreachable or busy and need a hint. Empty except in the
   ///   coordinator's own log.
   case update(KeyedRecord, floor: HybridTime, hints: [ReplicaID])
@@ -39,8 +40,8 @@ package enum APEntry: Hashable, Sendable {
   case clear
 }
 
-/// Entries that one replica appended in one event loop iteration. They form the payload of one data
-/// record in the node's log.
+/// A batch of entries that one replica appended, normally in one event loop iteration. The batch is
+/// the payload of one data record in the node's log.
 package struct APEntries: Hashable, Sendable {
   /// Sequence number of this batch, counted per replica. Log replay skips batches that have already
   /// been applied.

@@ -8,9 +8,10 @@ package enum APQuery: Hashable, Sendable {
   /// Absent keys are omitted.
   case records([KeyName])
   case page(RecordRange)
-  /// Summarizes the recently written records for anti-entropy. Returns one checksum per
-  /// `RecentSlot` (a bucket of keys) up to this time. A record is recent if it has versions above
-  /// the stable time, up to which all replicas already agree.
+  /// Requests the checksums that an anti-entropy round compares. Replicas already agree up to their
+  /// stable time, so the checksums cover only records with later versions. These records are
+  /// grouped into buckets by time and key hash (`RecentSlot`). The result has one checksum for each
+  /// bucket whose time is at or before `through`.
   case sums(through: HybridTime)
   /// Lists the keys in these anti-entropy buckets, each with a digest of its record.
   case outlines([RecentSlot])
@@ -79,9 +80,11 @@ package struct ScrubRange: Hashable, Sendable {
 
 /// A bucket of recently written keys. Anti-entropy compares one checksum per bucket.
 ///
-/// Two values select a key's bucket. The first is the second of the record's earliest timestamp
-/// above the stable time (up to which all replicas agree). The other is a few bits of the key's
-/// hash. The hash bits keep buckets small, so that a mismatch involves few keys.
+/// A key's bucket is determined by a time and a hash:
+///
+/// - `second`: The record's earliest timestamp above the replica's stable time, in whole seconds.
+/// - `bucket`: A few bits of the key's hash. They keep buckets small, so that a checksum mismatch
+///   involves few keys.
 package struct RecentSlot: Hashable, Comparable, Sendable {
   package static let bucketsPerSecond: UInt64 = 16
 
@@ -199,14 +202,15 @@ package struct APQueryResponse: Hashable, Sendable {
 /// The result of an `APQuery`.
 package enum APQueryResult: Hashable, Sendable {
   case record(APRecord)
-  /// The records found. Only the first `of` requested keys were looked up.
+  /// The records that were found. `of` is the number of requested keys that were looked up, counted
+  /// from the first key.
   case records([KeyedRecord], of: Int)
   case page([KeyedRecord], more: Bool)
   /// One checksum per anti-entropy bucket, sorted by bucket.
   ///
-  /// `nil` means that the replica's table of recently written keys (`RecentKeys`) is incomplete, so
-  /// a scrub must compare all records instead. An `outlines` query also returns `.sums(nil)` if its
-  /// keys do not fit in one message.
+  /// `nil` means that the replica's table of recently written keys (`RecentKeys`) is incomplete, or
+  /// that the checksums do not fit in one message. A scrub must then compare all records instead.
+  /// An `outlines` query also returns `.sums(nil)` if its keys do not fit in one message.
   case sums([SlotSum]?)
   case outlines([KeyDigest])
   case hints([KeyName], more: Bool)

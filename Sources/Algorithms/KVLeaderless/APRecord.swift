@@ -27,9 +27,9 @@ package struct VersionedValue: Hashable, Sendable {
 ///   but not in `live` is superseded.
 ///
 /// **Floors.** A record is interpreted together with a *floor*: the stable time of the replica that
-/// holds it, up to which all replicas agree. That replica counts every version at or below the
-/// floor as seen, because such a version can never become live there later. Tombstones at or below
-/// the floor are therefore not needed, and `trim` removes them.
+/// holds it. All replicas agree up to that time, so a version at or below the floor that is not
+/// live now will never become live. The replica therefore counts all versions at or below the floor
+/// as seen. It needs no tombstones for them, and `trim` removes such tombstones.
 ///
 /// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
 /// associative and idempotent, so replicas that merge the same updates converge regardless of
@@ -66,9 +66,10 @@ package struct APRecord: Hashable, Sendable {
 
   /// Returns the merge of this record and `other`, without trimming it.
   ///
-  /// `floor` and `otherFloor` are the stable times of the two replicas, and the higher one applies
-  /// to the result. A version that a replica lacks at or below its stable time normally counts as
-  /// superseded and is dropped. It is kept if that replica must have lost it instead (see `lost`).
+  /// `floor` is the stable time of this record's replica, and `otherFloor` is that of the other
+  /// replica. The higher one applies to the result. If a replica lacks a version at or below its
+  /// stable time, the version normally counts as superseded and is dropped. The version is kept if
+  /// only data loss can explain its absence (see `lost`).
   package func merged(
     with other: APRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> APRecord {
@@ -117,11 +118,12 @@ package struct APRecord: Hashable, Sendable {
     return missing.map(\.version)
   }
 
-  /// Whether data loss is the only explanation if this record lacks an old value that is live in
-  /// `other`. "Old" means at or below `floor`, this replica's stable time.
+  /// Whether this record's replica must have lost the old values that are live in `other` but
+  /// missing from this record. "Old" means at or below `floor`, the stable time of this record's
+  /// replica.
   ///
   /// Returns false if the other replica's stable time is lower. Also returns false if this record
-  /// knows a write that `other` has not seen, because that write may have superseded the value.
+  /// knows a write that `other` has not seen, because that write may have superseded the values.
   private func hasLost(
     _ other: APRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> Bool {

@@ -1,7 +1,7 @@
 package import KVBase
 
-/// Estimates the offset between this node's wall clock and the wall clocks of its peers. Every
-/// response to a clock query provides one measurement.
+/// Estimates the offset between this node's wall clock and the wall clocks of its peers. The
+/// measurements come from the peers' responses to clock queries.
 ///
 /// A peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock
 /// is therefore detected immediately, without a new measurement.
@@ -53,15 +53,17 @@ package struct ClockOffsets: Sendable {
     if error <= oldError || abs(new.origin - old.origin) > error + oldError { peers[at] = new }
   }
 
-  /// Returns the reason why this node must not coordinate ap writes ("clock quarantine"), or `nil`
-  /// if its wall clock is acceptable. The clock must be too far from the median of all clocks.
-  /// Disagreement with a single peer, or with half of the clocks, is not enough, because it does
-  /// not show which side is wrong.
+  /// Returns the reason why this node must not coordinate ap writes, or `nil` if its wall clock is
+  /// acceptable.
+  ///
+  /// The wall clock is rejected only if it is too far from the median of all clocks. Disagreement
+  /// with the only peer, or with just half of the clocks, does not show which side is wrong.
   package func quarantineReason(now: Now) -> String? {
     guard let heard = peers.map(\.measured).max() else { return nil }
     let offset = offsetFromMedian(now)
-    // The offset does not include possible drift since the last measurement. Drift is not evidence
-    // of a wrong clock, and an isolated node should keep accepting writes.
+    // The clocks may have drifted apart since the last measurement, but that is not added to the
+    // offset. Possible drift is no proof of a wrong clock, and an isolated node should keep
+    // accepting writes.
     guard abs(offset) > Int64(Limits.clockOffset.microseconds) else { return nil }
     let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
     let found = "this node's clock is \(distance) the clocks of the other nodes"
@@ -77,8 +79,10 @@ package struct ClockOffsets: Sendable {
   }
 
   /// Returns the physical time to pass to a `HybridClock`: the local wall clock, or the cluster
-  /// median if the local clock is too far ahead. A hybrid clock never decreases. If it followed a
-  /// brief forward jump, the node could not assign versions until the other clocks caught up.
+  /// median if the local clock is too far ahead.
+  ///
+  /// A hybrid clock never decreases. If it followed a brief forward jump of the wall clock, the
+  /// node could not assign versions until the other nodes' clocks reached that time.
   package func physicalMilliseconds(now: Now) -> UInt64 {
     let offset = offsetFromMedian(now)
     guard offset > Int64(Limits.clockOffset.microseconds) else { return now.wallMilliseconds }

@@ -21,8 +21,9 @@ package struct HybridClock: Sendable {
   private var ceiling: HybridTime
   /// The next upper bound on assigned timestamps, while it is being written to the log.
   private var pendingCeiling: HybridTime?
-  /// The clock's value at startup, which may be ahead of the physical clock. No timestamp is
-  /// assigned until the physical clock is close to this value, which is then set to `nil`.
+  /// The hybrid clock's value at startup, which may be ahead of the physical clock. No timestamp is
+  /// assigned while the physical clock is far behind this value. `nil` once the physical clock has
+  /// come close enough.
   private var start: HybridTime?
 
   /// Whether this hybrid clock follows the node's physical clock. False while the physical clock

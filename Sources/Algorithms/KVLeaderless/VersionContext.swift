@@ -1,11 +1,12 @@
 package import KVBase
 
 /// The causal context of a read: the versions of a key that the read saw. A write that passes this
-/// context supersedes exactly those versions. The context is opaque to clients, which may store it.
+/// context supersedes those versions and no others. The context is opaque to clients, which may
+/// store it.
 ///
-/// The encoding includes a hash of the key, so that the context cannot be used with another key.
-/// `floor` marks all older versions as seen, so such a write would supersede values that the client
-/// never read.
+/// The encoding includes a hash of the key, so that the context cannot be used with another key. On
+/// another key, `floor` would mark all older versions as seen, and the write would supersede values
+/// that the client never read.
 package struct VersionContext: Hashable, Sendable {
   package var live: [Version]
   package var seen: SeenVersions

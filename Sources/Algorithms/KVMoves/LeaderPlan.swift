@@ -22,7 +22,8 @@ extension ClusterMap {
   ///
   /// Normally this is the preferred leader. A group keeps its leader during a replica move, because
   /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or
-  /// whose own replica is moving away, transfers leadership even during a move.
+  /// whose own replica is moving away, transfers leadership even during a move, provided that an
+  /// eligible voter is not in `down`.
   package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
     -> NodeID?
   {

@@ -114,7 +114,7 @@ package struct MovePlan: Sendable {
 
 extension ClusterMap {
   /// Returns the nodes that must be up for a partition's move to complete: those that gain a
-  /// replica and, if ap replicas are involved, all current holders.
+  /// replica and, if the cluster has ever had an ap keyspace, those that have a replica now.
   func nodesNeeded(toMove set: ReplicaSet, to nodes: [NodeID]) -> [NodeID] {
     let holders = members.live(of: set.voters).map(\.node)
     return nodes.filter { !holders.contains($0) } + (hasHadAPKeyspace ? holders : [])

@@ -21,8 +21,8 @@ extension ClusterMap {
         live: members.live(of: voters).count { !down.contains($0.node) }, voters: voters.count)
     }
     return replicaSets.map { set in
-      // Replicas of an aborted move may still be voters. Assume the worst case: each one that is
-      // down has replaced a live voter.
+      // Replicas of an aborted move may still be voters. Assume the worst case, in which each such
+      // replica that is down or lost has taken the place of a live voter.
       let aborted = redundancy(set.move?.leaving ?? [])
       let present = Redundancy(
         live: max(0, redundancy(set.voters).live - (aborted.voters - aborted.live)),

@@ -14,8 +14,8 @@ enum BalancedAssignment {
     while improve(&lists, &loads) {}
   }
 
-  /// Moves one unit of load from the most loaded node that can pass one on to a less loaded node,
-  /// possibly through other nodes. Returns false if the balance cannot be improved.
+  /// Moves one unit of load to a less loaded node, possibly through intermediate nodes. Tries the
+  /// most loaded node as the source first. Returns false if the balance cannot be improved.
   private static func improve(_ lists: inout [[Int]], _ loads: inout [Int]) -> Bool {
     // Sort by descending load, then by index, so that every node computes the same result.
     let order = loads.indices.sorted { loads[$0] != loads[$1] ? loads[$0] > loads[$1] : $0 < $1 }

@@ -21,7 +21,7 @@ extension Placement {
   }
 
   /// Returns the placement after a node leaves. Each of its replicas goes to one of the failure
-  /// zones in which the partition has the fewest replicas. Among those nodes, the one furthest
+  /// zones in which the partition has the fewest replicas. Within those zones, the node furthest
   /// below its fair share is preferred.
   ///
   /// If fewer nodes than `replication` remain, the replicas are not replaced.

@@ -38,9 +38,9 @@ struct PlacementQuotas {
     )
   }
 
-  /// Distributes over the zones the `units` replicas that remain after each zone has its minimum
-  /// (`base`). Each goes to the zone whose nodes would then be least loaded. A zone gets at most
-  /// one of these replicas per partition.
+  /// Returns the number of extra replicas for each zone. `units` is the number of replicas that
+  /// remain after every zone has its minimum (`base`). Each one goes to the zone whose nodes would
+  /// then be least loaded. A zone gets at most one extra replica per partition.
   private static func spread(
     _ units: Int, over sizes: [Int], base: [Int], level: Int, partitions: Int
   ) -> [Int] {

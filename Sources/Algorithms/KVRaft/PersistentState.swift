@@ -24,8 +24,8 @@ struct PersistentState: Sendable {
   private(set) var configuration: GroupConfiguration
   private(set) var configurationIndex: LogIndex
   private(set) var isVoter: Bool
-  /// The entries of the last append request, kept only if all of them were new. The next persist
-  /// request reuses this array to avoid a copy.
+  /// The entries of the last append request, if all of them were new and no other entries were
+  /// waiting to be written. The next persist request reuses this array to avoid a copy.
   private var received: [LogEntry] = []
 
   init(_ recovery: RaftRecovery, id: ReplicaID) {
@@ -182,8 +182,8 @@ struct PersistentState: Sendable {
   mutating func compact(through index: LogIndex) { log.compact(through: index) }
 
   /// Evicts old entries from memory to bound the memory use of the log. Entries that are not
-  /// durable are never evicted. Unapplied entries have an additional memory budget and are kept
-  /// while they fit in it.
+  /// durable are never evicted. Unapplied entries are evicted only if they also exceed an
+  /// additional memory budget.
   mutating func evict(applied: LogIndex, settings: RaftSettings) {
     log.evict(through: min(applied, stableIndex), maxBytes: settings.tailBytes)
     let unapplied = min(settings.unappliedTailBytes, settings.uncommittedBytes)

@@ -23,9 +23,9 @@ extension RaftCore {
   /// Starts a pre-vote, which checks whether an election could be won without changing any term.
   ///
   /// The pre-vote is postponed while the last term or vote is still being written, because the next
-  /// vote would queue behind that write. Without this rule, disks that take longer than an election
-  /// timeout would prevent any election: votes would always arrive after the candidate had moved on
-  /// to a later term.
+  /// vote would queue behind that write. This matters if log writes take longer than an election
+  /// timeout on every node. Without the rule, votes would then arrive only after the candidate had
+  /// moved on to a later term.
   private mutating func startPreVote(now: Instant, into outputs: inout RaftOutputs) {
     guard !volatile.isInstalling else {
       election.rearm(now: now)

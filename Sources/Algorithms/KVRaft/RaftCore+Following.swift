@@ -134,8 +134,8 @@ extension RaftCore {
     if heartbeat.commit <= persistent.log.lastIndex {
       advanceCommit(to: heartbeat.commit, into: &outputs)
     }
-    // The response extends the leader's lease, so it is held until the term is durable. After a
-    // restart, only a replica with a stored term honors the lease by withholding its vote.
+    // The response extends the leader's lease, so it is held until the term is durable. A replica
+    // that restarted without any stored term would not withhold its vote during the lease.
     outputs.send(
       .heartbeatResponse(
         .init(
@@ -176,8 +176,8 @@ extension RaftCore {
     }
     guard follow(from, now: now, into: &outputs) else { return false }
     if isNeeded(snapshot: index, term: snapshotTerm) { return true }
-    // The log already has all entries of the snapshot, and a snapshot covers only committed
-    // entries.
+    // The log already has all entries of the snapshot. They are committed, because a snapshot
+    // covers only committed entries.
     advanceCommit(to: index, into: &outputs)
     outputs.send(
       .appendResponse(.init(outcome: .accepted(match: volatile.commitIndex), round: 0)),
@@ -185,8 +185,8 @@ extension RaftCore {
     return false
   }
 
-  /// Returns whether a snapshot is needed, which is the case if the log lacks the snapshot's last
-  /// entry (Raft paper §7).
+  /// Returns whether a snapshot is needed: it ends after the commit index, and the log lacks its
+  /// last entry (Raft paper §7).
   func isNeeded(snapshot index: LogIndex, term: Term) -> Bool {
     index > volatile.commitIndex && persistent.log.term(at: index) != term
   }

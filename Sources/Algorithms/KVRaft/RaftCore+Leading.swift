@@ -29,8 +29,8 @@ extension RaftCore {
 
   mutating func tickAsLeader(now: Instant, into outputs: inout RaftOutputs) {
     leadership.abortExpiredTransfer(now: now)
-    // Check-quorum (dissertation §6.2): a leader that cannot reach a majority steps down, so that
-    // another can be elected and its clients are notified.
+    // Check-quorum (dissertation §6.2): a leader that cannot reach a majority steps down. This lets
+    // another replica be elected and gives the waiting clients a response.
     if now - majorityContact(now: now) >= settings.electionTimeout {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       return

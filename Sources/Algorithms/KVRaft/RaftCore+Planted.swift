@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Protocol rules that a planted fault can override. In a build without planted faults, each member
-/// implements the correct rule.
+/// The decisions that a planted fault (a deliberate bug that tests the checks) can change. In a
+/// build without planted faults, the functions and properties below simply follow the Raft rules.
 extension RaftCore {
   /// Emits the next persist request. A correct leader never rewrites an entry in its own log (Raft
   /// paper §5.3).
@@ -50,7 +50,8 @@ extension RaftCore {
     return election.outcome(in: electorate)
   }
 
-  /// The highest index that may be applied, provided that it is committed.
+  /// The highest index that the local disk allows to be applied: the last durable entry. An entry
+  /// must also be committed before it is applied.
   var applicableThrough: LogIndex {
     #if PlantedFaults
       if has(.appliedBeforeDurable) { return persistent.log.lastIndex }

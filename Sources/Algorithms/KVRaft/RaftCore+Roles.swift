@@ -78,8 +78,8 @@ extension RaftCore {
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
   }
 
-  /// Returns to the follower role, so that votes in flight are ignored. The election deadline is
-  /// unchanged.
+  /// Returns a candidate or pre-candidate to the follower role, so that votes in flight are
+  /// ignored. The election deadline is unchanged, so the replica campaigns again at that time.
   mutating func withdrawCandidacy(now: Instant, into outputs: inout RaftOutputs) {
     if case .follower = roleState { return }
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
@@ -121,7 +121,8 @@ extension RaftCore {
   ) -> Bool {
     switch message.body {
     case .voteRequest(let request) where request.isPreVote:
-      // A pre-vote carries a term that no replica has entered yet, so do not adopt it.
+      // A pre-vote carries the term that the candidate would campaign in. The candidate has not
+      // entered that term yet, so do not adopt it.
       return true
     case .voteResponse(let response) where response.isPreVote && response.granted:
       return true
@@ -143,7 +144,8 @@ extension RaftCore {
   ) {
     switch message.body {
     case .append, .heartbeat:
-      // The response carries the current term, which makes the stale leader step down.
+      // The response carries the current term, which makes the stale leader step down. Otherwise a
+      // stale leader that the other replicas ignore could keep leading indefinitely.
       outputs.send(.heartbeatResponse(.init(round: 0)), term: persistent.term, to: from)
     case .voteRequest(let request):
       outputs.send(

@@ -40,10 +40,12 @@ extension RaftCore {
       toVotersOnly: toVotersOnly, header, echoing: roundForEchoes, into: &outputs)
   }
 
-  /// The round that determines which follower timestamps may be echoed: those that arrived before
-  /// the round started. The value is `nil` (echo nothing) until an entry of the current term is
-  /// committed. Before that, an earlier leader may have committed more than this leader knows, even
-  /// if a majority follows this leader.
+  /// The latest confirmed heartbeat round. Follower timestamps that arrived before this round
+  /// started may be echoed.
+  ///
+  /// The value is `nil` (echo nothing) until an entry of the current term is committed. Until then
+  /// an earlier leader may have committed more than this leader knows, even if a majority follows
+  /// this leader.
   private var roundForEchoes: UInt64? {
     #if PlantedFaults
       if has(.echoBeforeConfirmation) { return rounds.current }

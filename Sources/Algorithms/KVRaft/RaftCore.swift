@@ -202,8 +202,8 @@ package struct RaftCore: Sendable {
     election.startFastElection(now: now, delayUpTo: ElectionState.fastFirstDelay)
   }
 
-  /// Called when the node is too unhealthy to lead. A leader steps down and asks the best successor
-  /// to campaign. A candidate withdraws, because votes in flight could still elect it.
+  /// Called when the node cannot do a leader's work. A leader steps down and asks the best
+  /// successor to campaign. A candidate withdraws, because votes in flight could still elect it.
   package mutating func stepDown(now: Instant, into outputs: inout RaftOutputs) {
     if roleState.isLeader { stepDownToSuccessor(now: now, into: &outputs) }
     withdrawCandidacy(now: now, into: &outputs)
@@ -211,8 +211,7 @@ package struct RaftCore: Sendable {
 
   // MARK: - Proposals
 
-  /// Appends an entry, which the next `flush` replicates. For configuration entries use
-  /// `proposeConfiguration`.
+  /// Appends an entry for the next `flush` to replicate. Configurations use `proposeConfiguration`.
   package mutating func propose(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64, now: Instant,
     into outputs: inout RaftOutputs
@@ -359,10 +358,10 @@ package struct RaftCore: Sendable {
       from: from, term: term, index: index, snapshotTerm: snapshotTerm, now: now, into: &outputs)
   }
 
-  /// Call this after `flush` (so that earlier writes come first in the log) and just before a
+  /// Call this after `flush`, so that earlier writes come first in the log, and just before a
   /// snapshot replaces the state and the log. Returns false if the snapshot is no longer needed.
-  /// Otherwise appending and applying pause until the install ends, and a candidate withdraws
-  /// because it could not win.
+  /// Otherwise appending and applying pause until `installed` or `installAbandoned`. A candidate
+  /// that needs the snapshot could not win its election, so it withdraws.
   package mutating func beginInstall(
     index: LogIndex, term: Term, now: Instant, into outputs: inout RaftOutputs
   ) -> Bool {

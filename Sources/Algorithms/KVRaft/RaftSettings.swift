@@ -24,8 +24,9 @@ package struct RaftSettings: Sendable {
 
   package init() {}
 
-  /// Returns the settings for one of `groups` groups on a node. The node's memory budgets are
-  /// divided evenly among the groups.
+  /// Returns the settings for one of `groups` groups on a node. Each group's budgets for in-memory
+  /// entries are capped at an equal share of the node's budgets. A share is at least
+  /// `Limits.minimumTailBytes`.
   package func shared(by groups: Int) -> RaftSettings {
     var settings = self
     let groups = max(1, groups)

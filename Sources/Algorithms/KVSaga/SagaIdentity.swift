@@ -43,8 +43,9 @@ package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible 
   package var description: String { "\(coordinator)/\(index)" }
 }
 
-/// A saga's priority in conflicts: the older saga has priority. A saga keeps its age across all of
-/// its runs, so it eventually becomes the oldest and can no longer be displaced.
+/// A saga's priority in conflicts: the older saga has priority. A saga keeps its age when it
+/// restarts, so it eventually becomes the oldest, and younger sagas can then no longer take a key
+/// ahead of it.
 package struct SagaAge: Hashable, Comparable, Sendable {
   /// The timestamp of the coordinator's log entry that first started the saga.
   package var milliseconds: UInt64

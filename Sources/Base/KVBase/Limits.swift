@@ -28,8 +28,8 @@ package enum Limits {
   @inlinable package static var partitions: Int { 4096 }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
   @inlinable package static var metaVoters: Int { 5 }
-  /// Default maximum number of concurrent partition moves; the rest wait. Moves of ap replicas use
-  /// `stagedMovesAtOnce`, which is higher because they spend most of their time waiting.
+  /// Default maximum number of concurrent partition moves; the rest wait. A cluster that has had an
+  /// ap keyspace uses `stagedMovesAtOnce`, because ap moves mostly wait between their stages.
   @inlinable package static var movesAtOnce: Int { 4 }
   @inlinable package static var stagedMovesAtOnce: Int { 12 }
   /// Allowed range of a node's transfer rate limit, in bytes per second. Other values are clamped.
@@ -44,8 +44,8 @@ package enum Limits {
   @inlinable package static var helloFrameBytes: Int { 4096 }
   /// Maximum time to wait for HELLO on a new connection. The connection is then closed.
   @inlinable package static var helloTimeout: TimeAmount { .seconds(10) }
-  /// Maximum time to wait for HELLO when the connection limit is reached. After this time, the
-  /// oldest connection without HELLO is closed to make room for a new one.
+  /// When the connection limit is reached, the oldest connection that has not sent HELLO is closed
+  /// to make room for a new one, provided that it has been open for at least this long.
   @inlinable package static var helloTimeoutWhenFull: TimeAmount { .milliseconds(200) }
   /// Connections reserved for other nodes. A client is sent GOAWAY if only these are left.
   @inlinable package static var connectionsForNodes: Int { 64 }
@@ -88,8 +88,9 @@ package enum Limits {
   /// Maximum number of results kept by all client sessions of a group. Above this, the least
   /// recently used sessions are evicted.
   @inlinable package static var resultsPerGroup: Int { 1 << 18 }
-  /// Maximum client sessions per partition. At the limit, an ended or else the least recently used
-  /// session is evicted. Unknown clients at least as old as the evicted one are then rejected.
+  /// Maximum number of client sessions per partition. At the limit, an ended session is evicted, or
+  /// the least recently used one if none has ended. A client without a session is then rejected
+  /// unless it was created later than the evicted client.
   @inlinable package static var sessionsPerGroup: Int { 4096 }
   /// Maximum number of a partition's client sessions whose client ID has a timestamp later than the
   /// log's clock. Further such clients are rejected without effect and sent a timestamp to use.
@@ -152,11 +153,11 @@ package enum Limits {
   @inlinable package static var updatesPerDatagram: Int { 64 }
   /// Maximum bytes of a gossip datagram. A larger datagram is ignored.
   @inlinable package static var datagramBytes: Int { 1400 }
-  /// Maximum increase of a member's incarnation number in one update. A larger jump is ignored.
+  /// An update that raises a member's incarnation number by this much or more is ignored.
   @inlinable package static var incarnationJump: UInt64 { 1 << 32 }
   /// Maximum number of unanswered gossip pings. At the limit, no further member is probed.
   @inlinable package static var openProbes: Int { 256 }
-  /// Maximum payload bytes of a frame between nodes. More data is split into several frames.
+  /// Payload bytes above which messages to a node are split into several frames.
   @inlinable package static var peerFrameBytes: Int { 1 << 20 }
   /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.
   @inlinable package static var outgoingSnapshots: Int { 4 }
@@ -166,8 +167,8 @@ package enum Limits {
   /// Default maximum rate at which a node sends and receives snapshots and copies of ap replicas,
   /// in bytes per second. Transfers wait when they reach it.
   @inlinable package static var transferBytesPerSecond: Int { 50 << 20 }
-  /// Minimum transfer rate of a busy node, in bytes per second. Throttling stops at this rate,
-  /// unless the configured limit is lower.
+  /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to an
+  /// eighth of the configured rate limit if that is higher, and never exceeds that limit.
   @inlinable package static var busyTransferBytesPerSecond: Int { 8 << 20 }
   /// Maximum number of log writes in flight per node. Further records wait until one completes.
   @inlinable package static var persistsInFlight: Int { 64 }
@@ -228,8 +229,8 @@ package enum Limits {
   @inlinable package static var siblings: Int { 100 }
   /// Maximum bytes of a key's siblings. Writes beyond `siblingBytes(ofReplicas:)` are rejected.
   @inlinable package static var siblingBytes: Int { 1 << 20 }
-  /// Maximum bytes of a key's siblings after all replicas have merged them. Partitioned replicas
-  /// accept writes independently, so each replica may accept only an equal share of this total.
+  /// Maximum bytes of a key's siblings after all replicas have merged them. Replicas that are cut
+  /// off from each other accept writes independently, so each may accept only an equal share.
   @inlinable package static var mergedSiblingBytes: Int { 3 << 20 }
   @inlinable package static func siblingBytes(ofReplicas count: Int) -> Int {
     min(siblingBytes, mergedSiblingBytes / count)
@@ -254,11 +255,11 @@ package enum Limits {
   @inlinable package static var scrubBytesPerSecond: UInt64 { 32 << 20 }
   /// Maximum number of unresolved differences listed in a repair reply. The rest are only counted.
   @inlinable package static var undecidedRecords: Int { 64 }
-  /// Maximum bytes of hints per node, and their maximum age in milliseconds. Above either, all
-  /// hints for an affected replica are dropped, and anti-entropy repairs that replica.
+  /// Maximum bytes of hints kept for one other node, and their maximum age in milliseconds. Above
+  /// either, all hints for an affected replica are dropped, and anti-entropy repairs that replica.
   @inlinable package static var hintBytes: Int { 1 << 30 }
   @inlinable package static var hintAgeMilliseconds: UInt64 { 3 * 3_600_000 }
-  /// Maximum bytes of the causal context returned by a read. The oldest versions are left out.
+  /// Maximum bytes of the causal context returned by a read. A larger context omits versions.
   @inlinable package static var contextBytes: Int { 16 << 10 }
   /// Maximum milliseconds by which a received clock or version may be ahead of the node's physical
   /// clock. A message that is further ahead is rejected.
@@ -274,9 +275,9 @@ package enum Limits {
   /// After this long without writes, the log is sealed once: empty batches are appended that record
   /// the last write as durable, so that recovery can tell later damage from a torn write.
   @inlinable package static var logSealDelay: TimeAmount { .milliseconds(500) }
-  /// Maximum bytes of log kept for a follower that is receiving or has just received a snapshot.
-  /// This overrides a lower limit for other followers. Otherwise the entries after the snapshot
-  /// could be gone when it is installed, and the follower would need another snapshot.
+  /// Maximum bytes of log kept for a follower that is receiving or has just received a snapshot,
+  /// even if the limit for other followers is lower. Without this log, the entries that follow the
+  /// snapshot could be gone once it is installed, and the follower would need another snapshot.
   @inlinable package static var transferLogBytes: Int { 1 << 30 }
   /// Maximum bytes of one log batch. A larger batch is a bug in the caller and stops the node.
   @inlinable package static var logBatchBytes: Int { 1 << 30 }
@@ -327,9 +328,11 @@ package enum Limits {
   @inlinable package static var sagaIDBytes: Int { 128 }
   /// Maximum bytes of one entry between saga coordinator and participant. More fails to decode.
   @inlinable package static var sagaEntryBytes: Int { 512 << 10 }
-  /// Maximum bytes of a value that a saga changes and keeps until it ends. A larger one is refused.
+  /// Maximum bytes of an existing value that a saga may change, because the old value is kept until
+  /// the saga ends. A step that would change a larger value is rejected.
   @inlinable package static var sagaValueBytes: Int { 64 << 10 }
-  /// Maximum bytes of values that one partition keeps for running sagas. Further steps wait.
+  /// Maximum bytes of old values that a partition keeps for sagas. New compensatable steps then
+  /// wait.
   @inlinable package static var sagaSavedValueBytes: Int { 16 << 20 }
   /// Maximum number of running sagas per partition; further sagas are rejected. Up to the same
   /// number of additional sagas may be stuck, waiting for an operator.
@@ -362,7 +365,7 @@ package enum Limits {
   /// Maximum number of passes over the job queue per event loop iteration. Remaining jobs wait
   /// until the sockets have been polled.
   @inlinable package static var jobRoundsPerTurn: Int { 64 }
-  /// Maximum bytes buffered for a connection. It is then flushed before the loop iteration ends.
+  /// Output bytes above which a connection is flushed before the event loop iteration ends.
   @inlinable package static var flushBytes: Int { 256 << 10 }
   /// Maximum bytes of output buffer that an idle connection keeps. A larger buffer is released.
   @inlinable package static var idleOutputBytes: Int { 64 << 10 }

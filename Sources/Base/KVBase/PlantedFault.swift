@@ -1,7 +1,7 @@
 #if PlantedFaults
-  /// A deliberate bug, compiled in only with the package trait `PlantedFaults`, that proves that a
-  /// check can detect it. Each is a kind of bug that has occurred in a real system. At most one is
-  /// active at a time, and none is part of a release build.
+  /// A deliberate bug that is used to prove that a check can detect it. Each is a kind of bug that
+  /// has occurred in a real system. Planted faults are compiled in only with the package trait
+  /// `PlantedFaults`, and are never part of a release build. At most one is active at a time.
   package enum PlantedFault: String, Sendable, CaseIterable {
     // Elections.
 
@@ -200,8 +200,9 @@
     case futureClockAccepted
     // Replica moves.
 
-    /// A new replica installs a snapshot taken before it joined the group. It then wrongly adopts
-    /// the ID of an earlier replica on the same node, which that snapshot lists.
+    /// A new replica installs a snapshot that was taken before the replica joined the group. The
+    /// snapshot lists an earlier replica on the same node, and after a restart the new replica
+    /// wrongly adopts that earlier replica's ID.
     case replicaTakenForAnother
     /// After a crash, a node creates and removes replicas according to a possibly stale cluster
     /// map.
@@ -210,7 +211,8 @@
     case epochIgnored
     /// The old replicas leave before the new replica has copied their data.
     case joinerNotFilled
-    /// A node with a replacement disk creates the replicas that the lost disk held.
+    /// A node with a replacement disk recreates the lost disk's replicas, empty and under their old
+    /// IDs.
     case lostReplicasMadeAnew
     /// Elections use the last applied configuration instead of the last appended one.
     case configurationAtApply

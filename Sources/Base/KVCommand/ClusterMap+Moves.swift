@@ -14,8 +14,8 @@ extension ClusterMap {
     lastMove += 1
     let set = replicaSets[at]
     func replica(_ node: NodeID) -> ReplicaID {
-      // Reuse the node's replica if it has one. That includes a replica that an unfinished move
-      // added and a later move dropped, because it may still exist.
+      // Reuse the node's replica unless it was declared lost. A replica that an unfinished move
+      // added and a later move dropped is reused too, because it may still exist.
       let present =
         set.move?.replica(on: node) ?? set.replica(on: node)
         ?? set.move?.leaving.last { $0.node == node }

@@ -34,7 +34,8 @@ package enum CommandBody: Hashable, Sendable {
   /// in its log).
   case expireSessions(createdThroughMilliseconds: UInt64)
   /// Ends the client's session in this group. The client needs no more results, and its later
-  /// commands are rejected. The sequence number is ignored. Idempotent.
+  /// commands are rejected. Does nothing if the client has no session in this group. The sequence
+  /// number is ignored. Idempotent.
   case endSession
   /// An encoded `SagaEntry`: a message between a saga's coordinator partition and a participant.
   case saga(Bytes)

@@ -133,8 +133,8 @@ package enum KeyMutation: Hashable, Sendable {
   }
 }
 
-/// The interface that each kind of mutation implements. The members are documented on
-/// `KeyMutation`.
+/// The interface that each kind of mutation implements. See the properties and methods of the same
+/// names on `KeyMutation`.
 protocol KeyMutationKind: Hashable, Sendable {
   /// Encodes the mutation's fields, which follow the keyspace and the key.
   func encode(into writer: inout ByteWriter)

@@ -38,8 +38,9 @@ package struct LeaderChoice: Hashable, Sendable {
 package struct LeaderChoices: Hashable, Sendable {
   /// Sorted by group ID.
   private var choices: [LeaderChoice] = []
-  /// The number of the latest replica move (`ClusterMap.lastMove`) at the time the leaders were
-  /// chosen. If more moves have happened since, the leaders are rebalanced.
+  /// The value of `ClusterMap.lastMove` when the leaders were last chosen. If more replica moves
+  /// have been planned since, the leaders are rebalanced once no move or membership change is in
+  /// progress.
   package var asOfMove: UInt32 = 0
 
   init() {}

@@ -34,12 +34,13 @@ package enum MetaCommand: Hashable, Sendable {
   case abortMove(GroupID, number: UInt32)
   /// Moves the group to the given nodes. The preferred leader comes first.
   case move(GroupID, voters: [NodeID], learners: [NodeID])
-  /// Advances the partition's move with this number to the given stage, once the partition's ap
-  /// replicas are ready for that stage.
+  /// Advances the partition's move with this number to the given stage. Proposed when the
+  /// partition's ap replicas are ready for that stage.
   case advanceMove(GroupID, number: UInt32, to: MoveStage)
   /// Records that the group has completed the move.
   case completeMove(GroupID, number: UInt32)
-  /// Deletes a leaving node from the cluster map once it holds no replicas.
+  /// Deletes a leaving node from the cluster map. Has no effect while a group still needs the node
+  /// (`ClusterMap.canDelete`).
   case deleteMember(NodeID)
   /// Installs the first version of the cluster map. Has no effect if the cluster is already
   /// bootstrapped.

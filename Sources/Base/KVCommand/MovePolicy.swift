@@ -27,7 +27,8 @@ extension MovePolicy {
 }
 
 extension ClusterMap {
-  /// Maximum number of partitions that may move concurrently.
+  /// Maximum number of partitions that may move concurrently. A move that replaces a lost replica
+  /// starts regardless of this limit.
   package var movesAtOnce: Int {
     if movePolicy.atOnce > 0 { return Int(movePolicy.atOnce) }
     return hasHadAPKeyspace ? Limits.stagedMovesAtOnce : Limits.movesAtOnce

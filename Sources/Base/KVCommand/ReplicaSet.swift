@@ -82,16 +82,19 @@ package struct ReplicaSet: Hashable, Sendable {
   }
 }
 
-/// The progress of moving a partition's ap replicas. The partition's Raft group moves after them.
+/// The progress of moving a partition's ap replicas. The ap replicas move first, and the replicas
+/// of the partition's Raft group move afterwards.
 package enum MoveStage: UInt8, Sendable {
   /// The move is in the cluster map, but no data is copied yet. Once all replicas know about the
-  /// move, their stable time (up to which they all agree) stops advancing.
+  /// move, the partition's stable time stops advancing. The stable time is the timestamp up to
+  /// which all replicas agree.
   case announced = 0
   /// Data is being copied to the new replicas.
   case copying = 1
   /// Reads and writes need a quorum of the old replicas and a quorum of the new replicas.
   case joint = 2
-  /// The new replicas hold all data. A move of a group that has no ap records starts in this stage.
+  /// The new replicas hold all ap data. A move starts in this stage if it moves the meta group,
+  /// aborts another move, or belongs to a cluster that has never had an ap keyspace.
   case ready = 3
 
   /// Whether quorums are needed in both the old and the new replica set.

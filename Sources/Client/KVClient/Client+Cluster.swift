@@ -15,8 +15,9 @@ extension Client {
   /// - Returns: The new keyspace.
   /// - Throws: `KVError`: `alreadyExists` if the name is taken, `invalidArgument` if the name is
   ///   invalid or the mode combines siblings with periodic durability, `resourceExhausted` if the
-  ///   keyspace limit is reached, or a common error (see `Client`). If the outcome is `unknown`,
-  ///   call `keyspaces(options:)` to find out whether the keyspace was created.
+  ///   keyspace limit is reached, `aborted` for the cluster's first ap keyspace during a membership
+  ///   change, or a common error (see `Client`). If the outcome is `unknown`, call
+  ///   `keyspaces(options:)` to find out whether the keyspace was created.
   @discardableResult
   public func createKeyspace(
     _ name: String, mode: KeyspaceMode = .cp, options: Options = Options()

@@ -106,9 +106,12 @@ extension Client {
 
   /// Reads several keys.
   ///
-  /// The client sends one request to each partition, or several if the partition has more than
-  /// 1,024 of the keys or the response would exceed 3 MiB. In a cp keyspace, each request reads
-  /// from one snapshot. There is no snapshot across requests or partitions.
+  /// The client sends one request to each partition that holds some of the keys. It sends several
+  /// if the partition has more than 1,024 of the keys or the response would exceed 3 MiB. At level
+  /// `session` in an ap keyspace, it sends one request per key.
+  ///
+  /// In a cp keyspace, each request reads from one snapshot. There is no snapshot across requests
+  /// or partitions.
   ///
   /// - Parameters:
   ///   - keys: Up to 16,384 keys.

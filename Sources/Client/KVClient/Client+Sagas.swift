@@ -7,8 +7,9 @@ internal import KVWire
 
 /// Sagas: workflows that change several records.
 extension Client {
-  /// Maximum number of times that a saga's start request is sent. The request carries a timestamp,
-  /// and is resent with a corrected one if this machine's clock differs from the nodes' clocks.
+  /// Maximum number of timestamps with which the client tries to start a saga. The start request
+  /// carries a timestamp. If this machine's clock differs from the nodes' clocks, the request may
+  /// be refused and is then resent with a corrected timestamp.
   private static let maximumStartAttempts = 8
 
   /// Starts a saga from a JSON definition. Once this method returns, the cluster keeps running the
@@ -225,8 +226,8 @@ extension Client {
     try await request(.command(.retry), of: id, options)
   }
 
-  /// Skips the step or compensation at which a saga is stuck, so that the saga can continue. The
-  /// saga then ends in state `resolved`.
+  /// Skips the step or compensation at which a saga is stuck, so that the saga can continue. When
+  /// the saga later ends, its state is `resolved`.
   ///
   /// - Parameters:
   ///   - id: The ID of the stuck saga.
@@ -254,13 +255,15 @@ extension Client {
   /// Aborts a saga, so that its completed steps are compensated. If the pivot step is already in
   /// flight and succeeds, the saga is not compensated and continues instead.
   ///
+  /// A saga cannot be aborted once its result is decided. That is the case if the saga is past its
+  /// pivot, or is being compensated and will not restart.
+  ///
   /// - Parameters:
   ///   - id: The saga ID.
   ///   - options: Options for the call. The keyspace is ignored.
-  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended or is stuck, or if its
-  ///   result is already decided (it is past its pivot or is being compensated); or a common error
-  ///   (see `Client`). If the outcome is `unknown`, the request may have taken effect; check with
-  ///   `saga(_:options:)`.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended, is stuck or has a
+  ///   decided result, or a common error (see `Client`). If the outcome is `unknown`, the request
+  ///   may have taken effect; check with `saga(_:options:)`.
   public func abortSaga(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.command(.abort), of: id, options)
   }
@@ -297,9 +300,9 @@ enum GeneratedSagaID {
   private static let digits = 16
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
 
-  /// Returns a new saga ID: `title`, a hyphen, and 16 base-36 digits. The digits hold the
-  /// timestamp, a random part and a check digit. An ID that a user chose passes the check by
-  /// accident with a probability of 1 in 36.
+  /// Returns a new saga ID: the first 40 characters of `title`, a hyphen, and 16 base-36 digits.
+  /// The digits hold the timestamp, a random part and a check digit. If a user chooses an ID of the
+  /// same form, its check digit is correct by accident with a probability of 1 in 36.
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)

@@ -17,8 +17,9 @@ public enum Consistency: Hashable, Sendable {
   /// returns the newest value. In an ap keyspace, a read returns the newest value if all writes and
   /// reads of the key use `quorum` or `all`.
   case quorum
-  /// Reads from any replica that has all the writes and reads recorded in the session token. For
-  /// reads only.
+  /// Reads from any replica that has caught up with the writes and reads that the session token
+  /// tracks. For ap keyspaces, the token tracks only the 256 most recently used keys. This level is
+  /// for reads only.
   case session(SessionToken)
   /// Reads from any replica, which may return an old value. With `maximumAge`, the replica may lag
   /// by at most that duration. For reads in cp keyspaces only.
@@ -101,8 +102,8 @@ public struct Options: Hashable, Sendable {
   /// The name of the keyspace to access.
   public var keyspace: String
   /// The time limit for the call, including retries. If the partition has no quorum, the call can
-  /// fail early. It first waits for 1/20 of the timeout, and for at least 0.6 s (0.25 s in an ap
-  /// keyspace).
+  /// fail before this limit, but only after 1/20 of the limit or 0.6 s, whichever is longer. In an
+  /// ap keyspace, 0.25 s replaces the 0.6 s.
   public var timeout: Duration
   /// A session token that orders writes to ap keyspaces. Each write gets a later version than all
   /// writes and reads in the token, even if another client made them. No token is needed to order a

@@ -44,7 +44,8 @@ public struct Saga: Hashable, Sendable {
   public struct Step: Hashable, Sendable {
     /// The progress of a step.
     public enum State: String, Hashable, Sendable {
-      /// The step has not taken effect. It is pending or will never run.
+      /// The step has not taken effect. It is pending or will never run. After `resolveSaga`, the
+      /// step that was stuck also has this state, even if its effect remains.
       case open
       /// The step has taken effect.
       case done
@@ -87,7 +88,8 @@ public struct Saga: Hashable, Sendable {
   public var startedMilliseconds: UInt64
   /// The end time in milliseconds since 1970, or `nil` if the saga has not ended.
   public var endedMilliseconds: UInt64?
-  /// The saga's history, oldest event first. Only the last 64 events are kept.
+  /// The saga's history, oldest event first. At most the last 64 events are kept. A restart
+  /// discards the earlier events, except for the conflict that caused it.
   public var events: [Event]
 
   package init(_ record: SagaRecord) {

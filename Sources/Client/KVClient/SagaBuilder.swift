@@ -16,8 +16,8 @@ public struct SagaBuilder: Sendable {
 
   /// Creates a builder with no steps.
   ///
-  /// - Parameter name: A descriptive name for the saga. It is also the prefix of a generated saga
-  ///   ID.
+  /// - Parameter name: A descriptive name for the saga. A generated saga ID starts with the first
+  ///   40 characters of the name.
   public init(_ name: String) { definition = SagaDefinition(name: name) }
 
   /// Adds a step that sets the value of a key.
@@ -91,7 +91,8 @@ public struct SagaBuilder: Sendable {
   ///
   /// - Parameters:
   ///   - key: The key to delete.
-  ///   - options: The step's settings. A delete that comes before the pivot must set `lock: true`.
+  ///   - options: The step's settings. A delete must set `lock: true` if it comes before the pivot
+  ///     or the saga has no pivot.
   /// - Returns: A reference through which later steps can use this step's `existed` and `version`.
   @discardableResult
   public mutating func delete(
@@ -158,7 +159,8 @@ public struct SagaStepOptions: Hashable, Sendable {
   /// Whether the step is the pivot. Once the pivot has taken effect, the saga can no longer be
   /// compensated.
   public var isPivot: Bool
-  /// How long the saga waits for a response to the step. `nil` means 10 seconds.
+  /// How long the saga waits for a response to the step. `nil` means 10 seconds. Steps after the
+  /// pivot never time out.
   public var timeout: Duration?
   /// The number of times that the step is retried if it is refused, at most 100.
   public var retries: Int

@@ -12,7 +12,7 @@ package import KVClientCore
 ///
 /// One token works for both cp and ap keyspaces. You can serialize a token (with `Codable` or
 /// `bytes`) and use it in another process. For ap keyspaces, the token tracks only the 256 most
-/// recently used keys.
+/// recently used keys, and the guarantees hold only for those keys.
 public struct SessionToken: Hashable, Sendable, Codable {
   package var memory: SessionMemory
 
@@ -27,7 +27,8 @@ public struct SessionToken: Hashable, Sendable, Codable {
     add(receipt)
   }
 
-  /// Records a write or read, so that later session reads are at least as up to date.
+  /// Records a write or read, so that later session reads of its key are at least as up to date. In
+  /// an ap keyspace, this holds while the key is among the token's 256 most recently used keys.
   ///
   /// - Parameter receipt: The receipt of the write or read.
   public mutating func add(_ receipt: Receipt) { receipt.remember(in: &memory) }

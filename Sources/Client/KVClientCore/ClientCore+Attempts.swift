@@ -286,7 +286,8 @@ extension ClientCore {
     calls.makeReady(call.slot)
   }
 
-  /// Handles an attempt that will never get a response because its connection has failed.
+  /// Handles an attempt that will never get a usable response, because its connection has ended or
+  /// its response could not be decoded.
   mutating func attemptLost(
     _ call: CallRef, _ stream: UInt32, _ peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {

@@ -110,8 +110,8 @@ extension ClientCore {
       now, &outputs)
   }
 
-  /// Fails a call before its deadline because every replica has been unreachable or without a
-  /// quorum for long enough.
+  /// Fails a call before its deadline. Called if no candidate node could serve the call in the last
+  /// retry round, and the call has waited long enough (see `mayFailEarly`).
   mutating func failEarly(
     _ slot: Int32, _ candidates: [Int32], _ now: Now, _ outputs: inout ClientOutputs
   ) {

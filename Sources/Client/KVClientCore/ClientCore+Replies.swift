@@ -165,8 +165,9 @@ extension ClientCore {
   /// attempt did.
   ///
   /// The call is retried under a new client ID if all earlier attempts are known to have had no
-  /// effect. A client ID contains a timestamp, so the refusal must also supply one that the group
-  /// accepts (`renewAt`).
+  /// effect, at most `Limits.sessionRenewals` times. A client ID contains its creation time. The
+  /// retry therefore also requires that the refusal names a creation time that the group accepts
+  /// (`renewAt`).
   private mutating func sessionRefused(
     _ slot: Int32, _ failure: Failure, isCurrent: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) {

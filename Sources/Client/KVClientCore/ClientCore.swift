@@ -37,13 +37,15 @@ package import KVWire
 ///
 /// **Outcomes.** An attempt is *uncertain* from the time it is sent until a response reveals its
 /// effect. A failed call is `rejected` only if none of its attempts is uncertain; otherwise it is
-/// `unknown`. A retry carries the same sequence number, so the mutation takes effect at most once.
-/// The applied result of a retry therefore also resolves all earlier attempts, but a refusal of the
-/// retry does not.
+/// `unknown`. In a cp keyspace, a retry carries the same sequence number as the first attempt, so
+/// the mutation takes effect at most once. The applied result of a retry therefore also resolves
+/// all earlier attempts, but a refusal of the retry does not. A write to an ap keyspace has no
+/// sequence number and is not resent while an attempt is uncertain.
 ///
-/// **Ordering.** A mutation needs a slot in its group's `SessionWindow` before it is sent. Slots
-/// are released in any order, and every mutation carries the lowest unacknowledged sequence number.
-/// If the cluster map lacks a call's keyspace, the call waits for a new map up to three times.
+/// **Waiting.** A mutation with a sequence number needs an entry in its group's `SessionWindow`
+/// before it is sent. Entries are released in any order, and each such mutation also carries the
+/// group's lowest unacknowledged sequence number. If the cluster map lacks a call's keyspace, the
+/// call waits for a new map up to three times.
 package struct ClientCore: Sendable {
   let settings: ClientSettings
   var peers: PeerTable

@@ -15,16 +15,19 @@ package struct ClientSettings: Sendable {
   /// Replaces `attemptTimeout` for scans, multi-gets and repairs.
   package var longAttemptTimeout: TimeAmount = .seconds(3)
   /// How long a call waits for a connection before trying another node. The connection attempt
-  /// continues in the background.
+  /// continues in the background. For calls to ap keyspaces, this value also replaces
+  /// `noQuorumTimeout`.
   package var connectionWait: TimeAmount = .milliseconds(250)
   /// The initial delay after a call has tried all replicas without success. The delay doubles with
   /// each further pass, up to `longestBackoff`, with jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(5)
   package var longestBackoff: TimeAmount = .milliseconds(200)
-  /// The minimum time from the start of a call until it may fail because its group has no quorum.
-  /// This is about two election timeouts.
+  /// How long a call must have run before it may fail early, ahead of its deadline, because its
+  /// Raft group has no quorum. This is about two election timeouts. Calls to ap keyspaces use
+  /// `connectionWait` instead.
   package var noQuorumTimeout: TimeAmount = .milliseconds(600)
-  /// The minimum interval between two fetches of the cluster map.
+  /// The minimum time from a successful internal fetch of the cluster map to the next internal
+  /// fetch. A `map` call by the application is not delayed.
   package var mapInterval: TimeAmount = .milliseconds(20)
 
   package init(endpoints: [Endpoint]) {

@@ -98,16 +98,20 @@ package struct CallOptions: Sendable {
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked.
   package var includesPending = false
-  /// A summary of the session's earlier writes and reads. A read at level `session` returns data
-  /// that is at least as new. A write to an ap keyspace gets a later version than all of them.
+  /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
+  ///
+  /// A read at level `session` returns data that is at least as new as those writes and reads. In
+  /// ap keyspaces, this holds only for the `Limits.sessionKeys` most recently used keys. A write to
+  /// an ap keyspace gets a later version than everything that the session has seen.
   package var session: SessionMemory?
   /// For puts and deletes in ap keyspaces, the read context of the values to supersede.
   package var context: Bytes?
   /// For puts in ap keyspaces, the time until the value expires.
   package var timeToLive: TimeAmount?
-  /// Whether to retry a mutation after an attempt whose outcome is unknown. This is safe because
-  /// the cluster deduplicates retries. If `false`, the call ends as `unknown` instead. A write to
-  /// an ap keyspace always ends that way, because its retry would be a separate write.
+  /// Whether to retry a mutation after an attempt whose outcome is unknown. In a cp keyspace this
+  /// is safe, because the Raft group deduplicates retries. If `false`, the call ends as `unknown`
+  /// instead. A write to an ap keyspace ignores this option and is never retried after such an
+  /// attempt, because the retry would be a separate write.
   package var retriesUnknown = true
 
   package init(

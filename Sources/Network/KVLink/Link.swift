@@ -30,11 +30,11 @@ package import KVWire
 /// `silenceLimit`, because TCP's timeouts are long. Any frame, or part of one in either direction,
 /// ends a silence.
 ///
-/// **Reconnecting.** A dialer with `staysConnected` reconnects by itself; others wait for `dial`. A
-/// stable link that breaks reconnects at once, because a refused connection distinguishes a dead
-/// process from a network glitch. In all other cases the link backs off, longer after each failure,
-/// unless the other side shows a sign of life. GOAWAY and refusals count as failures, because the
-/// other side has just declined the connection.
+/// **Reconnecting.** A dialer with `staysConnected` reconnects by itself; others wait for `dial`.
+/// If a link breaks after being ready for `stableAfter`, it reconnects at once to learn the cause:
+/// a refused connection means a dead process, not a network glitch. In all other cases the link
+/// backs off, longer after each failure, unless the other side shows a sign of life. GOAWAY and
+/// refusals count as failures, because the other side has just declined the connection.
 ///
 /// **Unexpected frames.** A frame that is invalid in the current state is a protocol violation: the
 /// link sends GOAWAY and closes the connection. No frame is processed before HELLO.

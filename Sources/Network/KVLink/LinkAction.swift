@@ -73,7 +73,8 @@ package struct LinkEnd: Hashable, Sendable {
 }
 
 extension LinkEnd.Cause {
-  /// Whether the link ended because of a network failure and not by either side's decision.
+  /// Whether the connection was lost or the other side went silent. Timeouts and refusals while
+  /// connecting do not count, and neither does a close that either side announced or requested.
   var isNetworkFailure: Bool {
     switch self {
     case .lost, .silence: true

@@ -5,9 +5,9 @@ package import KVBase
 /// A TCP connection on an event loop.
 ///
 /// To send, append frames to `output` and call `setNeedsFlush`. Everything appended during an event
-/// loop iteration is sent in one write at the end of that iteration. Bytes that the socket does not
-/// accept stay buffered. The connection is congested above `Limits.congestedBytes` buffered bytes,
-/// and is closed above `outputLimit`.
+/// loop iteration is sent in one write at the end of that iteration, or earlier if `output` reaches
+/// `Limits.flushBytes`. Bytes that the socket does not accept stay buffered. The connection is
+/// congested above `Limits.congestedBytes` buffered bytes, and is closed above `outputLimit`.
 @safe
 package final class Connection: LoopHandle, @unchecked Sendable {
   enum State {
@@ -184,10 +184,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Congestion
 
-  /// Whether the peer has shown signs of life by consuming output since the previous call. True if
-  /// a large backlog was outstanding then and the peer's TCP stack has since acknowledged some of
-  /// it. A small backlog proves nothing, because the peer's kernel accepts small amounts even if
-  /// its process hangs.
+  /// Whether the peer has shown signs of life by consuming output. Returns true if a large backlog
+  /// of output was outstanding at the previous call, and the peer's TCP stack has since
+  /// acknowledged part of that backlog. A small backlog proves nothing, because the peer's kernel
+  /// accepts small amounts even if its process hangs.
   package func hasDrained() -> Bool {
     loop.checkCurrent()
     guard let stream = unsafe rawAs(uv_stream_t.self) else { return false }

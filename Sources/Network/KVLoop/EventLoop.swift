@@ -4,12 +4,13 @@ internal import KVBase
 internal import Synchronization
 
 /// A libuv event loop that runs one thread's sockets, timers and jobs. An actor that uses the loop
-/// as its executor runs on that thread, so the loop's callbacks can enter it with `assumeIsolated`.
+/// as its executor runs on that thread, so the loop's callbacks can enter the actor with
+/// `assumeIsolated`.
 ///
-/// In each iteration (called a turn in identifiers), timers fire or ready sockets are read until
-/// they have no more data. The loop then runs the queued jobs and closures, calls `onTurnEnd` once,
-/// and flushes every connection that has output. All requests of one iteration therefore share one
-/// log write and one write per connection.
+/// In each iteration, timers fire or ready sockets are read. The loop then runs the queued jobs and
+/// closures, calls `onTurnEnd`, and flushes every connection that has output. All requests of one
+/// iteration therefore share one log write and one write per connection. Identifiers use "turn" for
+/// an iteration.
 @safe
 package final class EventLoop: SerialExecutor, @unchecked Sendable {
   enum Phase { case running, stopping, stopped }
@@ -37,8 +38,9 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   private var toFlush: [Connection] = []
   private var flushing: [Connection] = []
 
-  /// Called once at the end of each iteration that did any work, before connections are flushed.
-  /// Work that it enqueues runs in the same iteration.
+  /// Called at the end of each iteration that did any work, before connections are flushed. If the
+  /// closure enqueues more work, that work runs in the same iteration and the closure is called
+  /// again, within the limit of `Limits.jobRoundsPerTurn`.
   package var onTurnEnd: (() -> Void)? {
     didSet { checkCurrent() }
   }

@@ -10,8 +10,8 @@ package protocol ListenerHandler: AnyObject {
   /// Called when the connection limit is reached and another connection is waiting. Returns true if
   /// the callee closed a connection to make room.
   func listenerMakeRoom(_ listener: Listener) -> Bool
-  /// Called when a connection was refused because the connection limit is reached. The callee
-  /// should log this at a limited rate.
+  /// Called when a connection was refused because the connection limit is reached, or when libuv
+  /// reports an error instead of a new connection. The callee should log this at a limited rate.
   func listener(_ listener: Listener, didRefuse error: LoopError)
 }
 

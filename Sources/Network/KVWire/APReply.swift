@@ -9,7 +9,8 @@ package struct APReceipt: Hashable, Sendable {
   package var node: NodeID
   package var partition: PartitionID
   /// For a write, the version assigned to it. For a read, the latest version found. If the key is
-  /// absent, this holds the replica's stable time (up to which all replicas agree).
+  /// absent, the version holds the replica's stable time, which is the time up to which all
+  /// replicas agree.
   package var version: Version
   /// The coordinator's hybrid clock. A client sends the latest clock that it has seen with its next
   /// request.

@@ -19,8 +19,8 @@ package struct APReport: Hashable, Sendable {
     }
   }
 
-  /// The largest lag of any partition's stable time (the time up to which all replicas agree). 0 if
-  /// the replicas agree on all writes.
+  /// How far the stable time lags behind the current time, in the partition with the largest lag.
+  /// The stable time is the time up to which all replicas agree. 0 if they agree on all writes.
   package var stableLagMilliseconds: UInt64
   /// Number of tombstones, which are kept until all replicas have them.
   package var tombstones: UInt64

@@ -7,10 +7,12 @@ package enum Consistency: UInt8, Sendable, CaseIterable {
   case linearizable = 1
   /// Reads the latest value, always using ReadIndex.
   case quorum = 2
-  /// Reads from any replica, but never returns data older than the client's earlier reads and
-  /// writes.
+  /// Reads from any replica that has caught up with the client's session token. In a cp keyspace,
+  /// the data is at least as new as the log index in `Request.after`. In an ap keyspace, it is at
+  /// least as new as the version in `APRequestOptions.seen`; a token keeps such versions only for
+  /// its most recently used keys.
   case session = 3
-  /// Reads from any replica, however stale it is.
+  /// Reads from any replica. The data may be of any age, unless `Request.maximumAge` is set.
   case stale = 4
   case one = 5
   case all = 6

@@ -164,9 +164,10 @@ package struct Goaway: Hashable, Sendable {
   package var code: StatusCode
   package var reason: Reason
   package var message: String
-  /// The sender's own HELLO. It is attached to a refusal that would stop the receiver, unless the
-  /// sender is serving and a majority has accepted it. The receiver does not stop if it finds that
-  /// the sender itself should be refused.
+  /// The HELLO of the node that sends this GOAWAY. It is attached if the refusal would stop the
+  /// receiver and the sender may itself be the invalid node, because it is not serving or has not
+  /// been accepted by a majority. The receiver validates this HELLO, and does not stop if it would
+  /// permanently refuse the sender too.
   package var unconfirmedSender: Hello?
 
   package init(_ reason: Reason, _ message: String) {

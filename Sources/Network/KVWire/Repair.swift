@@ -34,10 +34,10 @@ package struct RepairCommand: Hashable, Sendable {
   }
 }
 
-/// A record that repair cannot resolve. Some replicas hold a value that the others lack, although
-/// the value is older than the stable time, up to which all replicas should agree. No later write
-/// explains the difference. Either the other replicas lost the value, or it was deleted and the
-/// holders kept it.
+/// A record that repair cannot resolve. The replicas should agree on everything up to the stable
+/// time, but some hold a value from before that time which the others lack. No later write explains
+/// the difference. Either the other replicas lost the value, or it was deleted and the holders kept
+/// it.
 package struct UndecidedRecord: Hashable, Sendable {
   /// The record as stored on `holders`.
   package var held: FoundKey

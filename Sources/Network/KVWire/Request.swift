@@ -34,7 +34,8 @@ package struct Request: Sendable {
   package var consistency: Consistency?
   /// The epoch of the replica set that the client used to route the request.
   package var epoch: Epoch?
-  /// For a read at level `session`, the log index that the replica must have applied first.
+  /// For a read at level `session` in a cp keyspace, the log index that the replica must have
+  /// applied first.
   package var after: LogIndex?
   /// For a stale read, the maximum acceptable staleness.
   package var maximumAge: TimeAmount?

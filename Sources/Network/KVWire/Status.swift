@@ -28,7 +28,9 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   case notLeader = 1
   /// No leader is known yet; an election may be under way.
   case noLeader = 2
-  /// The replica has not heard from a majority for two election timeouts.
+  /// Too few replicas are reachable. In a cp keyspace, the replica has not heard from a majority
+  /// for two election timeouts. In an ap keyspace, too few replicas are available for the
+  /// consistency level or for a repair.
   case noQuorum = 3
   /// This node holds no replica of the group.
   case notReplica = 4
@@ -52,7 +54,9 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   /// or is still checking its clock.
   case starting = 14
   /// The creation time in the client's ID is more than `Limits.creationAheadMilliseconds` ahead of
-  /// the leader's clock. The client must use a new ID with the creation time `Failure.renewAt`.
+  /// the leader's current time. That time is the later of the leader's wall clock and the latest
+  /// timestamp in the group's log. `Failure.renewAt` gives a creation time that the leader accepts
+  /// for a new client ID.
   case createdAhead = 15
   /// A clock differs too much from the other nodes' clocks, so the timestamp of an ap write cannot
   /// be assigned or accepted.
@@ -123,8 +127,9 @@ package struct Failure: Error, Hashable, Sendable {
   package var leader: NodeID?
   /// How long to wait before retrying. Zero means no recommendation.
   package var retryAfter: TimeAmount
-  /// With `createdAhead`, the creation time to use for a new client ID, in milliseconds since 1970.
-  /// Otherwise 0.
+  /// The creation time to use for a new client ID, in milliseconds since 1970. A node sets it with
+  /// the reason `createdAhead`. The client library also sets it if a group has rejected the
+  /// client's session. Otherwise 0.
   package var renewAt: UInt64
   /// The correct route if the request was misrouted, and `nil` otherwise.
   package var route: GroupRoute?

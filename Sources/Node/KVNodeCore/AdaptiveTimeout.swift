@@ -1,11 +1,13 @@
 internal import KVBase
 
-/// An adaptive timeout for stalled work, after which a leader steps down.
+/// How long a leader waits for stalled work before it steps down.
 ///
-/// The timeout doubles each time it expires. Otherwise, if all nodes were slow, every leader would
-/// step down in turn and none would make progress. The timeout is halved again, down to its initial
-/// value, once operations have been fast for `steadyTime`. Fast means at most a quarter of the
-/// timeout, so the halved timeout still leaves a margin of two.
+/// The timeout doubles each time it expires, up to a maximum. Without the doubling, if all nodes
+/// were slow, every leader would step down in turn and none would make progress.
+///
+/// The timeout is halved again, down to its initial value, after a series of at least `steadySteps`
+/// fast operations that lasts at least `steadyTime`. An operation is fast if it takes at most a
+/// quarter of the timeout, so the halved timeout is still twice as long as such an operation.
 struct AdaptiveTimeout: Sendable {
   /// How long operations must keep completing quickly before the timeout is halved.
   private static let steadyTime = TimeAmount.milliseconds(500)

@@ -56,8 +56,9 @@ package struct NodeCore: Sendable {
     if host.bootstrapState != .active { host.update(shard.bootstrapState) }
     switch input {
     case .tick(let gauges):
-      // Give the host the latest applied cluster map first. The host creates and removes replicas
-      // based on its map, and `metaStatus` tells it how recent the applied map is.
+      // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent
+      // the applied map is. The host creates and removes replicas based on its own copy of the map,
+      // so that copy must be equally recent.
       updateMap(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
       #if PlantedFaults
@@ -106,8 +107,9 @@ package struct NodeCore: Sendable {
     switch host.receive(frame, on: connection, now: now.instant, &shardInputs, &outputs) {
     case .none, .report: return
     case .validate(let hello):
-      // Give the host the latest applied cluster map first. The host validates the HELLO against
-      // its map, and `asOf` tells it how recent the applied map is.
+      // Give the host the latest applied cluster map first. `asOf` tells the host how recent the
+      // applied map is. The host validates the HELLO against its own copy of the map, so that copy
+      // must be equally recent.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
       host.validate(hello, on: connection, mapAsOf: asOf, now: now.instant, &shardInputs, &outputs)
@@ -148,7 +150,7 @@ package struct NodeCore: Sendable {
   }
 
   /// Ends an event loop iteration. The output of all groups is combined into one log write and one
-  /// frame per peer.
+  /// frame per peer, or into several if it exceeds their size limits.
   package mutating func finishTurn(now: Now, into outputs: inout NodeOutputs) {
     shard.finishTurn(now: now, &outputs)
     updateMap(now: now, &outputs)

@@ -58,7 +58,8 @@ package enum SnapshotStep: Sendable {
   /// An installation step completed. `problem` is the reason if the chunk was rejected, otherwise
   /// `nil`.
   case stepDone(problem: String?)
-  /// The installation is complete and durable. The status is `nil` if the snapshot was incomplete.
+  /// The installation has ended. With a status, the snapshot is complete and durable. `nil` means
+  /// that the snapshot was incomplete.
   case installed(GroupStatus?)
 }
 

@@ -26,8 +26,9 @@ package struct TransferID: Hashable, Comparable, Sendable {
 /// 1. Persists.
 /// 2. Link frames, peer frames and replies (never reordered within a connection), then connection
 ///    actions.
-/// 3. Removals, creations and snapshots. A group that is removed and added again in one event loop
-///    iteration must start empty, and a group's state must exist before step 4 uses it.
+/// 3. Removals, then creations, then snapshots. This order ensures that a group starts empty if it
+///    is removed and added again in one event loop iteration. A newly created or installed copy of
+///    a group's state must also exist before step 4 uses it.
 /// 4. Applies, then reads.
 /// 5. Everything else, in any order.
 package struct NodeOutputs: Sendable {

@@ -13,8 +13,8 @@ struct CreationDifference {
     self.present.recordedDigest = nil
   }
 
-  /// Returns a description such as `--partitions 4, but the current value is 8`. Returns `nil` if
-  /// more than one setting differs or the original value is not among those tried.
+  /// Returns a description such as `--partitions 4, but this node now has --partitions 8`. Returns
+  /// `nil` if more than one setting differs or the original value is not among those tried.
   func sentence(of digest: UInt64) -> String? {
     for replication in 1...7 {
       var tried = present

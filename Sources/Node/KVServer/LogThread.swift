@@ -4,8 +4,9 @@ internal import KVLog
 internal import KVLoop
 internal import KVNodeCore
 
-/// The thread that writes the log. All work that the event loop queues during one sync is combined
-/// into the next write and shares one sync (group commit).
+/// The thread that writes the log. The work that the event loop queues during one sync is combined
+/// into the next write and shares one sync (group commit). A very large amount is split (see
+/// `execute`).
 final class LogThread: Sendable {
   enum Work: Sendable {
     case persist(NodeOutputs.Persist)
@@ -24,12 +25,12 @@ final class LogThread: Sendable {
     var end: LogPosition
   }
 
-  /// Starts the thread. `done` is called on the log thread after each sync, or with an error that
-  /// stops the node.
+  /// Starts the thread. `done` is called on the log thread each time that queued writes have become
+  /// durable, or with an error that stops the node.
   init(log: FileLog, done: @escaping @Sendable (Result<Durable, StorageError>) -> Void) {
     let queue = queue
-    // This is safe because the log requires only that append, sync and compact are called from a
-    // single thread, and only this thread calls them.
+    // Passing the log to the new thread is safe. The log requires that append, sync and compact are
+    // called from a single thread, and only the log thread calls them.
     let log = Unchecked(log)
     thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, done) }
   }
@@ -112,8 +113,9 @@ final class LogThread: Sendable {
       durable(Durable(number: last, end: end))
     }
     for case .rewrite(let group) in work { try log.rewrite(group) }
-    // A seal records that earlier batches are durable. Skip it if a write was queued after the seal
-    // request, because that write records the same.
+    // Seal the log only if no write was queued after the seal request. The purpose of a seal is to
+    // record on disk that the earlier batches are durable. The batch of a later write already
+    // records that in its header.
     let writes = work.last { item in
       switch item {
       case .persist, .seal: true

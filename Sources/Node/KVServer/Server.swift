@@ -25,9 +25,9 @@ package final class Server: Sendable {
 
   /// Opens the data directory and starts serving. Blocks until the node has started.
   ///
-  /// `log` is called with each log line. `onStop` is called once when the node has stopped. Its
-  /// argument is `nil` after a requested stop. Otherwise it is the reason, which has already been
-  /// passed to `log`.
+  /// `log` is called with each log line. `onStop` is called once, on a background thread, when the
+  /// node has stopped. Its argument is `nil` after a requested stop. Otherwise the argument is the
+  /// reason for the stop, which has already been passed to `log`.
   package init(
     _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
     onStop: @escaping @Sendable (String?) -> Void

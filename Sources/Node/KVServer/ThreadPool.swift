@@ -49,10 +49,11 @@ final class ThreadPool: Sendable {
   }
 }
 
-/// The node's file I/O threads, other than the log thread. Each kind of work has its own pool, so
-/// that no kind waits for another.
+/// The node's file I/O threads, other than the log thread. The work is divided among separate
+/// pools, so that a slow job in one pool does not delay the jobs in another.
 struct FileThreads: Sendable {
-  /// Flushes the state, writes the identity and measures the state's size, one job at a time.
+  /// Flushes the state, measures its size, and writes the data directory's small files, such as the
+  /// identity. Runs one job at a time.
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
   /// Compacts the key ranges of partitions that have left the node, one at a time.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
@@ -64,7 +65,7 @@ struct FileThreads: Sendable {
   let lookups = ThreadPool(name: "kv-lookup", threads: Limits.readThreads)
   /// Reads single records for clients.
   let reads = ThreadPool(name: "kv-read", threads: Limits.readThreads)
-  /// Runs scans and multi-gets, which can be slow.
+  /// Runs scans, multi-gets and the maintenance steps of ap replicas, all of which can be slow.
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.

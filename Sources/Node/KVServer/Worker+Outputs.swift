@@ -81,8 +81,8 @@ extension Worker {
     switch read {
     case .group(let read): self.read(read)
     case .partition(let requested):
-      // Apply the memory limit only to reads that this node coordinates. A read on behalf of
-      // another node is limited by that node.
+      // Apply the memory limit only to reads whose result this node holds while it waits for other
+      // replicas. A read on behalf of another node is limited by that node.
       guard requested.client?.isHeld != true || core.heldReadBytes < Limits.apReadBytes else {
         return reads.holdAPRead(read)
       }
@@ -180,8 +180,8 @@ extension Worker {
       } catch {
         result = .failure(error)
       }
-      // This is safe because the result is passed to the event loop once and this thread does not
-      // use it again.
+      // Wrapping the result in `Unchecked` is safe, because it is passed to the event loop once and
+      // this thread does not use it again.
       let handed = Unchecked(result)
       guard let self else { return }
       let isPosted = self.loop.postBlocking {

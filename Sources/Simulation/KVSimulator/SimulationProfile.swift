@@ -23,8 +23,8 @@ package struct SimulationProfile: Sendable {
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000
-  /// The interval of simulated time in which faults occur, in nanoseconds. If `nil`, faults last
-  /// from shortly after cluster startup until the end of the client load.
+  /// The interval of simulated time in which faults occur, in nanoseconds. If `nil`, the interval
+  /// runs from shortly after cluster startup until the end of the client load.
   package var faultSpan: Range<UInt64>?
   /// Time after `faultSpan` within which every node must have bootstrapped; `nil` for no deadline.
   package var bootstrapLimitNanoseconds: UInt64?
@@ -183,8 +183,8 @@ extension SimulationProfile {
     return profile
   }
 
-  /// An ap keyspace with drifting and jumping clocks. The jumps exceed the clock skew above which a
-  /// node must refuse to coordinate writes.
+  /// An ap keyspace with drifting and jumping clocks. The jumps are large enough that a node must
+  /// refuse to coordinate writes because of clock skew.
   package static var apClocks: SimulationProfile {
     var profile = SimulationProfile(
       name: "ap-clocks",
@@ -364,9 +364,9 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Every log sync takes longer than an election timeout. A candidate therefore waits that long
-  /// for votes, and must not start a new term in the meantime. No faults are needed, because the
-  /// cluster's first elections already test this.
+  /// Every log sync takes longer than an election timeout. Votes must be synced before they are
+  /// sent, so a candidate waits that long for them and must not start a new term in the meantime.
+  /// No faults are needed, because the cluster's first elections already test this.
   package static var diskQueue: SimulationProfile {
     var profile = SimulationProfile(name: "disk-queue")
     profile.diskQueueNanoseconds = 650_000_000

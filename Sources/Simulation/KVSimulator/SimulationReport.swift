@@ -69,7 +69,8 @@ package struct SimulationReport: Sendable {
   package var traceLines: [String]
   package var history: [HistoryOperation]
   package var plan: FaultPlan
-  /// Time from healing the faults until the cluster had recovered and every key had been read.
+  /// Time from healing the faults until the cluster had recovered and every key had been read, or
+  /// until the time limit for recovery. It is 0 if a violation ended the run before then.
   package var recoveryNanoseconds: UInt64
 }
 

@@ -24,13 +24,14 @@ package import KVBase
 ///   batch is damage if a later valid batch was written after the invalid one had become durable.
 ///   If all later valid batches were written between the same two syncs as the invalid one, the
 ///   disk reordered sectors and then lost power, which is a torn tail.
-/// - A batch can therefore be part of a torn tail only if no valid batch records it as durable.
-///   That applies to the batches after the last sync that was followed by another write. An idle
-///   log is closed with a seal, which records the last batch as durable. From then on, corruption
-///   of any batch with content is reported as damage, and only the seal itself can be torn. A seal
-///   consists of two batches without records. The first fills the page in which the preceding batch
-///   ends, so that losing one page never destroys both a batch and the evidence that the batch
-///   existed.
+/// - A batch can therefore be part of a torn tail only if no valid batch records it as durable. The
+///   most recently synced batches have no such record until another batch is written after their
+///   sync.
+/// - To protect those batches too, an idle log is closed with a seal, which records the last batch
+///   as durable. From then on, corruption of any batch with content is reported as damage, and only
+///   the seal itself can be torn. A seal consists of two batches without records. The first fills
+///   the page in which the preceding batch ends, so the second starts a new page. Losing one page
+///   therefore never destroys both a batch and the evidence that the batch existed.
 /// - A segment's starting position shows where the previous segment ends, and its header names the
 ///   oldest segment that is needed. A missing or truncated segment is therefore detected as damage.
 ///   A checkpoint records the position from which each replica needs its records, so a missing

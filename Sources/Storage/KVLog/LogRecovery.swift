@@ -24,8 +24,9 @@ struct LogRecovery<Directory: SegmentDirectory> {
   /// The final bytes of the log, which are not known to have been synced. Opening the log writes
   /// them again to make them durable.
   private(set) var tail = Bytes()
-  /// Whether the log needs no new seal (the two empty batches that record all earlier batches as
-  /// durable). True if the last segment ends with a complete seal or has only its checkpoint.
+  /// Whether the log needs no new seal. True if the last segment ends with a complete seal or has
+  /// only its checkpoint. A seal is a pair of empty batches that record all earlier batches as
+  /// durable.
   private(set) var isSealed = true
   /// Whether the space after the end of the log must be zeroed, because it contains nonzero bytes
   /// or the file is too short.

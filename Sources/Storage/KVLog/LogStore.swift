@@ -130,10 +130,11 @@ package protocol LogStore: AnyObject {
   /// there is none. Used with `compact` to bound how much of the log one group retains.
   func firstIndex(of group: GroupID, at position: LogPosition) throws(StorageError) -> LogIndex?
 
-  /// Marks the entries of `group` up to and including `through` as no longer needed. Their space is
-  /// recycled when the next segment is started, unless a replica needs other records in the same
-  /// segment. The entries may reappear after a restart. Compaction does not change the hard state
-  /// or the configuration that is recovered.
+  /// Marks the entries of `group` up to and including `through` as no longer needed. The group then
+  /// needs the log only from its next entry on, or not at all if it has no later entry. The space
+  /// is recycled when the next segment is started, unless a replica still needs a record in the
+  /// same segment or an earlier one. The entries may reappear after a restart. Compaction does not
+  /// change the hard state or the configuration that is recovered.
   func compact(_ group: GroupID, through: LogIndex) throws(StorageError)
 
   /// Appends a second copy of the group's retained entries, so that the old segments that hold them

@@ -17,7 +17,7 @@ struct Segment<File: SegmentFile>: Sendable {
   var endPosition: LogPosition { begin + end }
 }
 
-/// Log counters and sizes, shown on the log page of the admin endpoint.
+/// Counters and sizes of the log. The server reads the retained and written bytes for `NodeGauges`.
 package struct LogStatistics: Sendable, Hashable {
   package var batches = 0
   package var syncs = 0
@@ -45,8 +45,9 @@ struct CheckpointRetention: Sendable {
 /// read never waits for a sync.
 ///
 /// The writer publishes records to the index after writing them. `compact` and `release` update the
-/// index immediately. When the writer starts a segment, it collects their effects for the
-/// checkpoint and the oldest needed position in one critical section.
+/// index immediately. When the writer starts a segment, it reads two things in one critical
+/// section: the changes that those calls made, which go into the checkpoint, and the oldest
+/// position that is still needed.
 final class RecordIndex<File: SegmentFile>: Sendable {
   struct State: Sendable {
     var groups: [GroupID: EntriesLocations] = [:]

@@ -64,8 +64,8 @@ extension SegmentLog {
     return result
   }
 
-  /// Reads the entries of one record. Returns `nil` if they have been replaced by other entries, in
-  /// which case their segment may have been recycled.
+  /// Reads the entries of one record. Returns `nil` if the record is unreadable and later entries
+  /// have replaced it. That is not damage, because the record's segment may have been recycled.
   private func readEntries(
     _ found: Found, _ segment: Segment<File>, of group: GroupID
   ) throws(StorageError) -> [LogEntry]? {

@@ -2,7 +2,7 @@ package import KVBase
 internal import Synchronization
 
 package struct LogOptions: Sendable {
-  /// Size of a segment. A batch that does not fit gets a larger segment.
+  /// Size of a segment. If a single batch is too large for this size, it gets a larger segment.
   package var segmentBytes: Int
   /// Maximum number of free segment files to keep for reuse. Additional ones are deleted.
   package var keptSpares: Int
@@ -143,8 +143,9 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     guard let held = retention(of: .cp(group)), held.heldBytes > options.segmentBytes,
       held.ownBytes <= Limits.logRewriteBytes
     else { return }
-    // Rewrite only if the group holds back at least twice its own size for every group on the node.
-    // Rewrites are then at most half of all bytes written and cannot keep triggering each other.
+    // Rewrite only if the group keeps enough of the log from being recycled: at least twice the
+    // size of its records, multiplied by the number of groups. The rewrites of all groups together
+    // are then at most half of all bytes written, so they cannot keep triggering each other.
     guard 2 * held.ownBytes * index.inspect({ $0.groups.count }) <= held.heldBytes else { return }
     var records: [LogRecord] = []
     var next = held.neededFrom

@@ -4,8 +4,9 @@ internal import KVCommand
 /// The part of one group's state that is kept in memory: its applied index, Raft configuration,
 /// client sessions, sagas and other metadata. The user's records are only in the store.
 struct GroupState {
-  /// Selects the metadata rows (key-value pairs in the store) that are written only when they
-  /// change. The row with the applied index is not included, because every batch writes it.
+  /// A set of the group's metadata rows, which are written to the store only when they change. The
+  /// row with the applied index is not in this set, because every batch with an entry of the group
+  /// writes it.
   struct Rows: OptionSet {
     let rawValue: UInt8
     static let configuration = Rows(rawValue: 1)

@@ -154,8 +154,8 @@ extension StateMachines {
   }
 
   /// Starts a read of the group's current state, or returns `nil` if the group is not open on this
-  /// node. On the apply thread the reported index is exact. On other threads the state may be a few
-  /// entries ahead of it.
+  /// node. On the apply thread, the read reports the exact applied index. On other threads, the
+  /// data that it returns may be a few entries newer than the index that it reports.
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> PinnedRead<Store.View>? {

@@ -1,17 +1,20 @@
 package import KVBase
 internal import KVCommand
 
-/// State that a crash left in the store for a replica that is no longer on this node.
+/// Identifies leftover state that `removeOrphanedState` found and deleted at startup. The state
+/// belonged to a replica that is no longer on this node, and a crash had left it in the store.
 package struct OrphanedState: Hashable, Sendable {
   package var group: GroupID
-  /// The highest generation number (copy of the group's state) found in the store.
+  /// The highest generation number among the group's leftover keys. Each copy of a group's state in
+  /// the store has its own generation number.
   package var generation: Generation
 }
 
 extension StateMachines {
-  /// At startup, deletes the state of all groups that the log does not know. The deletion is not
-  /// durable immediately, so another crash could bring the data back. A new replica of such a group
-  /// must therefore use a higher generation number than the one returned.
+  /// At startup, deletes the state of every group that is not in `known`, the groups recovered from
+  /// the log. The deletion is not durable immediately, so another crash could bring the data back.
+  /// A new replica of such a group must therefore use a generation number above the returned
+  /// `OrphanedState.generation`.
   package func removeOrphanedState(besides known: [GroupID]) throws(StorageError) -> [OrphanedState]
   {
     let view = try store.makeView()

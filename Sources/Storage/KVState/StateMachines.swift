@@ -71,8 +71,8 @@ package final class StateMachines<Store: StateStore> {
   }
 
   /// Applies entries of several groups, reading from disk if necessary. Returns one result per
-  /// request, in order. Throws `.damaged` if an entry cannot be decoded. That stops the node,
-  /// because every entry was decoded successfully before it was proposed.
+  /// request, in order. Throws `.damaged` if an entry cannot be decoded. Every entry was decoded
+  /// successfully before it was proposed, so such an entry must be corrupt, and the node stops.
   package func apply(_ requests: [ApplyRequest]) throws(StorageError) -> [ApplyResult] {
     try apply(requests, tier: .all).results
   }
@@ -201,7 +201,7 @@ package final class StateMachines<Store: StateStore> {
   /// write intent. Returns `nil` if there is neither. Call on the apply thread.
   package func sagaInProgress(of group: GroupID) -> String? { groups[group]?.sagas.inProgress }
 
-  /// Approximate size of the state of all groups, in files and memtables.
+  /// Approximate size of the state of all groups. Data that is only in memtables may be omitted.
   package var approximateStateBytes: Int {
     store.approximateBytes(from: Bytes([0]), to: Bytes([0xFF]))
   }

@@ -5,8 +5,8 @@ internal import KVBase
 /// If a call starts late, its latency is measured from the time it was due. Otherwise a stall would
 /// hide itself by delaying the calls that would have measured it (coordinated omission).
 struct Pace {
-  /// The period of the timer that starts calls. A call may start this much late because of the
-  /// timer alone, so that delay does not count as latency.
+  /// The period of the timer that starts calls. The timer itself can delay a call by up to one
+  /// period. This much delay is therefore not counted as latency.
   static let resolution = TimeAmount.milliseconds(1)
 
   private let interval: TimeAmount

@@ -38,7 +38,8 @@ struct Plan: Sendable {
   var locks: Bool
   var endpoints: [String]
   var options: CallOptions
-  /// The options for puts. They omit a consistency level that applies only to reads.
+  /// The options for puts. They equal `options`, unless `--consistency` names a level that only
+  /// reads support. Puts then use the default level.
   var writeOptions: CallOptions
   var core: ClientSettings
 

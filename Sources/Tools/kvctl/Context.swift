@@ -125,8 +125,9 @@ struct Context: Sendable {
     return bytes.text ?? "0x" + bytes.hexadecimal
   }
 
-  /// Returns the JSON fields that represent `bytes` under `name`. Bytes that are not text are
-  /// encoded in base64, and a second field such as `key_base64` is set to `true`.
+  /// Returns the JSON fields that represent `bytes` under `name`. With `--hex`, the value is
+  /// hexadecimal. Otherwise, bytes that are not text are encoded in base64, and a second field such
+  /// as `key_base64` is set to `true`.
   func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
     if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
     if let text = bytes.text { return [.init(name, .text(text))] }

@@ -43,11 +43,12 @@ enum Kvctl {
   static let hexFlag = Flag("hex", "take and print keys and values in hexadecimal")
   static let metaFlag = Flag(
     "meta", "also print the version, the responding node and how the call was served")
-  /// The `--consistency` flag of write commands that support both keyspace modes. The next two are
-  /// for commands that support only cp or only ap keyspaces.
+  /// The `--consistency` flag of write commands that support both keyspace modes.
   static let writeLevelFlag = levelFlag(
     "in a cp keyspace, \(cpWrites). In an ap keyspace, \(apLevels)")
+  /// The `--consistency` flag of write commands that support only cp keyspaces.
   static let cpWriteLevelFlag = levelFlag(cpWrites)
+  /// The `--consistency` flag of commands that support only ap keyspaces.
   static let apLevelFlag = levelFlag(apLevels)
   private static let cpWrites =
     "linearizable (the default) or quorum; both wait until a majority has the write on disk"
@@ -79,7 +80,8 @@ enum Kvctl {
     "keep a session token in FILE, so that reads see the session's earlier writes and reads. Reads"
       + " then default to level session. To replace siblings, a put still needs --context")
 
-  /// Creates a subcommand, adding the `kvctl` prefix to its name and the common flags to its own.
+  /// Creates a subcommand. Prefixes `name` with `kvctl` in the help text and appends `commonFlags`
+  /// to `flags`.
   static func command(
     _ name: String, _ summary: String, examples: [(line: String, meaning: String)],
     positionals: [Positional] = [], flags: [Flag] = [], notes: [String] = [],
@@ -104,8 +106,8 @@ enum Kvctl {
       Console.reportError("kvctl", "\(error)")
       return .usage
     } catch let error as KVError {
-      // A read has no effect, so its outcome is never reported as unknown. Only read commands have
-      // an `--after` flag.
+      // A read changes nothing, so omit the "outcome unknown" prefix for the read commands. They
+      // are recognized by their `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
       Console.reportError("kvctl", "\(prefix)\(error.message)")

@@ -7,8 +7,8 @@ import KVNodeCore
 import KVServer
 import KVWire
 
-/// Implements `--join`. Before a new node starts serving, this adds it to the members of an
-/// existing cluster and takes the node's initial configuration from the cluster map.
+/// Implements `--join`. Before a new node starts serving, it is added to the members of an existing
+/// cluster, and its initial configuration is taken from the cluster map.
 struct JoinCluster: Sendable {
   struct Problem: Error, CustomStringConvertible { let description: String }
 

@@ -78,8 +78,8 @@ struct ElectionState: Sendable {
     deadline = now + timeout + TimeAmount(nanoseconds: random.below(max(1, timeout.nanoseconds)))
   }
 
-  /// Schedules the next attempt after a failed election. The delay is short if the group is known
-  /// to have no leader.
+  /// Schedules the next attempt after a failed election. The delay is short for a while after
+  /// `startFastElection`. Otherwise it is a normal election timeout.
   mutating func rearmAfterFailure(now: Instant) {
     if isFast(now: now) {
       deadline = now + random.amount(from: Self.fastRetryLow, to: Self.fastRetryHigh)
@@ -102,8 +102,8 @@ struct ElectionState: Sendable {
   }
 
   /// Records that the candidate's own vote is durable, so that its vote requests are now sent. The
-  /// voters' disks may be just as slow. The candidate therefore waits in this term for twice as
-  /// long as its own write took.
+  /// voters' disks may be just as slow. The candidate therefore stays in this term for twice as
+  /// long as its own write took. The write time is capped by `longestVoteWait`.
   mutating func ownVoteIsDurable(now: Instant) {
     guard let since = ownVoteSince else { return }
     ownVoteSince = nil

@@ -4,14 +4,16 @@ internal import KVBase
 /// and the leader's lease depend on them (dissertation §6.4).
 ///
 /// Every append and heartbeat carries the current round number, and every response echoes it. A
-/// core never reuses a round number. A read waits for a round that started after the read arrived.
-/// Confirming a round also confirms all earlier rounds.
+/// `RaftCore` never reuses a round number. Reads are numbered in order of arrival (`ReadTicket`),
+/// and each waits for a round that started after it arrived. Confirming a round also confirms all
+/// earlier rounds.
 ///
 /// The lease is measured from the time at which the confirmed round was sent, which is before any
 /// voter started to withhold its vote. Once the leader asks another replica to campaign, it has no
 /// lease for the rest of the term, because voters then no longer withhold their votes.
 ///
-/// Invariants: resolved ≤ assigned ≤ last ticket. Open rounds have increasing numbers and tickets.
+/// Invariants: `resolved` ≤ `assigned` ≤ `lastTicket`. Unconfirmed rounds have increasing numbers
+/// and tickets.
 struct ReadRounds: Sendable {
   private struct Round: Sendable {
     var number: UInt64
@@ -48,8 +50,9 @@ struct ReadRounds: Sendable {
   var hasUnassignedTickets: Bool { assigned < lastTicket }
   var hasRoom: Bool { !open.isFull }
 
-  /// Starts a heartbeat round. If `index` is not `nil`, all reads that are waiting for a round are
-  /// assigned to this one, with `index` as their read index.
+  /// Starts a heartbeat round, unless too many rounds are unconfirmed. If `index` is not `nil`, all
+  /// reads that are waiting for a round are assigned to the new round, with `index` as their read
+  /// index.
   mutating func start(at now: Instant, serving index: LogIndex?) {
     guard hasRoom else { return }
     current += 1

@@ -3,7 +3,8 @@
 ///
 /// A stamp may be echoed once a majority has confirmed a heartbeat round that started after the
 /// stamp arrived. That proves that no newer leader had committed anything when the stamp was
-/// created. This leader's commit index covers the commits of earlier leaders.
+/// created. The leader also waits until it has committed an entry of its own term, so that its
+/// commit index covers the commits of earlier leaders.
 ///
 /// Two unconfirmed stamps are kept, the oldest and the newest. If only the newest were kept,
 /// responses that arrive faster than rounds are confirmed would keep replacing it, and no stamp

@@ -64,7 +64,7 @@ struct ApplyBacklog: Sendable {
     }
   }
 
-  /// Returns the size in bytes of the backlog up to and including `index`.
+  /// Returns the size in bytes of the index ranges that end at or before `index`.
   func bytes(through index: LogIndex) -> Int {
     var sum = 0
     for position in 0..<runs.count where runs[position].through <= index {

@@ -116,8 +116,8 @@ struct RaftLog: Sendable {
     }
   }
 
-  /// Total size of the buffers that the in-memory entries retain, counting each buffer once. For
-  /// tests of the memory bound.
+  /// For tests of the memory bound: the total size of the buffers that the in-memory entries
+  /// retain. Consecutive entries that share a buffer count it once.
   var retainedBytes: Int {
     var bytes = 0
     for position in head..<slots.count {

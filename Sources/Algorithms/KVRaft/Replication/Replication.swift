@@ -142,9 +142,9 @@ struct Replication: Sendable {
 
   // MARK: Sending
 
-  /// Sends heartbeats. Each one echoes a timestamp from its receiver, which uses it to bound its
-  /// staleness. `confirmed` is the latest heartbeat round that a majority has confirmed, or `nil`
-  /// if no timestamps may be echoed.
+  /// Sends heartbeats. A heartbeat echoes the receiver's latest confirmed timestamp, if there is
+  /// one, so that the receiver can bound its staleness. `confirmed` is the latest heartbeat round
+  /// that a majority has confirmed, or `nil` if no timestamps may be echoed.
   mutating func sendHeartbeats(
     toVotersOnly: Bool, _ heading: Header, echoing confirmed: UInt64?,
     into outputs: inout RaftOutputs

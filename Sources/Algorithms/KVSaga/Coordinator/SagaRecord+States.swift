@@ -19,8 +19,8 @@ extension SagaRecord {
     package var isCancelling = false
     /// Whether the cancellation is due to an operator's abort.
     package var isAborted = false
-    /// For a step in an ap keyspace, the version with which it is written, however often it is
-    /// resent. `nil` if the write has not been sent yet.
+    /// For a step in an ap keyspace, the version with which the step is written, however often it
+    /// is resent. `nil` until a version has been reserved; the write is not sent before then.
     package var version: Version?
   }
 

@@ -78,9 +78,11 @@ package struct SagaRecord: Hashable, Sendable {
     guard case .running(let running) = state, number == running.step else { return }
     switch answer {
     case .applied(let result): advance(result)
-    // Nothing to do: after `busy` the step is resent, and `ended` never occurs for an active saga.
+    // Nothing to do. After `busy` the step is resent. A participant replies `ended` only after the
+    // saga has ended or restarted, so that response cannot apply to the current step.
     case .busy, .ended: break
-    // Ignore rejections of earlier attempts. A later attempt or a cancellation decides the outcome.
+    // Ignore a rejection of an earlier attempt at this step. A later attempt or a cancellation
+    // decides the step's outcome.
     case .refused(let result):
       if attempt == running.attempt { refused(running, result) }
     case .died(let isNext):
@@ -241,8 +243,8 @@ package struct SagaRecord: Hashable, Sendable {
   // MARK: Ending
 
   private mutating func end(_ outcome: Outcome?) {
-    // Notify each key that the saga may have touched, even before a restart, and only once. Skip ap
-    // keyspaces, because ap replicas keep no saga state.
+    // Release each key that the saga may have touched, including keys from before a restart. List
+    // each key only once. Skip ap keyspaces, because ap replicas keep no saga state.
     let keys = operations.indices.prefix(reached).filter { at in
       !operations[at].isAP
         && !operations[..<at].contains { $0.isSameKey(as: operations[at]) }
@@ -250,9 +252,11 @@ package struct SagaRecord: Hashable, Sendable {
     state = .ending(Ending(outcome: outcome, keys: keys))
   }
 
-  /// Records that the participant for a step's key has released the key. Once all keys are
-  /// released, the saga ends or restarts. If the saga was aborted while preparing to restart,
-  /// acknowledgements of the earlier, non-final release are ignored.
+  /// Records that the participant has released the key of step `number`. Once all keys are
+  /// released, the saga ends or restarts.
+  ///
+  /// A saga that is aborted while preparing to restart must release its keys again, with `isFinal`
+  /// set. Late acknowledgements of the first release are then ignored.
   package mutating func handleEndResponse(_ number: Int, isFinal: Bool) {
     guard case .ending(var ending) = state, isFinal == (ending.outcome != nil) else { return }
     ending.keys.removeAll { $0 == number }

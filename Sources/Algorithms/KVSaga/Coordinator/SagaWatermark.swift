@@ -16,8 +16,8 @@ package struct SagaWatermark: Hashable, Sendable {
   ///
   /// - Parameters:
   ///   - live: The log indexes at which the unfinished saga attempts started.
-  ///   - limit: Maximum number of them to list. If there are more, the watermark ends at the last
-  ///     one listed.
+  ///   - limit: Maximum number of unfinished attempts to list. If there are more, the watermark
+  ///     ends at the last one listed.
   package init(
     live: [LogIndex], applied: LogIndex, limit: Int = Limits.unfinishedSagasNamed
   ) {
@@ -80,8 +80,8 @@ package struct SagaWatermarks: Hashable, Sendable {
   }
 
   /// Returns whether this saga attempt is known to have ended. Its late messages must then be
-  /// rejected without storing anything, because the step records that would detect duplicates have
-  /// been deleted.
+  /// rejected without storing anything. They cannot be checked for duplicates, because the
+  /// attempt's step records have been deleted.
   package func hasEnded(_ run: SagaRun) -> Bool {
     all.first { $0.coordinator == run.coordinator }?.watermark.hasEnded(run.index) ?? false
   }

@@ -41,7 +41,7 @@ package struct SagaOperation: Hashable, Sendable {
   package var timeoutMilliseconds: UInt32 = 10_000
   /// How many times the step is retried if it is rejected.
   package var retries: UInt8 = 0
-  /// The delay before the first retry. It doubles with each further retry.
+  /// The mean delay before the first retry. It doubles with each further retry, up to one minute.
   package var retryMilliseconds: UInt32 = 100
   /// Whether the key is in an ap keyspace. The step is then written to a quorum, with a version
   /// that the saga's coordinator has recorded.

@@ -26,13 +26,15 @@ package struct SagaStep: Hashable, Sendable {
   }
 }
 
-/// A participant's record of one saga step, kept until the saga has ended. It ensures that the step
-/// is executed at most once, however often it is delivered, and never after it was cancelled.
+/// A participant's record of one saga step, kept until the participant learns that the saga has
+/// ended or restarted. It ensures that the step takes effect at most once, however often it is
+/// delivered, and never after it was cancelled.
 package struct SagaRow: Hashable, Sendable {
   package enum State: Hashable, Sendable {
     case applied(CommandResult)
     case undone(CommandResult)
-    /// The step was rejected, for a reason that would also apply to a duplicate of it.
+    /// The step was rejected. A duplicate gets the same rejection; only a retry with a higher
+    /// `attempt` is executed again.
     case refused(CommandResult)
     /// The step conflicted with another saga on the key.
     case died
@@ -45,14 +47,15 @@ package struct SagaRow: Hashable, Sendable {
   /// Whether the step can no longer be compensated, because the saga has ended or restarted, or an
   /// operator chose to keep the step's effect.
   package internal(set) var isClosed = false
-  /// The key's state before the step, which a compensation restores: the record, the log index of
-  /// its last write (origin), and that of its last write other than an addition (base).
+  /// The record before the step, which a compensation restores. `originBefore` is the log index of
+  /// the key's last write before the step. `baseBefore` is the index of its last write that was not
+  /// an addition.
   var before: Record?
   var originBefore = LogIndex.zero
   var baseBefore = LogIndex.zero
-  /// After the step: the log index of the key's last write (origin), and that of its last write
-  /// other than an addition (base). A compensation compares them with the current values to detect
-  /// later writes.
+  /// The log index of the step's write. `base` is the index of the key's last write that was not an
+  /// addition, as of that write. A compensation compares both with the key's current indexes to
+  /// detect later writes.
   var origin = LogIndex.zero
   var base = LogIndex.zero
 

@@ -14,13 +14,15 @@ package struct WriteIntent: Hashable, Sendable {
 
 /// The saga state of one key. It exists only for keys that have a write intent or a reservation.
 ///
-/// **Conflicts.** Sagas can share a key only if they all just add to its value. Any other step
-/// conflicts with an existing write intent; its saga is then compensated and restarts. No saga
-/// waits for a conflicting intent while it holds its own, so there is no deadlock.
+/// **Conflicts.** Sagas can share a key only if they all just add to its value. Any other step up
+/// to and including the pivot conflicts with another saga's write intent. The step's saga is then
+/// compensated and restarts. Because a saga releases its own intents instead of waiting, conflicts
+/// cannot cause a deadlock.
 ///
-/// **Fairness.** The oldest saga that conflicted on the key gets a *reservation*. Until it has used
-/// the key, younger sagas conflict too, even if the key is free. Every saga eventually becomes the
-/// oldest and therefore makes progress.
+/// **Fairness.** The oldest saga that conflicted on the key gets a *reservation*. Until that saga
+/// has used the key or ended, younger sagas cannot claim the key, even if it is free. A saga keeps
+/// its age when it restarts, so it eventually becomes the oldest and makes progress, unless it
+/// reaches `Limits.sagaAttempts` first.
 package struct SagaKey: Hashable, Sendable {
   package struct Reservation: Hashable, Sendable {
     package var age: SagaAge
@@ -137,12 +139,14 @@ package struct SagaKey: Hashable, Sendable {
 
   // MARK: Compensation
 
-  /// Records that the log entry at `index` compensated the step with a new write. If no other
-  /// writer is involved, the write before the step counts as the key's latest again. The saga's
-  /// earlier steps then see no intervening write when they are compensated.
+  /// Records that the log entry at `index` compensated the step with a new write. If nothing else
+  /// has written the key since the step and no other saga shares the key, `origin` and `base`
+  /// revert to their values from before the step. When the saga's earlier steps are compensated,
+  /// they then find that their own write is still the latest.
   mutating func stepCompensated(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
     // If another saga has also added to the key, record this compensation as a new write. Otherwise
-    // that saga's compensation would restore its saved value and erase any net effect of this one.
+    // the other saga's compensation could restore its saved value, and so overwrite the result of
+    // this compensation.
     guard origin != row.origin || intents.count > 1 else { return restored(row) }
     note(index, isAddition: isAddition)
   }

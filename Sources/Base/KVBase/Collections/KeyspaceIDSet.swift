@@ -1,6 +1,6 @@
 /// A set of keyspace IDs, stored as ranges. IDs are assigned in order and never reused, so the IDs
-/// of dropped keyspaces are contiguous except for a gap at each live keyspace. The size of such a
-/// set therefore depends on the number of live keyspaces, not on the number dropped.
+/// of dropped keyspaces are contiguous except for a gap at each live keyspace. The memory for a set
+/// of dropped IDs therefore depends on the number of live keyspaces, not on the number dropped.
 ///
 /// Invariant: the ranges are in ascending order, with a gap between any two.
 package struct KeyspaceIDSet: Hashable, Sendable {

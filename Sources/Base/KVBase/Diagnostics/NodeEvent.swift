@@ -3,8 +3,8 @@ package enum RaftRole: UInt8, Sendable {
   case follower, preCandidate, candidate, leader, learner
 }
 
-/// An event inside a node. Events go to the node's log output and `--events` file, where the fault
-/// injection harness checks them.
+/// An event inside a node. Events are written to the node's `--events` file, where the fault
+/// injection harness checks them. Some kinds also appear in the node's log output.
 package enum NodeEvent: Sendable {
   case role(group: GroupID, role: RaftRole, term: Term, leader: ReplicaID?)
   case committed(group: GroupID, index: LogIndex)
@@ -16,7 +16,7 @@ package enum NodeEvent: Sendable {
   /// - `bytes`: the total size of the digests, key lists and records.
   case round(PartitionID, keys: Int, records: Int, bytes: Int, milliseconds: UInt64)
   case peer(NodeID, connected: Bool)
-  /// An inbound connection was closed, with the reason.
+  /// This node closed an inbound connection with a GOAWAY. The second value is the reason.
   case connectionRefused(remote: String, String)
   case note(Severity, String)
 

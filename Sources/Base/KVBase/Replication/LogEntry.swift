@@ -3,7 +3,7 @@
 package enum EntryKind: UInt8, Sendable {
   /// A new leader's first entry. Committing it also commits all earlier entries (Raft paper §8).
   case noop = 0
-  /// A `KVCommand` command for the state machine.
+  /// A command for the state machine, as defined in the module `KVCommand`.
   case command = 1
   /// A `GroupConfiguration`, which takes effect as soon as it is appended (Raft paper §6).
   case configuration = 2

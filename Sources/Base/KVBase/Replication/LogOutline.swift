@@ -13,7 +13,7 @@ package struct LogOutline: Hashable, Sendable {
   /// at `baseIndex`.
   private var terms: IndexedRuns<Term>
   /// The configurations, each with the index at which it took effect. The first is the one in
-  /// effect at `baseIndex`; its own entry may have been compacted away.
+  /// effect at `baseIndex`. Its index may be below `baseIndex` if its entry was compacted away.
   private var changes: IndexedRuns<GroupConfiguration>
 
   /// Creates the metadata of a log that has no entries after `baseIndex`.

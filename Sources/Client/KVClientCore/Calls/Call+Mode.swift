@@ -3,8 +3,8 @@ internal import KVCommand
 internal import KVWire
 
 extension Call {
-  /// An error message if the keyspace's mode does not support this call, or `nil` if it does. The
-  /// message suggests an alternative.
+  /// An error message if the keyspace's mode does not support this call, or `nil` if it does. Most
+  /// of the messages suggest an alternative.
   var problemWithMode: String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus

@@ -103,8 +103,8 @@ struct RetryRound: Sendable {
   /// The version of the routing table (`RouteTable.version`) for which the bit masks are valid.
   private(set) var routesVersion: UInt32 = 0
   private(set) var tried: UInt64 = 0
-  /// A bit mask of the nodes that could not serve the call, because they were unreachable or had no
-  /// quorum.
+  /// A bit mask of the nodes that could not serve the call, for example because they were
+  /// unreachable or had no quorum.
   var blocked: UInt64 = 0
   /// A bit mask of the nodes that reported that they have no quorum.
   var withoutQuorum: UInt64 = 0
@@ -211,8 +211,9 @@ struct Call: Sendable {
   }
 
   /// Whether the call has waited long enough to fail before its deadline when no node can serve it.
-  /// The call waits for `timeout` or for 1/20 of its own timeout, whichever is longer. A node may
-  /// only be stalled, and a caller that set a long timeout is willing to wait for it.
+  /// The required wait is the `timeout` argument or 1/20 of `options.timeout`, whichever is longer.
+  /// A node may only be stalled, and a caller that set a long `options.timeout` is willing to wait
+  /// for that node.
   func mayFailEarly(after timeout: TimeAmount, _ now: Instant) -> Bool {
     now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }

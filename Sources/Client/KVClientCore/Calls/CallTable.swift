@@ -5,7 +5,7 @@ internal import KVBase
 ///
 /// A call is either ready or waiting. Ready calls are in a queue that `ClientCore` drains before it
 /// returns to the driver. A waiting call has a timer for the end of its wait or its deadline,
-/// whichever is earlier.
+/// whichever is earlier. Only a call that waits for its sub-calls has no timer.
 struct CallTable: Sendable {
   private var slots: [Call] = []
   private var free: [Int32] = []

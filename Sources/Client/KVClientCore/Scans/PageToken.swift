@@ -1,7 +1,8 @@
 package import KVBase
 
 /// The position at which a scan continues. The token is opaque to the application. It is bound to
-/// the keyspace, bounds and direction of its scan, and is rejected by any other scan.
+/// the keyspace, bounds, direction and keys-only setting of its scan. A scan that differs in any of
+/// these rejects the token.
 ///
 /// Encoding: u8 version (1), u8 flags (bit 0: descending, bit 1: keys only), u32 keyspace, u64
 /// digest of the bounds, the last key (short length prefix), u64 checksum of the preceding bytes.

@@ -82,7 +82,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   }
 
   /// The number of records to request from one partition. The records that the page still needs are
-  /// divided evenly among the partitions. That share is doubled, and a small margin is added.
+  /// divided evenly among the partitions. That share is doubled, and a small margin is added. The
+  /// result is capped at the number of records that the page still needs.
   private var requestLimit: Int {
     let missing = query.limit - records.count
     return max(1, min(missing, missing * 2 / cursors.count + 8))

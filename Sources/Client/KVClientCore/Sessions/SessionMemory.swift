@@ -6,7 +6,7 @@ package import KVWire
 ///
 /// For cp keyspaces, it holds the highest log index seen in each group. For ap keyspaces, it holds
 /// the latest hybrid timestamp, and the latest version of each of the `Limits.sessionKeys` most
-/// recently used keys.
+/// recently used keys. A read of any other ap key may return older data.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID

@@ -4,8 +4,11 @@ internal import KVBase
 ///
 /// Sequence numbers increase across all groups, but each group stores its own results. Each group
 /// therefore has its own watermark (`lowestUnacknowledged`), and a group without a leader does not
-/// block the others. The window holds at most `Limits.resultsPerSession` mutations, which is the
-/// number of results that a group stores per client.
+/// block the others.
+///
+/// The window spans all mutations from the watermark to the newest, including those in between that
+/// have finished. It holds at most `Limits.resultsPerSession` mutations, which is the number of
+/// results that a group stores per client.
 struct SessionWindow: Sendable {
   private struct Entry {
     var sequence: UInt64

@@ -181,9 +181,11 @@ struct APLog: Sendable {
   }
 
   /// Returns the highest new ceiling (upper bound for the hybrid clock) in the durable records up
-  /// to `sequence`, or `nil` if there is none. A ceiling is usable as soon as it is durable,
-  /// because startup finds it in the log. It need not wait to be applied, which disk reads can
-  /// delay.
+  /// to `sequence`, or `nil` if there is none.
+  ///
+  /// A ceiling is usable as soon as it is durable, because a restarting node finds it in the log.
+  /// Waiting until the entry is applied could take much longer, because applying may have to read
+  /// records from disk.
   mutating func takeCeiling(through sequence: UInt64) -> HybridTime? {
     let durable = ceilings.prefix { $0.sequence <= sequence }
     defer { ceilings.removeFirst(durable.count) }
@@ -208,7 +210,8 @@ extension NodeOutputs {
   /// Queues durable entries to be applied, combining them into one request per partition.
   ///
   /// Once a request is applied, the log up to `end` may be discarded. If one sync produced several
-  /// requests, the first could allow that long before the last was applied.
+  /// requests for a partition, applying the first would release log records that the later requests
+  /// have not applied yet.
   mutating func apply(_ batches: [APEntries], of partition: PartitionID, end: LogPosition) {
     if let at = apApplies.firstIndex(where: { $0.partition == partition }) {
       apApplies[at].batches += batches

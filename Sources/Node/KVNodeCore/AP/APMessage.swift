@@ -7,13 +7,14 @@ package import KVLeaderless
 /// kind. The preceding `PeerEnvelope` identifies the sending and receiving replicas.
 package struct APMessage: Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// A write from a coordinator. The client's causal context covers all versions at or below
-    /// `floor`. If `isPeriodic` is set, the replica acknowledges the write before syncing it.
+    /// A write from a coordinator. `floor` is the stable time in the client's causal context: the
+    /// client counts as having seen all versions at or below it. If `isPeriodic` is set, the
+    /// replica acknowledges the write before syncing it.
     case update(operation: UInt64, KeyedRecord, floor: HybridTime, isPeriodic: Bool)
     case updateAnswer(operation: UInt64, UpdateResult)
     /// Requests the record of a key. `known` is the version that the coordinator already has, so
-    /// that the replica can omit an identical record. It is zero if one version cannot identify the
-    /// coordinator's record.
+    /// that the replica can omit an identical record. `known` is zero if the replica must always
+    /// send its record, for example because one version cannot identify a `siblings` record.
     case read(operation: UInt64, KeyName, ConflictPolicy, known: Version)
     /// Returns the record, or `nil` if the replica has the same version as the coordinator.
     case readAnswer(operation: UInt64, APRecord?)
@@ -81,14 +82,16 @@ package enum AntiEntropyMessage: Hashable, Sendable {
   /// Also requests checksums of the replica's recent records up to this time.
   case fence(round: UInt64, through: HybridTime)
   /// Confirms that the write fence is durable, and returns one checksum per bucket of recently
-  /// written keys. `nil` means that the replica cannot compute these checksums.
+  /// written keys. `nil` means that the replica cannot provide these checksums (see
+  /// `APQueryResult.sums`).
   case fenced(round: UInt64, [SlotSum]?)
   /// Requests the keys in these buckets, each with a digest of its record.
   case list(round: UInt64, [RecentSlot])
   case listed(round: UInt64, [KeyDigest])
   /// Requests the records of these keys.
   case fetch(round: UInt64, [KeyName])
-  /// The response to `fetch`. It covers only the first `of` requested keys.
+  /// The response to `fetch`. `of` is the number of requested keys that the response covers,
+  /// counted from the first key.
   case fetched(round: UInt64, [KeyedRecord], of: Int)
   /// Ends the round. All replicas have every version up to this time, so each adopts it as its
   /// stable time.

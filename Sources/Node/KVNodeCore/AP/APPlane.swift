@@ -65,8 +65,8 @@ struct APPlane: Sendable {
       let status =
         recovered.first { $0.partition == partition } ?? APStatus(partition: partition)
       replicas[at] = APReplica(status, set, since: node.clock.time, &random)
-      // Drop a keyspace's records again if the node crashed after it had stored the cluster map but
-      // before the replica's `dropKeyspace` entry was durable.
+      // The replica can still have records of a dropped keyspace if the node crashed after storing
+      // the cluster map but before the `dropKeyspace` entry was durable. Drop them now.
       for gone in status.keyspaces where map.dropped.contains(gone) {
         touch(at)
         replicas[at]?.drop(gone)

@@ -302,7 +302,7 @@ struct APReplica: Sendable {
       }
       finishRead(operation, now: now, &node, &outputs)
     case .merge(let transfer, let records):
-      // Under storage pressure, drop the merge (it is retried) unless a client's read waits for it.
+      // A dropped merge is retried. Read repair is exempt from storage pressure: a client waits.
       guard !context.isLogFull, !context.isUnderPressure || Transfer.isAwaited(transfer) else {
         return
       }
@@ -467,7 +467,7 @@ struct APReplica: Sendable {
       execute(actions, now: now, &node, &context, &outputs)
     case (.hints(let replica), .hints(let names, _)):
       guard !names.isEmpty else { return hints.endLookup(replica) }
-      // Read after all earlier writes are applied. `HintDelivery` tracks keys written later.
+      // Read the records once all earlier writes are applied. `HintDelivery` tracks later writes.
       let read = log.whenApplied(.query(.records(names), .hintRecords(replica, names)))
       if let read { run(read, now: now, &node, &context, &outputs) }
     case (.hintRecords(let replica, let names), .records(let records, let count)):
@@ -561,7 +561,7 @@ struct APReplica: Sendable {
 
   private func isRoundDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
     guard set.drivesAntiEntropy, set.canAdvanceStable else { return false }
-    // A replica move waits for a round that covers all writes from before its joint phase.
+    // A move waits until the stable time passes the time when each replica joined its epoch.
     return set.stage == .joint
       || rounds.isDue(status.latest, stable: log.stable, peers, now: now)
   }
@@ -581,7 +581,7 @@ struct APReplica: Sendable {
     membership.moveProgress(status, clock: node.clock.read(physical: now.wallMilliseconds))
   }
 
-  /// Ends an event loop iteration: sends ready writes and any pending anti-entropy response.
+  /// Ends an event loop iteration: sends the writes and the low-water mark that are ready.
   mutating func finishTurn(
     now: Now, _ node: inout APSharedState, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs

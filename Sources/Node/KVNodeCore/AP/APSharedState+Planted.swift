@@ -105,8 +105,8 @@ extension APSharedState {
 
   // MARK: Merges
 
-  /// Returns the log entry that merges records from another replica. `floor` is that replica's
-  /// stable time: it counts every version at or below `floor` as seen.
+  /// Returns the log entry that merges records from another replica. `floor` is the sender's stable
+  /// time. The sender counts every version at or below `floor` as seen.
   func merge(_ records: [KeyedRecord], floor: HybridTime) -> APEntry {
     #if PlantedFaults
       if plantedFault == .floorNotSeen { return .merge(records, floor: .zero) }
@@ -136,9 +136,12 @@ extension APSharedState {
     return actions
   }
 
-  /// Returns the stable time to send with an anti-entropy message: that of the last committed
-  /// round. With the current round's target time, the receiver would treat versions that the sender
-  /// merely lacks as deleted.
+  /// Returns the stable time to put in an anti-entropy message. Unless a fault is planted, this is
+  /// the time that the last completed round committed.
+  ///
+  /// The receiver deletes its versions at or below this time if the sender's record lacks them. The
+  /// planted fault sends the later time that the current round has yet to commit. The receiver then
+  /// deletes versions that the sender has simply not received yet.
   func floor(_ body: APMessage.Body, _ log: borrowing APLog) -> HybridTime {
     #if PlantedFaults
       if plantedFault == .exchangeDeletes, case .merge = body { return log.fence }

@@ -86,8 +86,9 @@ struct APSharedState: Sendable {
 
   /// Queues a state query. Returns false and drops the query if too many are pending.
   ///
-  /// Callers handle a dropped query like a lost message: reads try another replica, anti-entropy
-  /// rounds restart, and hinted handoff restarts once it is notified.
+  /// A dropped query has the same effect as a lost message: reads try another replica, and
+  /// anti-entropy rounds restart. Hinted handoff restarts only after the caller has ended the
+  /// lookup with `HintDelivery.endLookup`.
   @discardableResult
   mutating func submit(
     _ query: APQuery, _ partition: PartitionID, for purpose: QueryPurpose,

@@ -84,7 +84,8 @@ struct QuorumSet: Sendable {
     missing.isEmpty || isMet(level, by: replicas.filter { !missing.contains($0) })
   }
 
-  /// Returns the minimum number of replicas that can satisfy the consistency level.
+  /// Returns a lower bound on the number of replicas that the consistency level needs. In a joint
+  /// phase more may be needed, so use `isMet` to check actual responses.
   func needed(_ level: Consistency) -> Int {
     let most = sides.reduce(1) { max($0, level.needed(of: $1.size)) }
     // In a joint phase, a quorum can need two replicas even if the old and the new set have only

@@ -16,16 +16,19 @@ internal import KVWire
 /// **Who admits a node.** Every peer reports its `BootstrapState` in HELLO. A peer that is `empty`
 /// (no replicas) or `initialized` (its meta group replica has entered no term) knows of no cluster
 /// and *vouches* for the node. With `m` meta group voters and a majority of `q`, the node is
-/// admitted when `m − q + 1` other voters vouch (two of three, three of five).
+/// admitted when `m − q + 1` other voters vouch (two of three, three of five). Vouching does not
+/// admit a node that is joining an existing cluster.
 ///
-/// An `active` peer decides alone. It admits the node only in one of two cases:
+/// A peer is `active` once it has entered a term or knows its cluster. An active peer decides
+/// alone. It admits the node only in one of two cases:
 /// - Its cluster map has exactly this data directory ID.
 /// - Its map is bootstrapped, has no other directory ID for the node, and includes everything that
 ///   was committed when the peer first saw this directory. Any registration of an earlier
 ///   directory, and anything that directory acknowledged, was committed before then. (As with a
 ///   read, following a leader is not enough: the leader may be long gone, or the follower may lag.)
 ///
-/// Otherwise the active peer responds with `cannotValidateYet` and is asked again.
+/// An active peer that can neither admit nor reject the node yet responds with `cannotValidateYet`
+/// and is asked again.
 ///
 /// **Liveness: every node is admitted if no disk was lost.** A replica sends nothing before the
 /// record that creates it is durable (`HeldMessages`), and a term starts only with pre-votes from a
@@ -55,16 +58,18 @@ internal import KVWire
 ///   acknowledged to this leader before X was registered (one maintenance interval) could be
 ///   miscounted.
 ///
-/// A cluster that is still bootstrapping cannot recover by itself if one of those `q` voters loses
-/// its disk. The node then logs instructions for the operator (`advice`).
+/// The liveness argument relies on the first `q` voters that hold replicas. If one of them loses
+/// its disk while the cluster is still bootstrapping, the cluster cannot recover by itself. The
+/// node then logs instructions for the operator (`advice`).
 struct BootstrapProtocol: Sendable {
   private struct Inquiry: Sendable {
     /// Peers that know of no existing cluster, and when each was last asked. If enough of them are
-    /// meta group voters, this node bootstraps a new cluster.
+    /// meta group voters, this node bootstraps a new cluster, unless it was started to join one.
     var unaware: [(node: NodeID, requestedAt: Instant)] = []
     /// Peers that already take part in a cluster but cannot tell yet whether this node may join it.
     var undecided: [NodeID] = []
-    /// Since when every peer has responded without any being able to admit or reject this node.
+    /// When bootstrap became stuck: every peer has responded, but none can admit or reject this
+    /// node. `nil` if bootstrap is not stuck.
     var stuckSince: Instant?
     var hasAdvised = false
   }

@@ -60,8 +60,8 @@ struct DiskMonitor: Sendable {
 /// healthy store should take over.
 ///
 /// The new leaders may become overloaded too while this node recovers, so leadership could rotate
-/// forever. To prevent that, the required duration doubles each time an overload reaches it. It
-/// resets to half a second after `calmTime` without overload.
+/// forever. To prevent that, the required duration doubles after each overload that reaches it, up
+/// to `longestLimit`. It resets to half a second after `calmTime` without overload.
 struct PressureMonitor: Sendable {
   private static let shortestLimit = TimeAmount.milliseconds(500)
   private static let longestLimit = TimeAmount.seconds(10)

@@ -11,10 +11,13 @@ internal import KVWire
 /// links to peers and clients, membership, the duties of the meta group's leader, log writes, disk
 /// monitoring, log retention and periodic maintenance.
 ///
-/// `NodeCore` calls it for each input. The host passes its decisions to the shard as `ShardInput`s.
+/// `NodeCore` calls the host for the inputs that concern these parts, such as ticks, connection
+/// events and completed log writes. The results of applies, reads and snapshot steps go directly to
+/// the shard. The host passes its decisions to the shard as `ShardInput`s.
 struct Host: Sendable {
-  /// During shutdown, clients are disconnected after this time even if the replicas still have
-  /// work, because other nodes can keep this node busy indefinitely.
+  /// Time after the start of a shutdown at which clients are asked to disconnect, even if the
+  /// replicas still have work. Other nodes can keep this node busy indefinitely, and clients should
+  /// be gone before the driver stops the node regardless.
   private static let drainTimeout = TimeAmount.seconds(5)
   private static let maintenanceInterval = TimeAmount.milliseconds(100)
   /// Maximum number of leaderships transferred to their preferred nodes per maintenance pass.
@@ -169,7 +172,8 @@ struct Host: Sendable {
     members.set(membership, now: now)
     let gone = peers.set(
       members.addressed(membership.others), hello: membership.hello, now: now, &outputs)
-    // A removed node that reconnects is rejected as a non-member.
+    // Close the connections from removed nodes. If such a node reconnects, its HELLO is rejected
+    // because it is no longer a member.
     inbound.hangUp(on: gone, now: now, &outputs)
     for node in gone {
       shardInputs.append(.peerRemoved(node))
@@ -376,7 +380,8 @@ struct Host: Sendable {
     return nil
   }
 
-  /// Closes the established links to and from `node`, and dials it again.
+  /// Closes the established links to and from `node`. If the outbound link was established, it is
+  /// dialed again immediately.
   private mutating func closeLinks(
     of node: NodeID, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -492,8 +497,9 @@ struct Host: Sendable {
     shardInputs.append(.fenced)
   }
 
-  /// Asks clients to disconnect if the node is about to exit: it is fenced (banned from the
-  /// cluster), has finished its work, or has exceeded the shutdown timeout.
+  /// Asks clients to disconnect if the node is about to exit. That is the case if the node is
+  /// fenced (banned from the cluster), or if it is shutting down and has either finished its work
+  /// or exceeded `drainTimeout`.
   ///
   /// - Parameter hasHandedOver: The node is shutting down and its replicas have no work left.
   mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)

@@ -73,7 +73,7 @@ struct InboundLinks: Sendable {
     return nil
   }
 
-  /// Returns the connections opened by the process that runs on the given data directory.
+  /// Returns the connections from `node` whose accepted HELLO had the given data directory ID.
   func connections(of node: NodeID, directoryID: UInt64) -> [ConnectionID] {
     timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
   }
@@ -176,8 +176,8 @@ struct InboundLinks: Sendable {
     if let dismissalEndsAt, now >= dismissalEndsAt {
       for client in clients { hangUp(client, now: now, &outputs) }
     }
-    // The loop removes closed connections from `timedConnections`, so check that each link
-    // still exists.
+    // This iterates over a copy of `timedConnections`, from which closed connections are removed
+    // along the way. Check that each link still exists.
     for connection in timedConnections {
       guard let at = links.index(forKey: connection),
         let action = links.values[at].tickIfDue(now: now)

@@ -29,8 +29,10 @@ struct LogWrites: Sendable {
     return number
   }
 
-  /// Removes and returns the oldest write, with its start time, if it is durable. All writes up to
-  /// and including `number` are durable.
+  /// Removes and returns the oldest write and its start time, or returns `nil` if that write is not
+  /// durable yet.
+  ///
+  /// - Parameter number: All writes up to and including this sequence number are durable.
   mutating func popFinished(through number: UInt64) -> (since: Instant, done: Finished)? {
     guard let first = inFlight.first, first.number <= number else { return nil }
     return inFlight.popFirst().map { ($0.since, $0.done) }

@@ -34,7 +34,8 @@ struct Membership: Sendable {
       ? configuration.clusterID : configuration.joining?.clusterID ?? 0
   }
   /// The nodes to keep a link to. They come from the cluster map once the cluster is bootstrapped,
-  /// and from the startup configuration before that.
+  /// and from the startup configuration before that. Provisionally accepted nodes
+  /// (`unverifiedPeers`) are included.
   var others: [(node: NodeID, address: String)] {
     var all =
       map.isBootstrapped
@@ -170,8 +171,8 @@ struct Membership: Sendable {
         + "\(DirectoryAdvice.joins)")
   }
 
-  /// Whether the sender has a new disk in an existing cluster but was started without `--join`. It
-  /// has then not fetched the cluster map, which it needs to create the right replicas.
+  /// Whether the sender has a new disk in an existing cluster but was started without `--join`.
+  /// Such a node has not fetched the cluster map, so it does not know which replicas to create.
   private func isMissingJoin(_ hello: Hello) -> Bool {
     guard hello.isEmptyNode, let member = map.member(hello.node) else { return false }
     return member.firstMove > 0 && member.directoryID != hello.directoryID
@@ -225,8 +226,9 @@ struct Membership: Sendable {
           + "values on all nodes")
     }
     if isReplaced(hello) { return Self.replaced(hello.node) }
-    // Compare data directory IDs only if the sender has not yet taken part in the cluster.
-    // Otherwise it was already admitted with its current disk, and the local map may predate that.
+    // Compare data directory IDs only if the sender is not `active` yet. An active sender was
+    // already admitted with its current disk, and the local cluster map may be older than that
+    // admission.
     if hello.bootstrapState != .active, let member = map.member(hello.node),
       member.directoryID != 0,
       member.directoryID != hello.directoryID, !admitsLostDisks

@@ -112,9 +112,9 @@ struct SealSchedule: Sendable {
 struct FlushSchedule: Sendable {
   private let flushBytes: UInt64
   private let compactionThresholdBytes: Int
-  /// The size of the log at startup, or 0 once the first flush has started. These bytes count
-  /// toward the flush threshold. Otherwise a node that restarts often might never flush and compact
-  /// its log.
+  /// The size of the log at startup. It is `nil` before the first call of `isDue`, and 0 once the
+  /// first flush has started. These bytes count toward the flush threshold, because otherwise a
+  /// node that restarts often might never flush and compact its log.
   private var inheritedBytes: UInt64?
   private var flushedAtLogBytes: UInt64 = 0
   private var isFlushing = false

@@ -61,8 +61,8 @@ struct Participation: Sendable {
     state = .starting(answered: answered + [peer], deadline: deadline)
   }
 
-  /// Ends the startup wait if all peers are accounted for or the deadline has passed. Returns true
-  /// exactly once, when the wait ends.
+  /// Ends the startup wait if every peer has been checked (`peerChecked`) or the deadline has
+  /// passed. Returns true only from the call that ends the wait.
   mutating func startIfReady(_ peers: borrowing PeerDirectory, now: Instant) -> Bool {
     guard case .starting(let answered, let deadline) = state else { return false }
     let end = deadline ?? now + Self.startTimeout

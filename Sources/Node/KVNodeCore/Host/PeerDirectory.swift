@@ -19,8 +19,8 @@ struct PeerDirectory: Sendable {
     /// up.
     var redialedAt: Instant?
     var refusedAt: Instant?
-    /// The peer's identity from its HELLO. The data directory ID is 0 until the peer has been
-    /// contacted.
+    /// The peer's identity from its HELLO. The data directory ID is 0 until a HELLO is accepted,
+    /// and is reset to 0 when the established link ends.
     var advertised: MemberRecord
     var comparesStarts = false
 
@@ -73,8 +73,8 @@ struct PeerDirectory: Sendable {
     peers.first { $0.node == node && $0.link.isReady }?.connection
   }
 
-  /// The established connections to peers that support rollback detection, and so understand
-  /// reports of the durable log length (POSITION frames).
+  /// The established connections to peers that support rollback detection. Only these peers
+  /// understand POSITION frames, which report the durable log length.
   var positionReportConnections: [ConnectionID] {
     peers.compactMap { $0.comparesStarts && $0.link.isReady ? $0.connection : nil }
   }
@@ -141,9 +141,11 @@ struct PeerDirectory: Sendable {
     return gone
   }
 
-  /// Called when another node has dialed this node. That node is evidently up, so this node dials
-  /// back now. The address in its HELLO is recorded: if the node has moved, the cluster map has its
-  /// old address, and only the node itself can make contact.
+  /// Called when a peer has dialed this node. The peer is evidently up, so this node dials back
+  /// without waiting for the back-off, subject to rate limits.
+  ///
+  /// The address in the peer's HELLO is recorded, because the peer may have moved. The cluster map
+  /// then has the old address, so this node could not have contacted the peer first.
   mutating func appeared(
     _ other: Hello, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
@@ -166,7 +168,8 @@ struct PeerDirectory: Sendable {
     _ = execute(action, at, hello: hello, now: now, &outputs)
   }
 
-  /// Closes the link to `node` and opens a new one, so that both sides exchange HELLO again.
+  /// Closes the link to `node` and opens a new one, so that both sides exchange HELLO again. Does
+  /// nothing if the link is not ready.
   mutating func dialAgain(
     _ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) -> Change {
@@ -188,8 +191,8 @@ struct PeerDirectory: Sendable {
     _ = execute(action, at, hello: hello, now: now, &outputs)
   }
 
-  /// Records partial progress on a connection. Returns false if it is not an outbound peer
-  /// connection.
+  /// Records that part of a frame was transferred on `connection`, which shows that the peer is
+  /// alive. Returns false if `connection` is not an outbound connection to a peer.
   mutating func progressed(_ connection: ConnectionID, now: Instant) -> Bool {
     guard let at = find(connection) else { return false }
     peers[at].link.progressed(now: now)

@@ -9,20 +9,21 @@ internal import KVWire
 /// records in HELLO. While it runs, it reports the durable length of its log in POSITION frames.
 ///
 /// **Older copies.** A directory is an older copy if it lacks a start record that this node has
-/// seen, or if it started later with a shorter log than it had reported (`StartHistory.lacks`).
-/// Start records and log data are durable before they are reported, so the running process of an
-/// intact directory is never rejected. A delayed HELLO from an earlier process can be rejected, but
-/// that is harmless because the process has exited.
+/// seen, or if a later process started on it with a shorter log than had been reported
+/// (`StartHistory.lacks`). Start records and log data are durable before they are reported, so the
+/// running process of an intact directory is never rejected. A delayed HELLO from an earlier
+/// process can be rejected, but that is harmless because the process has exited.
 ///
 /// **Complete copies.** An up-to-date copy may run at the same time as the original. An open
 /// connection from the old process does not prove that, because it may be half-open. This node
 /// therefore sends the old process a PING with the new process's nonce. A PONG with that nonce
-/// shows that both processes were alive at once. The directory lock rules that out for a single
-/// directory. If no PONG arrives, the new process is accepted.
+/// shows that both processes were alive at once. They must then run on two copies, because the
+/// directory lock admits only one process per directory. If no PONG arrives, the new process is
+/// accepted.
 ///
-/// **A process counts only after it has written.** This node may accept a copy that another node
-/// then rejects before the copy writes anything. The original must not look like an older copy
-/// because it lacks that copy's start record.
+/// **A start record is evidence only after its process has written to the log.** This node may
+/// accept a copy that another node then rejects before the copy writes anything. The original lacks
+/// that copy's start record, but must not be taken for an older copy.
 struct RollbackDetector: Sendable {
   enum Verdict: Hashable, Sendable {
     case known
@@ -42,8 +43,8 @@ struct RollbackDetector: Sendable {
   private static let saveInterval = TimeAmount.seconds(2)
 
   private(set) var history: DirectoryHistory
-  /// Pending checks of whether a restarted peer's old process is still running. There is one per
-  /// peer and at most `Limits.nodes` in total.
+  /// Pending checks of whether a restarted peer's old process is still running. There is at most
+  /// one per peer, and at most `Limits.nodes` in total.
   private var probes: [Probe] = []
   /// When `history` must next be written to disk, or `nil` if it has no unsaved changes.
   private var saveAt: Instant?
@@ -98,8 +99,9 @@ struct RollbackDetector: Sendable {
   }
 
   /// Returns the indexes in `history.peers` of the records for one data directory. There are at
-  /// most two, oldest first. A newly accepted process gets a second record, which replaces the
-  /// first once that process reports a log write.
+  /// most two. The first describes the last process that reported a log write, or the first process
+  /// seen if none has. The second, if any, describes a process that was accepted later. The second
+  /// replaces the first once its process reports a log write.
   private func indices(_ node: NodeID, _ directoryID: UInt64) -> [Int] {
     history.peers.indices.filter {
       history.peers[$0].node == node && history.peers[$0].directoryID == directoryID

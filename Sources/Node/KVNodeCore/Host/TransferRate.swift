@@ -6,7 +6,8 @@ internal import KVBase
 /// The rate drops quickly while the node is busy and rises slowly while it is idle (additive
 /// increase, multiplicative decrease). A node is busy if log writes are slow, the state store is
 /// under pressure, or ticks arrive late. The rate never drops to zero, because a snapshot transfer
-/// has to start over if the leader's log advances by `Limits.transferLogBytes` before it finishes.
+/// may have to start over if the leader's log advances by `Limits.transferLogBytes` before the
+/// transfer finishes.
 struct TransferRate: Sendable {
   /// The node counts as busy if log writes or ticks are delayed by more than this, because clients
   /// see the same delay. For a log write, the delay is counted beyond twice the fastest write seen,

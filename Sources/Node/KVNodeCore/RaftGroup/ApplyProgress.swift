@@ -2,13 +2,13 @@ internal import KVBase
 internal import KVRaft
 internal import KVState
 
-/// Tracks how far a replica's state machine has applied the log. The driver has at most one batch
-/// at a time. It may report the result in parts if some entries need records that are not in
+/// Tracks how far a replica's state machine has applied the log. The driver applies at most one
+/// batch at a time. It may report the result in parts if some entries need records that are not in
 /// memory.
 ///
-/// A follower applies only once per tick, because normally no client waits for it. Larger batches
-/// are cheaper, and followers do two thirds of a node's apply work. If a session read is waiting
-/// for an index, the follower applies without waiting for the tick.
+/// A follower waits for the next tick before it applies new entries, because normally no client
+/// waits for it. Larger batches are cheaper, and followers do two thirds of a node's apply work. If
+/// a session read is waiting for an index, the follower applies without waiting for the tick.
 struct ApplyProgress: Sendable {
   private(set) var index: LogIndex
   private(set) var term: Term

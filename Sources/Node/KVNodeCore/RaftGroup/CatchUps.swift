@@ -4,9 +4,10 @@ internal import KVRaft
 /// Tracks followers that have installed a snapshot and still need the entries after it.
 ///
 /// A group normally retains only a limited window of its log for lagging followers. Under load, the
-/// entries written during a snapshot transfer may exceed that window. They are kept anyway until
-/// the follower has caught up into the window. A former leader keeps them for `stallLimit`, so that
-/// its followers can continue from the log if it is re-elected by then.
+/// entries written during a snapshot transfer may exceed that window. The leader keeps them anyway,
+/// within the separate limit `FlushedGroup.firstForTransfers`, until the follower has caught up
+/// into the window or has stalled. A former leader keeps them for `stallLimit`, so that its
+/// followers can continue from the log if it is re-elected by then.
 struct CatchUps: Sendable {
   /// Entries are no longer retained for a follower that makes no progress for this long.
   private static let stallLimit = TimeAmount.seconds(10)

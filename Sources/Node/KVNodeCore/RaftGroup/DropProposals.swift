@@ -1,8 +1,8 @@
 internal import KVBase
 
 /// Tracks the cleanup of dropped keyspaces. Each group's leader proposes an entry that deletes the
-/// group's records in a dropped keyspace. Checking for work is cheap when there is none, because
-/// only the sizes of the sets are compared.
+/// group's records in a dropped keyspace. Checking for work is cheap when there is none: it only
+/// compares the number of dropped keyspaces in the cluster map with the number already handled.
 ///
 /// A group stores the IDs of dropped keyspaces as a limited number of ranges, and rejects a drop
 /// that would exceed the limit. The drop is proposed again after other drops have been applied,

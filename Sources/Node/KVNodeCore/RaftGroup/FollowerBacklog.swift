@@ -6,8 +6,9 @@ internal import KVRaft
 struct FollowerBacklog: Sendable {
   /// This replica's contribution to the node's total backlog, in bytes.
   private var counted = 0
-  /// Whether the replica refuses new entries because of its apply backlog. Once the backlog has
-  /// exceeded the limit, it must fall to half the limit before entries are accepted again.
+  /// Whether the replica refuses new entries because of its apply backlog. Once the committed part
+  /// of the backlog has exceeded the limit, it must fall to half the limit before entries are
+  /// accepted again.
   private var isFull = false
 
   mutating func condition(

@@ -9,9 +9,10 @@ internal import KVWire
 ///   heartbeat round is confirmed. Under a lease it gets the index immediately. It is served when
 ///   the state has applied that index.
 /// - A session read supplies its own index. If that index is beyond the leader's log, the read
-///   first waits for a heartbeat round. The round confirms that no other leader was elected before
-///   the read arrived. No client can then have been given that index, so the read is rejected.
-/// - A stale read is served immediately, or rejected if the state is too old.
+///   first waits for a heartbeat round, which confirms that no other leader was elected before the
+///   read arrived. If the index is still beyond the log, no client can have been given that index,
+///   so the read is rejected.
+/// - A stale read is served immediately, or rejected if the state may be too old.
 ///
 /// Every read counts against the node's read budget until it completes. This type releases the
 /// budget if the read fails; the shard releases it after the driver has read the state.

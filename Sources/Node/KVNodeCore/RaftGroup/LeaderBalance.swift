@@ -1,13 +1,15 @@
 internal import KVBase
 internal import KVRaft
 
-/// Decides when a group's leader transfers leadership to the preferred node in the cluster map. It
-/// waits until it has led, and the preferred node has been reachable, for a while.
+/// Decides when a group's leader transfers leadership to the preferred node in the cluster map. A
+/// transfer waits until the leader has led, and the preferred node has been reachable, for
+/// `minimumUptime`.
 ///
 /// The preferred node may step down again soon, because its disk is slow or its state store cannot
-/// keep up. Each time that happens, the delay before the next transfer doubles. Every replica
-/// tracks the delay, because otherwise each new leader would start with the shortest one. The delay
-/// resets only after the preferred node has led for `stableLeadershipTime`.
+/// keep up. Each time that happens, the delay before the next transfer doubles, up to
+/// `longestPause`. Every replica tracks the delay, because otherwise each new leader would start
+/// with the shortest delay. The delay resets once the preferred node has led for
+/// `stableLeadershipTime`, or when another node becomes the preferred one.
 struct LeaderBalance: Sendable {
   /// Minimum time for which the current leader must have led, and the preferred node must have been
   /// reachable, before a transfer.

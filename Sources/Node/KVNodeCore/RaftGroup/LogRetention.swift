@@ -2,8 +2,9 @@ internal import KVBase
 internal import KVRaft
 
 /// Decides how much of a group's log may be compacted. An entry may be discarded once the flushed
-/// state includes it, with two exceptions. A limited window of recent entries is retained for
-/// lagging followers. Entries that follow a snapshot in flight are retained for its receiver.
+/// state includes it, unless a follower may need it. A limited window of recent entries is retained
+/// for lagging followers. The entries that follow a snapshot are retained for its receiver, within
+/// a separate limit.
 enum LogRetention {
   /// Returns the highest index through which the log may be compacted.
   static func lastUnneeded(

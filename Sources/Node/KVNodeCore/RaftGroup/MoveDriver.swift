@@ -6,8 +6,8 @@ internal import KVRaft
 /// them to catch up, and then changes the voters in one joint configuration (Raft dissertation §4.2
 /// and §4.3).
 ///
-/// Each call compares the group's current configuration with the move. It therefore resumes
-/// correctly from any state left by an earlier leader or an earlier move.
+/// Each call compares the group's current configuration with the move's target. The move therefore
+/// continues from wherever an earlier leader or an earlier move left the group.
 struct MoveDriver: Sendable {
   enum Step: Sendable {
     case wait

@@ -66,15 +66,16 @@ private struct LagDetector: Sendable {
 /// Makes a leader step down if it is alive but makes no progress. Three conditions are monitored:
 ///
 /// - The commit index is stalled although there are entries to commit: the followers respond but do
-///   not store them. Stepping down gives the waiting clients a response. The leader does not step
-///   down if followers refuse entries or are receiving a snapshot. No other leader could do better,
-///   and a new term would restart the snapshot transfer.
+///   not store them. Stepping down gives the waiting clients a response. The condition does not
+///   apply while no majority accepts entries, or while a responsive voter is receiving a snapshot.
+///   No other leader could do better then, and a new term would restart the snapshot transfer.
 /// - The leader's last durable entry lags behind the commit index: its disk is stalled or slower
 ///   than the followers' disks, and its clients wait for that disk.
 /// - The applied index is stalled although there are entries to apply.
 ///
-/// The last two conditions apply only if a healthy successor exists. All nodes may be equally slow,
-/// so each timeout makes the next one longer (`AdaptiveTimeout`).
+/// The last two conditions apply only if a healthy successor exists. A group's only voter never
+/// steps down. All nodes may be equally slow, so a timeout doubles each time it expires, up to a
+/// maximum (`AdaptiveTimeout`).
 struct ProgressMonitor: Sendable {
   private static let commitLimit = TimeAmount.seconds(2)
 

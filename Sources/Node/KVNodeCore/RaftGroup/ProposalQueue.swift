@@ -3,8 +3,8 @@ internal import KVState
 internal import KVWire
 
 /// The commands that this replica proposed as leader and has not applied yet, in index order. The
-/// queue is emptied when leadership is lost. A queued command therefore cannot have been replaced
-/// in the log by another leader's entry.
+/// queue is emptied when leadership is lost. The entry applied at a queued index is therefore the
+/// queued command, and not another leader's entry.
 struct ProposalQueue: Sendable {
   private struct Pending: Sendable {
     var index: LogIndex

@@ -154,7 +154,8 @@ struct RaftGroup: Engine {
     var writer = ByteWriter()
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
-    // Once committed, an undecodable entry would stop every replica's node, again on each restart.
+    // If an undecodable entry were committed, it would stop every node that applies it, and would
+    // do so again after each restart.
     precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     guard
       let index = try? raft.propose(

@@ -75,8 +75,8 @@ struct SagaDriver: Sendable {
     send(of: group, applied: index, now: now, &context)
     guard !updates.reminders.isEmpty else { return }
     let unfinished = (known ?? []).map(\.record.run.index)
-    // A participant has asked which sagas have ended, so list every unfinished saga in the reply.
-    // The list that is piggybacked on ordinary messages is limited to the first few.
+    // A participant has asked which sagas have ended. A watermark covers all ended sagas only if it
+    // lists every unfinished one, so list them all. On ordinary messages the list is limited.
     let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
     for other in updates.reminders {
       context.sagaOutbox.append(
@@ -98,9 +98,10 @@ struct SagaDriver: Sendable {
 
   /// Returns the delay before a saga's current step is first sent.
   ///
-  /// A saga that restarts after a conflict with another saga backs off, with a random delay that
-  /// grows with each restart. The oldest waiting saga retries sooner, because no other saga can
-  /// take the key before it. A rejected step waits as its retry policy specifies, with ±50% jitter.
+  /// A saga that restarts after a conflict with another saga's write intent waits for a random
+  /// time, whose upper bound grows with each restart up to a maximum. The oldest waiting saga
+  /// retries sooner, because no other saga can take the key before it. A rejected step waits as its
+  /// retry policy specifies, with ±50% jitter.
   private static func pause(before record: SagaRecord) -> TimeAmount {
     guard case .running(let running) = record.state, !running.isCancelling else { return .zero }
     let step = record.operations[running.step]
@@ -116,7 +117,7 @@ struct SagaDriver: Sendable {
     return .milliseconds(1 + jitter(record, 0, below: longest))
   }
 
-  /// Returns a pseudo-random number below `limit`. It differs for each saga, restart and `number`.
+  /// Returns a pseudo-random number below `limit`, seeded by the saga's current run and `number`.
   private static func jitter(_ record: SagaRecord, _ number: UInt64, below limit: UInt64) -> UInt64
   {
     var random = SeededRandom(seed: record.run.index.rawValue &* 64 &+ number)

@@ -8,20 +8,21 @@ internal import KVState
 /// The phases are `beginning` (the generation is being created), `receiving` (waiting for chunk
 /// `next`), `installing` (a chunk is being written), `finishing` (the new state is being made
 /// durable) and `resetting` (the log record that switches to the new state is being written).
-/// Before `resetting`, another offer or a silent sender ends the transfer and leaves the replica
-/// unchanged. From `resetting` on, the install always completes, and messages about the old log
-/// must not reach the Raft core.
+/// Before `resetting`, the install can be abandoned without changing the replica, for example if
+/// another snapshot is offered or the sender falls silent. From `resetting` on, the install always
+/// completes, and messages about the old log must not reach the Raft core.
 ///
 /// **Resuming.** Received data is kept for `keepLimit` after the last message from the sender. An
 /// offer of a snapshot that ends at the same entry resumes the transfer, regardless of its sender
 /// and term. The receiver reports the position at which its data ends. The sender continues from
 /// there, or from the beginning if its digest at that position differs.
 ///
-/// **Two snapshots never mix.** A group's state is a function of its entries, so snapshots that end
-/// at the same entry hold the same records. This type compares only the last entry, but safety does
-/// not depend on that comparison. Each chunk carries a digest of all bytes before it, and is
-/// written only if that digest matches the data installed so far (`Installation.accept`). So the
-/// sender's snapshot must start with the installed bytes, whichever node sent them.
+/// **Two snapshots never mix, even if they end at the same entry.** A group's state is a function
+/// of its entries, so such snapshots should hold the same records, and this type compares only the
+/// last entry's index and term. Safety does not depend on that assumption. Each chunk carries a
+/// digest of all bytes before it, and is written only if that digest matches the data installed so
+/// far (`Installation.accept`). So the sender's snapshot must start with the installed bytes,
+/// whichever node sent them.
 struct SnapshotReceiver: Sendable {
   private enum Phase: Sendable, Hashable {
     case beginning
@@ -218,7 +219,7 @@ struct SnapshotReceiver: Sendable {
     guard let incoming, incoming.phase == .receiving,
       now - incoming.lastContact > Self.keepLimit
     else { return }
-    // The sender is gone, so the message for it is dropped.
+    // The sender is gone, so do not send the failure message that `abandon` returns.
     _ = abandon(group: group, &outputs)
   }
 }

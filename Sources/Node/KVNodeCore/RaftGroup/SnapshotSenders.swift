@@ -13,10 +13,12 @@ internal import KVState
 ///
 /// **Pausing.** A transfer is paused if this replica is no longer the leader of the transfer's
 /// term, or if the follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
-/// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the Raft core
-/// requests a snapshot for the same follower within that time, in any term, the same snapshot is
-/// offered again, and the follower reports how much of it it has. This is safe because a snapshot
-/// is committed state and does not depend on the leader.
+/// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the node
+/// already has `Limits.pausedSnapshots` paused transfers, the transfer ends instead.
+///
+/// The Raft core may request a snapshot for the same follower during the pause, in any term. The
+/// open snapshot is then offered again, and the follower reports how much it has already received.
+/// This is safe because a snapshot is committed state and does not depend on the leader.
 struct SnapshotSenders: Sendable {
   private enum Phase: Sendable, Hashable {
     case opening
@@ -37,9 +39,8 @@ struct SnapshotSenders: Sendable {
     var lastSent: Instant
     /// Whether a chunk is waiting for the next tick's byte budget.
     var isDelayed = false
-    /// A chunk read that is postponed until the rate limit allows it. `after` is the number of
-    /// bytes still to be charged for the previous chunk, which was read but skipped instead of
-    /// sent.
+    /// A chunk read that is postponed until the rate limit allows it. The previous chunk was read
+    /// only to skip past it. `after` is that chunk's size in bytes, which must be charged first.
     var delayedRead: (cursor: Bytes, after: Int)?
     var pausedAt: Instant?
   }
@@ -60,8 +61,8 @@ struct SnapshotSenders: Sendable {
 
   var isEmpty: Bool { transfers.isEmpty }
   var ids: [TransferID] { transfers.map(\.id) }
-  /// The index at which the oldest snapshot in flight or paused ends; `nil` if there is none. Its
-  /// receiver will need the log entries after this index.
+  /// The lowest last index of the snapshots that are in flight or paused; `nil` if there are none.
+  /// A follower will need the log entries after this index once it has installed the snapshot.
   var lowestInFlightIndex: LogIndex? {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
   }
@@ -76,9 +77,9 @@ struct SnapshotSenders: Sendable {
       Transfer(id: id, to: follower, term: term, lastContact: now, lastSent: now))
   }
 
-  /// Resumes a paused transfer to the follower. Returns false if there is none. Also returns false,
-  /// and closes the snapshot, if the entries that follow it have been compacted (it ends before
-  /// `base`).
+  /// Resumes a paused transfer to the follower. Returns false if there is none. `base` is the index
+  /// through which the log has been compacted. If the snapshot ends before `base`, the follower
+  /// could not catch up from the log, so this closes the snapshot and also returns false.
   mutating func resume(
     to follower: ReplicaID, term: Term, base: LogIndex, from own: ReplicaIdentity, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -239,8 +240,8 @@ struct SnapshotSenders: Sendable {
         now - transfers[at].lastSent > Self.resendInterval
       {
         // Repeat the offer: either a message was lost, or the sender is still reading up to the
-        // chunk that the follower requested. The follower responds with the chunk that it needs
-        // now, even if it has started over.
+        // chunk that the follower requested. The follower responds by requesting the chunk that it
+        // needs now, even if it has restarted the transfer.
         offer(at, from: own, now: now, &context, &outputs)
       }
     }

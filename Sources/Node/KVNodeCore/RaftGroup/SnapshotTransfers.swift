@@ -3,7 +3,8 @@ internal import KVLog
 internal import KVRaft
 internal import KVState
 
-/// This node's replica of a group, with its identity in messages and its handle in the shard.
+/// Identifies this node's replica of a group. Messages address it by `identity`, and the shard by
+/// `handle`.
 struct LocalReplica: Sendable {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
@@ -23,8 +24,8 @@ struct SnapshotTransfers: Sendable {
   private var senders = SnapshotSenders()
   private var receiver: SnapshotReceiver
   private var catchUps = CatchUps()
-  /// Rate limiting of incoming snapshots: the next chunk is requested only once the node's receive
-  /// budget covers the ticket issued for the last chunk.
+  /// The receive budget's ticket for the last incoming chunk. The request for the next chunk is
+  /// delayed (`isRequestDelayed`) until the node's rate limit makes this ticket due.
   private var ticket = ReceiveBudget.Ticket()
   private var isRequestDelayed = false
 
@@ -60,8 +61,9 @@ struct SnapshotTransfers: Sendable {
     to follower: ReplicaID, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
-    // Leadership may have been lost since the request, in the same event loop iteration. An offer
-    // in the new term would falsely present this node as that term's leader.
+    // Leadership may have been lost since the Raft core requested the snapshot, earlier in this
+    // event loop iteration. An offer in the new term would falsely present this node as that term's
+    // leader.
     guard raft.role == .leader else { return }
     senders.updateLeaderTerm(in: raft.term, now: now, &context, &outputs)
     guard !senders.isSending(to: follower) else { return }
@@ -253,9 +255,10 @@ struct SnapshotTransfers: Sendable {
         index: status.appliedIndex, term: status.appliedTerm, now: now, into: &context.raftOutputs),
       let generation = receiver.reset(to: status)
     else { return abandon(own, raft, &context, &outputs) }
-    // The snapshot may predate this replica's membership, so add the replica as a learner. After a
-    // restart, the replica learns its own ID from this configuration, which might otherwise name
-    // only an earlier replica on the same node.
+    // The snapshot may have been taken before this replica joined the group, so add the replica as
+    // a learner. After a restart, the replica finds its ID by looking for its node in this
+    // configuration. Without the learner entry, it could adopt the ID of an earlier replica on this
+    // node.
     var configuration = status.configuration.adding(learner: own.identity.id)
     #if PlantedFaults
       if context.plantedFault == .replicaTakenForAnother { configuration = status.configuration }

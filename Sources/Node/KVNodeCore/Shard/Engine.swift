@@ -21,7 +21,8 @@ struct ReadConstraints: Sendable {
   var maximumAge: TimeAmount?
 }
 
-/// The interface of the component that serves one replica of one partition in one mode (cp or ap).
+/// The interface of the component that serves one replica of one group. `RaftGroup` implements it;
+/// ap replicas are served separately, by `APPlane`.
 ///
 /// The shard passes inputs to the engine, which records the actions that it needs in the
 /// `ShardContext` and the `NodeOutputs`. An engine that received any input in an event loop

@@ -64,8 +64,8 @@ struct MoveLedger: Sendable {
     return commands
   }
 
-  /// Returns the move's next stage, or `nil` if the move must wait. Every replica involved must
-  /// report that it is ready, except replicas that were declared lost.
+  /// Returns the move's next stage, or `nil` if the move must wait. Each stage waits for reports
+  /// from all replicas that it involves, except replicas that were declared lost.
   private static func stage(
     after move: ReplicaMove, of set: ReplicaSet, _ members: [MemberRecord], _ reported: [Entry]
   ) -> MoveStage? {
@@ -87,9 +87,10 @@ struct MoveLedger: Sendable {
     case .joint:
       let all = present + joining
       guard haveJoined(all) else { return nil }
-      // `since` bounds the versions written by coordinators that did not know about the move. Wait
-      // until the stable time of every replica in the new set has reached it. All replicas agree on
-      // everything up to the stable time, so the new set then has all of those writes.
+      // `since` is an upper bound on the timestamps of writes from coordinators that did not know
+      // about the move. Wait until the stable time of every replica in the new set has reached
+      // `since`. All replicas agree on everything up to the stable time, so the new set then has
+      // all of those writes.
       let since = all.compactMap { progress($0)?.since }.max() ?? .zero
       return next.allSatisfy { (progress($0)?.stable ?? .zero) >= since } ? .ready : nil
     case .ready: return nil

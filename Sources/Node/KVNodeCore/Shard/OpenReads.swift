@@ -1,9 +1,9 @@
 internal import KVBase
 internal import KVWire
 
-/// The table of state store reads in progress. A read's number consists of its array index and the
-/// number of earlier uses of that index. A duplicate completion is therefore not mistaken for that
-/// of a later read.
+/// The table of state store reads in progress. Each read is identified by a number that combines
+/// its array index with the count of earlier uses of that index. A duplicate completion therefore
+/// cannot complete a later read that has reused the index.
 struct OpenReads: Sendable {
   struct Read: Sendable {
     var replica: ReplicaHandle

@@ -22,8 +22,8 @@ struct PeerTable: Sendable {
   /// leader balancing does not transfer leadership to them. Suspicion never changes how a quorum is
   /// counted.
   var suspected: [NodeID] = []
-  /// The members in the cluster map. They show which replicas were lost with a disk; such a replica
-  /// does not count toward a majority even if its node is reachable.
+  /// The members in the cluster map, which record the replicas that were lost with a disk. Such a
+  /// replica does not count toward a majority even if its node is reachable.
   var members: [MemberRecord] = []
 
   func connection(to node: NodeID) -> ConnectionID? {

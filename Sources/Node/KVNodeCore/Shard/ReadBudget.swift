@@ -24,7 +24,8 @@ struct ReadBudget: Sendable {
     }
   }
 
-  /// Charges a read. Returns false if that would exceed the node's or the connection's limit.
+  /// Charges a read. Returns false if that would exceed the node's or the connection's limit. The
+  /// connection's limit does not apply if the connection has no other pending read.
   mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
     guard bytes + cost <= Limits.heldReadBytes else { return false }
     let held = connections[connection, default: 0]

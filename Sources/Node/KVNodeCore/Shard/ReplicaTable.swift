@@ -12,9 +12,9 @@ struct ReplicaTable: Sendable {
   /// Maps a group ID to the array index of its replica; -1 if this node has no replica of the
   /// group.
   private var slots: [Int32] = []
-  /// For each group, the number that the state of its next replica on this node will have. Numbers
-  /// are not reused, so that apply results for an earlier replica are not mistaken for the new
-  /// replica's.
+  /// For each group, the state generation with which its next replica on this node will start.
+  /// State generations are not reused, so that apply results for an earlier replica are not
+  /// mistaken for those of the new replica.
   private var nextStates: [Generation] = []
 
   /// Accesses the replica in place, without copying it.
@@ -83,8 +83,8 @@ struct ReplicaTable: Sendable {
     nextStates[group] = max(nextStates[group], generation.next)
   }
 
-  /// Removes the replica at a table index. It stays in memory until the index is reused, but
-  /// receives no inputs.
+  /// Removes the replica at a table index. The replica stays in memory until the index is reused,
+  /// but receives no inputs.
   mutating func remove(_ slot: Int) {
     let group = groups[slot].group
     note(groups[slot].highestGeneration, of: group)

@@ -136,7 +136,8 @@ struct RequestRouter: Sendable {
     }
     guard case .start(let plan) = request else { return nil }
     for step in plan.steps {
-      // A step there would overwrite saga records, which a node has to decode when it starts.
+      // A step in the sagas keyspace could overwrite saga records, which a node must be able to
+      // decode when it starts.
       guard step.keyspace != .sagas else {
         return Self.malformed("saga steps cannot use the internal keyspace that stores sagas")
       }

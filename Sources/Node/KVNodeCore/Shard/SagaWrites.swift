@@ -7,12 +7,13 @@ internal import KVWire
 /// Executes saga steps in ap keyspaces. This node sends each step to its own ap replica, as a
 /// client would.
 ///
-/// A step is always written with the same version, however often it is resent. Otherwise a retry
-/// would overwrite later writes by others. An ap replica first reserves a version, the saga's
-/// coordinator partition records it, and only then is the step written with that version.
+/// A step that is resent keeps its version. Otherwise the resent write would overwrite what other
+/// clients have written in the meantime. An ap replica therefore first reserves a version, the
+/// saga's coordinator partition records it, and only then is the step written with that version.
 ///
-/// The stable time (up to which all replicas agree) eventually passes the version. From then on no
-/// replica accepts the version, and the stored record shows whether the step took effect.
+/// All replicas agree on everything up to the stable time. Once the stable time has passed the
+/// version, no replica accepts that version, and the stored record shows whether the step took
+/// effect. If the record is older than the version, the step is retried with a new version.
 struct SagaWrites: Sendable {
   /// The deadline for a request to the ap replica. After a timeout the saga's coordinator resends
   /// the step.

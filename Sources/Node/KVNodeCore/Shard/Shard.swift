@@ -11,10 +11,11 @@ internal import KVWire
 /// The part of a node that one worker runs: the request router, the engines of its partitions, and
 /// their timers.
 ///
-/// Each input goes to the engine that it addresses, which appends its outputs and is marked
-/// `dirty`. At the end of the event loop iteration, `finishTurn` lets each dirty engine write its
-/// entries, start its heartbeat round for reads and dispatch entries for applying. One iteration
-/// therefore produces one log write and one frame per peer for all groups together.
+/// Each input for a Raft group goes to that group's engine, which appends its outputs and is marked
+/// `dirty`. Inputs for ap replicas go to `apPlane`. At the end of the event loop iteration,
+/// `finishTurn` lets each dirty engine write its entries, start its heartbeat round for reads and
+/// dispatch entries for applying. One iteration therefore normally produces one log write and one
+/// frame per peer for all groups together.
 struct Shard: Sendable {
   private var table = ReplicaTable()
   private var context: ShardContext
@@ -211,7 +212,7 @@ struct Shard: Sendable {
     table[slot].readDone(read, found, &outputs)
   }
 
-  /// Discards the reads of a closed client connection.
+  /// Discards the waiting cp reads of a closed client connection.
   mutating func clientDisconnected(_ connection: ConnectionID) {
     guard context.readBudget.isHeld(by: connection) else { return }
     for slot in table.live { table[slot].clientDisconnected(connection, &context) }

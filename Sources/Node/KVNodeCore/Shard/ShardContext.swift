@@ -154,8 +154,9 @@ struct SnapshotBudget: Sendable {
 
   func owner(of id: TransferID) -> ReplicaHandle? { owners.first { $0.id == id }?.replica }
 
-  /// Allows `bytes` of snapshot data to be sent until the next refill. Any excess from the previous
-  /// period is deducted; it occurs because one chunk may be larger than a period's budget.
+  /// Allows `bytes` of snapshot data to be sent until the next refill. If the previous period
+  /// exceeded its budget, the excess is deducted. That can happen because one chunk may be larger
+  /// than a period's budget.
   mutating func refill(_ bytes: Int) { bytesLeft = min(bytes, bytesLeft + bytes) }
 
   /// Charges `bytes` to the budget. Returns false if the budget is exhausted, so that nothing may

@@ -6,7 +6,8 @@ internal import KVCommand
 enum ShardInput: Sendable {
   /// The node has been admitted to participate in the cluster.
   case admitted
-  /// This data directory has been banned from the cluster, so the node must reject every request.
+  /// This data directory has been banned from the cluster, so the node must reject every request
+  /// except status and health queries.
   case fenced
   /// The reason that the node is not serving yet, as a sentence.
   case waiting(for: String)
@@ -38,7 +39,7 @@ enum ShardInput: Sendable {
   case balance(transfers: Int)
   /// Transfer the leadership of every group that this node leads.
   case transferAllLeadership
-  /// Make each leader that has stalled step down.
+  /// Make each stalled leader step down, if another replica could make progress.
   case checkProgress
   /// Transfer leadership to healthy followers, because the local state store cannot keep up.
   case shedLeadership
@@ -58,7 +59,8 @@ enum ShardInput: Sendable {
 
 /// The status of the local meta group replica, which the host requests from the shard.
 struct MetaStatus: Sendable {
-  /// Whether the replica is the leader and has committed everything that earlier leaders did.
+  /// Whether the replica is the leader and all entries that it inherited from earlier leaders are
+  /// committed.
   var leads = false
   /// Whether the replica has no pending proposals.
   var isIdle = false

@@ -7,15 +7,21 @@ import KVWire
 /// Checks the guarantees of ap keyspaces from outside the cores. The inputs are the entries that
 /// replicas apply, the status that replicas report, and the responses that clients receive.
 ///
+/// The checks use three timestamps of each replica. All replicas agree on everything at or below
+/// the stable time. The replica rejects updates at or below the write fence. The clock ceiling is a
+/// logged upper bound on the timestamps that the replica assigns.
+///
 /// - No version is assigned twice.
-/// - A replica's stable time (up to which all replicas agree), write fence and clock ceiling never
-///   decrease, even across restarts. The stable time never exceeds the write fence.
+/// - The three timestamps never decrease, even across restarts. The stable time never exceeds the
+///   write fence.
 /// - Replicas that committed the same stable time hold the same data at and below it, except for
 ///   keys that were written later.
-/// - Every acknowledged write is present at the end, or superseded by a write that has seen it.
+/// - Every acknowledged write is present at the end, or superseded by a write that has seen it. A
+///   write at level `one` may be lost with the disks that held it.
 /// - At the end, replicas have converged, have no hints, and their stable time covers all writes.
 struct APChecks {
-  /// The records of the first replica to reach a given stable time (up to which replicas agree).
+  /// The records of the first replica that committed a given stable time. Other replicas that
+  /// commit this stable time are compared with them.
   private struct Committed {
     let stable: HybridTime
     let records: [KeyedRecord]
@@ -171,7 +177,8 @@ struct APChecks {
   }
 
   /// Checks that a partition's replicas agree up to `stable`, a new highest stable time. Unless a
-  /// key was written after `stable`, its newest timestamp must be the same on all nodes.
+  /// key was written after `stable`, its newest timestamp must be the same on all nodes. Runs with
+  /// membership changes skip this check, because not every node has a replica.
   private mutating func checkExchange(
     _ partition: PartitionID, through stable: HybridTime, _ name: String
   ) {

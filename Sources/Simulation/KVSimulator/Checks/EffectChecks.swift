@@ -146,9 +146,10 @@ package struct EffectChecks: Sendable {
       ? nil : "found \(records.count) records; expected \(expected) from the log"
   }
 
-  /// Checks that the creation timestamp in the client's ID is not too far ahead of the timestamp of
-  /// the log entry. The check is sound because an entry's timestamp is never behind the clock of
-  /// the leader that proposed it.
+  /// Checks that the creation time in a client's ID is not too far ahead of the timestamp of the
+  /// log entry. The leader compares that creation time with its own clock. The check may use the
+  /// entry's timestamp instead, because that timestamp is never behind the clock of the leader that
+  /// proposed the entry.
   private mutating func checkCreation(of client: ClientID, _ entry: LogEntry, group: GroupID) {
     let (latest, overflows) = entry.logTimeMilliseconds.addingReportingOverflow(
       Limits.creationAheadMilliseconds)

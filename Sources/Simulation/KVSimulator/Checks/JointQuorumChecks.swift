@@ -6,8 +6,9 @@ import KVWire
 /// Checks that enough replicas hold an acknowledged ap write while replicas move between nodes.
 ///
 /// The write's consistency level must be met among the partition's replicas. In the joint phase of
-/// a move, it must be met among both the old and the new replicas. The coordinator's cluster map
-/// can change during a request, so a write passes if it meets its level under any of those maps.
+/// a move, it must be met among both the old and the new replicas. The coordinator may have several
+/// cluster maps in the course of one request. A write passes if it meets its level under at least
+/// one of them.
 struct JointQuorumChecks {
   /// The cluster maps that each node has had, oldest first.
   private var maps: [[(since: UInt64, map: ClusterMap)]]

@@ -42,8 +42,9 @@ extension RaftChecks {
   }
 
   /// Checks that a follower accepts new entries only while its committed but unapplied entries are
-  /// within the size limit. The check allows twice the limit, because the replica computes that
-  /// size differently, for example for entries that it proposed itself as leader.
+  /// within the size limit. The check allows twice the limit, because the replica and this checker
+  /// measure that size differently. For example, they differ on entries that the replica proposed
+  /// while it was the leader.
   mutating func checkBacklog(_ group: Int, _ node: Int, _ entries: [LogEntry]) {
     let replica = groups[group].replicas[node]
     guard !replica.isLeader else { return }

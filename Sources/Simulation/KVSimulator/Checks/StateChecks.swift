@@ -5,9 +5,8 @@ import KVState
 /// Checks that replicas at the same applied index hold byte-identical state, and that their records
 /// match the model of the log.
 ///
-/// Each state is compared with the first one examined at the same index. A replica's state is
-/// examined when it starts to send a snapshot, when it has installed one, and at the end of the
-/// run.
+/// Each state is compared with the first one examined at the same index. A replica is examined when
+/// it starts to send a snapshot, when it has installed a snapshot, and at the end of the run.
 struct StateChecks: Sendable {
   private struct Position: Hashable, Sendable {
     var group: UInt32

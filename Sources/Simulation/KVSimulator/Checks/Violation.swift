@@ -49,11 +49,13 @@ package enum Check: String, Sendable, CaseIterable {
   case realTime = "real-time order"
   /// A read returns the value that the key had at the log index reported in the response.
   case readContent = "read content"
-  /// A session read never returns data older than the session has already seen.
+  /// A session read never returns data older than the session has already seen. In an ap keyspace,
+  /// this is checked only for `lastWriteWins` keys.
   case sessionOrder = "session order"
   /// A read with a maximum age reflects everything that was acknowledged longer ago than that age.
   case staleness = "staleness"
-  /// The history of each key is linearizable.
+  /// The history of each key is linearizable. Stale and session reads are left out. In an ap
+  /// keyspace, only `lastWriteWins` keys that are always accessed at `quorum` or `all` are checked.
   case linearizability = "linearizability"
   /// The cluster serves requests again after all faults are healed.
   case liveness = "liveness"
@@ -71,10 +73,12 @@ package enum Check: String, Sendable, CaseIterable {
   case admission = "admission"
   /// Each version in an ap keyspace identifies exactly one write.
   case versions
-  /// In an ap keyspace, replicas with the same stable time hold the same data up to that time. A
-  /// replica's stable time, write fence and clock ceiling never decrease.
+  /// In an ap keyspace, replicas with the same stable time hold the same data up to that time,
+  /// except for keys that were written later. A replica's stable time, write fence and clock
+  /// ceiling never decrease. `APChecks` defines these three timestamps.
   case stableTime = "stable time"
-  /// An acknowledged ap write is present, or superseded by a write that has seen it.
+  /// An acknowledged ap write is present, or superseded by a write that has seen it. A write at
+  /// level `one` may be lost with the disks that held it.
   case acknowledgedWrite = "acknowledged write"
   /// Nothing leaks. A finished operation releases everything that it counted against a limit,
   /// because a leak would lower the limit permanently. A replica that has moved away leaves no data

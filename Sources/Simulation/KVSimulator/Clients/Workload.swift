@@ -121,8 +121,8 @@ package struct Workload: Sendable {
   /// Keys that start with "r" are always accessed at `quorum` or `all`. Keys that start with "o"
   /// are also accessed at weaker levels.
   ///
-  /// A few cold keys are accessed rarely but throughout the run. Their values have time to fall
-  /// below the stable time (up to which all replicas agree) before they are overwritten.
+  /// A few cold keys are accessed rarely but throughout the run. The long pauses let the replicas'
+  /// stable time advance past a cold key's version before the key is written again.
   mutating func nextAPOperation(time: UInt64, random: inout SeededRandom) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
       return nextAPSaga(time: time, &random)

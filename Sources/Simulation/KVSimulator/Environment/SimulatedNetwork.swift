@@ -1,7 +1,7 @@
 import KVBase
 import KVWire
 
-/// An item sent over a connection. Items are delivered in order.
+/// An item sent over a connection. Items are delivered in order unless the link is unreliable.
 enum SimulatedItem: Sendable {
   /// A request to open the connection.
   case dial

@@ -191,7 +191,8 @@ struct Transports {
     }
   }
 
-  /// Returns the core's ID for a network connection, or `nil` if the core has already closed it.
+  /// Returns the core's ID for a network connection. Returns `nil` if the node dialed the
+  /// connection and has since closed or lost it.
   private func coreName(of id: Int, toOpener: Bool, at node: Int) -> ConnectionID? {
     guard toOpener else { return ConnectionID(UInt64(id)) }
     return machines[node].dialed.first { $0.network == id }?.core

@@ -36,7 +36,8 @@ package enum Fault: Hashable, Sendable {
   case storePressure(node: Int)
   /// The node restarts with an empty disk. Its peers must refuse it until its own disk is put back.
   case wipe(node: Int)
-  /// The node restarts on an older copy of its data directory. Its peers must refuse it.
+  /// The node restarts on an older copy of its data directory. Its peers must refuse it until its
+  /// current directory is put back.
   case restore(node: Int)
   /// Changes the rate of the node's clock. The profile decides whether the rate stays within the
   /// drift bound.

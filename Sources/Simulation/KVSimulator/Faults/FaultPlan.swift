@@ -39,8 +39,9 @@ package struct FaultPlan: Hashable, Sendable {
     }
   }
 
-  /// Minimum duration of a `wipe` or `restore` fault, in nanoseconds. The node needs up to 0.6 s to
-  /// restart and is refused only once its peers have responded.
+  /// Shorter `wipe` and `restore` faults are extended to this duration, in nanoseconds, but never
+  /// beyond the end of the plan's time span. The node needs up to 0.6 s to restart and is refused
+  /// only once its peers have responded.
   private static let shortestWipe: UInt64 = 1_200_000_000
 
   private static func fault(
@@ -91,8 +92,9 @@ package struct FaultPlan: Hashable, Sendable {
       return .clockRate(
         node: node, partsPerMillion: Int64(random.below(2 * bound + 1)) - Int64(bound))
     case .wallJump:
-      // A node whose clock is far off refuses to coordinate ap writes. Half of the jumps in ap runs
-      // are therefore small enough that the node continues to coordinate.
+      // A node whose clock is far off refuses to coordinate ap writes. In ap runs, half of the
+      // jumps are therefore limited to 240 ms, to test nodes that coordinate with a slightly wrong
+      // clock.
       let most: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
       return .wallJump(
         node: node, milliseconds: Int64(random.below(UInt64(2 * most))) - most)

@@ -30,12 +30,13 @@ struct ActiveFault {
   var blocked: [(from: Int, to: Int)] = []
   /// Every link that the fault has affected.
   var links: [(from: Int, to: Int)] = []
-  /// The processes that the fault stops.
+  /// The processes that the fault stops. Each is identified by its node and start number, so that a
+  /// process that has restarted since still counts as stopped.
   var ended: [SimulatedNode.Life] = []
   /// Number of connections that the fault broke or made half-open.
   var connections = 0
-  /// The value, when the fault started, of the counter that measures its effect (for example,
-  /// frames held back or slow syncs).
+  /// The fault's effect counter when the fault started. It counts only events on the links, disk or
+  /// frames that the fault targets, such as frames held back or slow syncs.
   var before: UInt64 = 0
   var tookEffect = false
 }

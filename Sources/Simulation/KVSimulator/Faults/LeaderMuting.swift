@@ -83,8 +83,9 @@ extension World {
       if let length = muting.nodeLeads(node, group) { mute(node, for: length) }
     case .committed(let group, _):
       if let length = muting.nodeCommits(node, group) { mute(node, for: length) }
-    // In an ap run, a logged error means that a replica found an inconsistency. The exception is
-    // the clock skew error, which clock faults are expected to cause.
+    // In an ap run, a logged error counts as a violation, because ap replicas log an error when
+    // they find an inconsistency. The exception is the clock skew error, which clock faults are
+    // expected to cause.
     case .note(.error, let sentence)
     where options.profile.apSettings != nil && !sentence.hasPrefix("clock skew: refusing"):
       violate(.stableTime, "n\(node + 1) logged an error: \(sentence)")

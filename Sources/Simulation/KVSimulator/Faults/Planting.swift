@@ -9,9 +9,9 @@ import KVNodeCore
 
 /// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
-  /// The name of each planted fault, with a profile that exposes it and the checks that are
-  /// expected to catch it. The fault does not count as caught if a different check fails first.
-  /// Empty in a build without planted faults.
+  /// The valid values of `SimulationOptions.plant`. Each planted fault is listed with a profile
+  /// that exposes it and the checks that are expected to catch it. The fault does not count as
+  /// caught if a different check fails first. Empty in a build without planted faults.
   package static var all: [(name: String, profile: String, checks: [Check])] {
     #if PlantedFaults
       return PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
@@ -81,7 +81,8 @@ package enum Planting {
       case .voteForgottenOnRestart: [.durability]
       case .persistedBeforeSync: [.durability, .sentBeforeDurable]
       case .voteWithoutComparingLogs, .commitOldTermByCounting: [.leaderCompleteness]
-      // Two leaders' conflicting entries may be noticed before the second leader itself is.
+      // If two leaders share a term, the checks may see their conflicting entries before they see
+      // the second election.
       case .electionWithoutMajority: [.electionSafety, .logMatching]
       case .votesTwice: [.oneVote]
       case .campaignsOnce, .campaignsBeforeDurable: [.liveness]
@@ -115,7 +116,8 @@ package enum Planting {
       case .oneEffectLost: [.equalState]
       // These bugs leave a gap between the applied state and the first log entry after a crash.
       case .compactedPastFlush, .installBeforeDurable, .neededSegmentRecycled: [.nodeStopped]
-      // The node's lost entries may be noticed before the checks see that it was wrongly admitted.
+      // The checks may first notice that entries the node once acknowledged are missing, and only
+      // later that the node was wrongly admitted.
       case .lostDiskAdmitted, .formsWithoutAsking: [.admission, .stateMachineSafety]
       case .linkNeverReconnects, .silentPeerUnnoticed: [.connection]
       case .linkWithoutBackoff: [.backoff]

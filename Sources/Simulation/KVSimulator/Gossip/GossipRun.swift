@@ -53,9 +53,11 @@ package struct GossipRun {
   package private(set) var bytes = 0
   /// Number of ordered pairs of nodes in which the first considers the second up.
   private var upPairs = 0
-  /// For each node, how many other nodes consider it down.
+  /// For each node, how many other nodes have declared it down. The count is reset when any node
+  /// sees it as up again.
   private var downAt: [Int]
-  /// Number of times that a running node that is not slow was declared down.
+  /// Number of times that a node was declared down although it was running and not slow. If several
+  /// nodes declare the same node down before any sees it as up again, that counts once.
   package private(set) var falsePositives = 0
   /// The time at which the killed node was first suspected. `firstDown` is when it was first
   /// declared down.

@@ -9,8 +9,9 @@ package enum MoveScenario: String, Sendable, CaseIterable {
   /// joint phase or the Raft group is being reconfigured. Moves are resumed after the abort has
   /// completed.
   case joinAndAbort = "join-abort"
-  /// A node joins, and then another node is replaced. The replacement replays whole logs entry by
-  /// entry, including old configurations that still list the lost replicas.
+  /// A node joins, and then the disk of another node is replaced. The new replicas on the replaced
+  /// node replay whole logs entry by entry, including old configurations that still list the lost
+  /// replicas.
   case joinAndReplace = "join-replace"
 
   var addsNode: Bool { self != .remove && self != .replace }
@@ -30,8 +31,8 @@ package struct MoveCrashSweep {
   private let steps: [UInt64]
   /// The violations found in the run without a crash.
   package let violations: [Violation]
-  /// Whether the scenario failed to trigger the snapshot or abort that it is meant to test, even in
-  /// the run without a crash.
+  /// Whether the run without a crash failed to trigger the snapshot or abort that the scenario is
+  /// meant to test.
   package let isVacuous: Bool
 
   /// Runs the membership change once without a crash, to find its steps. The seed also selects the

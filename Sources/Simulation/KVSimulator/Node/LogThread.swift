@@ -36,8 +36,8 @@ struct LogThread {
   private var log: MemoryLog
   private var queue: [Work] = []
   private var syncing: (number: UInt64, end: LogPosition)?
-  /// Whether all completed syncs really reached the disk, regardless of the result that the log
-  /// reported.
+  /// Whether every sync that this process has completed really reached the disk, regardless of the
+  /// result that the log reported.
   private(set) var isSynced = true
   /// Whether the machine loses power during the next write.
   private var losesPowerWriting = false
@@ -189,8 +189,8 @@ struct LogThread {
 
   // MARK: Crashes and restarts
 
-  /// Returns an empty log for the same node on a new disk. This log stays intact, and calling `end`
-  /// on it reopens it.
+  /// Returns an empty log for the same node on a new disk. The original log stays intact and can be
+  /// reopened with `end`.
   func emptied() throws(StorageError) -> LogThread { LogThread(try log.wiped()) }
 
   var endPosition: LogPosition { log.end }

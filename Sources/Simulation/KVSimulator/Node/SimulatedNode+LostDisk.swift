@@ -35,12 +35,14 @@ extension SimulatedNode {
   }
 
   /// Stops the node and gives it an empty disk for its next start. Returns false, and keeps the
-  /// disk, unless the cluster has registered the node as a member.
+  /// disk, if the node is not running, has already lost its disk, or is not yet registered as a
+  /// member. An unregistered node may be stopped nonetheless.
   func loseDisk(_ world: inout World) -> Bool {
     guard lostDisk == nil, isRunning, knowsCluster else { return false }
     stop(losesPower: false, &world)
-    // The node has a partition replica only if the cluster map already contains its data directory
-    // ID. Without one, the cluster might not notice the wipe.
+    // The cluster is certain to notice the wipe only if the cluster map contains the node's data
+    // directory ID. That is the case once the node has a partition replica besides its meta group
+    // replica.
     guard log.recovered.count > 1 else { return false }
     do throws(StorageError) {
       let empty = try log.emptied()

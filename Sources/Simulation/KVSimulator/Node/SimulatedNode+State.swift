@@ -7,8 +7,9 @@ import KVState
 
 /// Checks that inspect a node's state directly instead of through client responses.
 extension SimulatedNode {
-  /// Checks that each applied entry left its key with the value expected from the log. This finds a
-  /// lost put even if the key is overwritten before any client reads it.
+  /// Checks that each key changed by `request` has the value expected from the log after the
+  /// request's last entry. This finds a lost put even if a later request overwrites the key before
+  /// any client reads it.
   func checkEffects(of request: ApplyRequest, _ world: inout World) throws(StorageError) {
     guard let last = request.entries.last?.index else { return }
     for entry in request.entries {

@@ -161,8 +161,8 @@ final class SimulatedNode {
   }
 
   /// Returns the configuration to start the process with. A bootstrapped node must ignore its
-  /// bootstrap settings. To test that, every second restart changes the peers, the partition count
-  /// and the replication factor.
+  /// bootstrap settings. To test that, every second start changes the peers, the partition count
+  /// and the replication factor, unless `changesPeersAtRestart` is off.
   private func configurationAtStart(
     _ recovery: NodeRecovery, _ options: SimulationOptions
   ) -> NodeConfiguration {

@@ -36,8 +36,8 @@ struct StateThread {
   private var released: [(PartitionID, LogPosition)] = []
   private let recentKeyLimit: Int
 
-  /// `recentKeyLimit` is the number of recently changed keys that ap replicas track. Beyond it, an
-  /// anti-entropy round compares all records.
+  /// `recentKeyLimit` is the number of recently changed keys that ap replicas track. If more keys
+  /// have changed, an anti-entropy round compares all records.
   init(sessionLimit: Int, recentKeyLimit: Int) {
     self.recentKeyLimit = recentKeyLimit
     machines = StateMachines(store: MemoryState(), sessionLimit: sessionLimit)
@@ -93,7 +93,8 @@ struct StateThread {
 
   // MARK: Snapshots
 
-  /// Executes a snapshot command. Returns `nil` if the core expects no response.
+  /// Executes a snapshot command. Returns `nil` if the command has no response, or if its group or
+  /// transfer no longer exists.
   mutating func execute(
     _ order: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
   ) throws(StorageError) -> Completion? {

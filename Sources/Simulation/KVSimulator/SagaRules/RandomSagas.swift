@@ -7,8 +7,8 @@ struct RandomSagas {
   private let hotKeys: [Int]
   /// Percentage of compensatable steps that take a lock.
   private let locks: UInt64
-  /// Percentage of additions that specify their own compensation. Such a compensation is an
-  /// addition with bounds, so it may be refused.
+  /// Percentage of compensatable additions that specify their own compensation. Such a compensation
+  /// is an addition with bounds, so it may be refused.
   private let explicit: UInt64
   private let lowest: Int64
   private var nextValue = 0

@@ -235,8 +235,8 @@ package struct SagaRulesRun {
     }
   }
 
-  /// Checks a finished attempt: it must be fully completed or fully compensated, and must leave no
-  /// write intents.
+  /// Checks a finished attempt. It must leave no write intents. If it completed, all of its steps
+  /// must be in effect. If it was compensated or restarts (`outcome` is `nil`), none may be.
   private func check(_ record: SagaRecord, _ outcome: SagaRecord.Outcome?) throws {
     for (number, operation) in record.operations.enumerated() {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }
@@ -289,7 +289,8 @@ package struct SagaRulesRun {
       let key = sagas.pick(&random)
       try groups[key / 2].read(RandomSagas.key(key))
     case 930..<945:
-      // The leader changes, and the uncommitted entries are lost.
+      // The leader changes. A random prefix of the proposed entries is committed, and the rest are
+      // lost.
       let kept = Int(random.below(UInt64(coordinators[coordinator].pending.count + 1)))
       for _ in 0..<kept { try commit(coordinator) }
       coordinators[coordinator].pending = []

@@ -1,12 +1,11 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Does the work of one `APStates.apply` call: turns entries into changes to the replicas'
-/// in-memory state and into one batch for the store.
+/// Turns the entries of one `APStates.apply` call into in-memory changes and one store batch.
 ///
-/// **Blind writes.** `RecentKeys` has all versions above the stable time. For a `lastWriteWins` put
-/// above that time, a table lookup therefore shows whether the put is newer than the stored record,
-/// and no read is needed. All other records are merged with the stored record.
+/// **Blind writes.** When complete, `RecentKeys` has all versions above the stable time. For a
+/// `lastWriteWins` put above that time, a table lookup thus normally shows whether the put replaces
+/// the stored record, without a read. All other records are merged with the stored record.
 struct APApplier<Store: StateStore> {
   /// Where records may be read from. With `.memory`, an entry that needs a disk read is deferred.
   var tier = ReadTier.all

@@ -24,7 +24,8 @@ struct APState {
   /// The position in the node's log after the last applied request. Entries that are not applied
   /// yet come after it.
   var end: LogPosition?
-  /// Requests that are waiting for records to be read from disk, followed by later requests.
+  /// Requests that are not fully applied yet, in order. The first one is waiting for records to be
+  /// read from disk.
   var waiting: [APApplyRequest] = []
   var isParked: Bool { !waiting.isEmpty }
   /// Records that were read from disk for the first waiting request.

@@ -44,8 +44,8 @@ package struct APStatus: Sendable, Hashable {
 
   package init(partition: PartitionID) { self.partition = partition }
 
-  /// Whether the replica has stored no write and has taken part in no anti-entropy round since it
-  /// was created or cleared.
+  /// Whether the replica is empty and has made no commitment to other replicas: it has stored no
+  /// write, and its write fence and stable time are both zero.
   package var isBlank: Bool { latest == .zero && fence == .zero && stable == .zero }
 }
 

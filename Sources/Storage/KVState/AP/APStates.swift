@@ -99,7 +99,7 @@ package final class APStates<Store: StateStore> {
       let partition = states[slot: slot].partition
       if !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
     }
-    // Only log replay at startup uses another tier, and it does not run background tasks.
+    // Schedule no tasks during log replay at startup (`tier: .all`), which would not run them.
     if tier == .memory { scheduleTasks(&outcome) }
     return outcome
   }
@@ -266,7 +266,8 @@ package final class APStates<Store: StateStore> {
 struct PublishedAPState: Sendable {
   var stable: HybridTime
   var dropped: KeyspaceIDSet
-  /// Whether a write to the store is in progress. If so, the store may not reflect `stable` yet.
+  /// Whether the store is writing a batch that changes `stable` or `dropped`. If so, the store may
+  /// not reflect the new values yet.
   var isChanging: Bool
   var changes: UInt64
 }

@@ -6,10 +6,11 @@ internal import KVLeaderless
 /// into buckets (`RecentSlot`) with one checksum each, so an anti-entropy round compares the
 /// checksums and then only a few keys.
 ///
-/// **Completeness.** The table has every key that changed since the table was last emptied. Earlier
-/// versions are at or below `unknownThrough`. The table is therefore complete once the stable time
-/// reaches `unknownThrough`, or once a scan has added the missing keys. In any case, if a key is
-/// not in the table, each of its versions is at or below one of these two times.
+/// **Completeness.** The table has every recent key that changed since the table was last emptied.
+/// Versions that were written before then are at or below `unknownThrough`. The table is therefore
+/// complete once the stable time reaches `unknownThrough`, or once a scan has added the missing
+/// keys. Even while the table is incomplete, a key that is not in it has no version above both the
+/// stable time and `unknownThrough`.
 ///
 /// When the table is full, it is emptied and becomes incomplete.
 struct RecentKeys {

@@ -131,8 +131,9 @@ struct BatchApplier<Store: StateStore> {
     }
   }
 
-  /// Reads the record that a command depends on, before the command changes anything. Returns false
-  /// if the command must wait because the record is only on disk.
+  /// With the `memory` tier, reads the record that a command depends on before the command changes
+  /// anything. Returns false if the record is not in memory, so that the command must wait for a
+  /// disk read. With any other tier, reads nothing and returns true.
   private mutating func isReady(
     _ command: Decoded?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
   ) throws(StorageError) -> Bool {

@@ -5,10 +5,10 @@ internal import KVCommand
 ///
 /// A conditional write, an add or a delete depends on the current record, which may exist only in a
 /// file. The apply thread must not wait for file I/O. `applyInMemory` therefore applies each
-/// group's entries up to the first one whose record is not in memory. It returns the remaining
-/// entries as a `ParkedApply`, together with the keys that the first of them need. Any thread can
-/// read those keys with `lookUp`. The remaining entries are then passed to `applyInMemory` again,
-/// along with the records that were read.
+/// group's entries up to the first one whose record is not in memory, and returns the remaining
+/// entries as a `ParkedApply`. Its `keys` name the records that the earliest remaining entries
+/// need. Any thread can read those records with `lookUp`. The remaining entries are then passed to
+/// `applyInMemory` again, along with the records that were read.
 ///
 /// The records cannot become stale in the meantime, because only the group's own entries change
 /// them, and those entries are parked. Within a batch, the writes of earlier entries take

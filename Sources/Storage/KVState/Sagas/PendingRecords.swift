@@ -10,8 +10,8 @@ struct PendingRecord {
 }
 
 /// Reads the uncommitted values that sagas have written to keys that they have locked. Such a value
-/// is stored with the key's write intents (see `SagaTable`), and the key's own record stays
-/// unchanged.
+/// is stored with the key's write intents (see `SagaTable`). The record that ordinary reads see
+/// does not include the value while the lock is held.
 struct PendingRecords<View: StateView> {
   private let view: View
   private let stateKey: StateKey

@@ -28,13 +28,14 @@ package struct SagaUpdates: Sendable {
 
 /// A group's saga state, both as a coordinator partition and as a participant.
 ///
-/// All of it is held in memory. Each change is also written, in the same batch as its entry, to one
-/// of two keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by
-/// clients. The keys of `sagaState` are a u8 kind followed by the fields of that kind:
-/// - 1: a key with write intents; u32 keyspace, key
-/// - 2: a step; its attempt, u8 number
-/// - 3: a watermark; u32 coordinator group
-/// - 4: the creation time up to which unknown saga IDs are rejected
+/// All of the state is held in memory. Each change is also written to the store, in the same batch
+/// as the log entry that caused it. The changes go to two internal keyspaces that are not in the
+/// cluster map. `sagas` is keyed by saga ID and is read by clients. The keys of `sagaState` are a
+/// u8 kind followed by the fields of that kind:
+/// - 1, a key with write intents: u32 keyspace, key
+/// - 2, a step: the saga attempt (`SagaRun`), u8 step number
+/// - 3, a watermark: u32 coordinator group
+/// - 4, the creation time up to which unknown saga IDs are rejected: no fields
 struct SagaTable {
   private struct Target: Hashable {
     var keyspace: KeyspaceID
@@ -213,8 +214,8 @@ struct SagaTable {
   ) -> CommandResult {
     switch request {
     case .start(let plan):
-      // Reject a creation time in the future. Otherwise the same ID could start a second saga after
-      // this one has been purged.
+      // Reject a creation time that is ahead of the log entry's timestamp. Otherwise the same ID
+      // could start a second saga after the first saga has been purged.
       guard plan.createdMilliseconds <= milliseconds else {
         return .sagaAhead(milliseconds: milliseconds)
       }

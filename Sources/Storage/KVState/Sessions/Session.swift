@@ -13,8 +13,9 @@ package struct CachedResult: Hashable, Sendable {
 /// The state that a group keeps for one client, so that the client's retries take effect once.
 package struct Session: Sendable {
   package let client: ClientID
-  /// The lowest sequence number whose result the client still needs. Lower results are discarded,
-  /// and commands with a lower number are rejected. `UInt64.max` if the client has ended the
+  /// The lowest sequence number whose result the client still needs, which is the highest such
+  /// value that the client has sent. Results with a lower sequence number are discarded, and
+  /// commands with a lower sequence number are rejected. `UInt64.max` if the client has ended the
   /// session.
   package private(set) var lowestUnacknowledged: UInt64
   /// Index of this client's most recent entry.

@@ -8,8 +8,9 @@ internal import KVCommand
 /// ended), u64 index of its last use, u32 count, then for each result in ascending sequence order:
 /// u64 sequence, u64 fingerprint of the command, result.
 ///
-/// Session change: u64 created, u64 random, u64 lowest unacknowledged sequence, u64 index of its
-/// last use, u32 count, then the new results in the order in which they were added.
+/// Session change: client ID (u64 creation time, u64 random), u64 lowest unacknowledged sequence,
+/// u64 index of its last use, u32 count, then the new results in the order in which they were
+/// added.
 package enum SessionFormat {
   package static let formatVersion: UInt8 = 2
   /// Minimum encoded size of a result: its sequence number, fingerprint and kind.

@@ -38,8 +38,8 @@ enum Admission {
 /// just above the floor or at log time is therefore admitted, and a rejection reports that time
 /// (`renewAt`).
 struct SessionTable {
-  /// A client without a session that was created at or before this time is rejected as expired,
-  /// because its session may have been evicted.
+  /// A client is rejected as expired if it has no session and its ID was created at or before this
+  /// time, because its session may have been evicted.
   var floorMilliseconds: UInt64 = 0
   /// The sorted client IDs, parallel to `sessions`. They are a separate array so that a binary
   /// search reads only the IDs.
@@ -123,8 +123,9 @@ struct SessionTable {
     let stamp = use.stamp
     let created = stamp.client.createdMilliseconds
     let logTime = use.logTimeMilliseconds
-    // The creation time that a rejected client should use for a new ID. It is late enough not to
-    // count as expired and, if possible, not in the future.
+    // The creation time that a rejected client should use for a new ID. It is above
+    // `floorMilliseconds`, so that the new ID does not count as expired. If possible, it is not
+    // ahead of the entry's log time.
     let renewAt = max(floorMilliseconds &+ 1, logTime)
     guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
@@ -140,8 +141,9 @@ struct SessionTable {
     return .execute(position: insert(session))
   }
 
-  /// Caches the result of a command whose session had the array index `position` when it was
-  /// admitted. Caches nothing if the command expired its own session.
+  /// Caches the result of a command. `position` is the array index that the command's session had
+  /// when `admit` was called. The command may have expired sessions since then, which shifts the
+  /// indexes. If it expired its own session, nothing is cached.
   mutating func cache(_ result: CommandResult, of use: SessionUse, admittedAt position: Int) {
     var position = position
     if position >= clients.count || clients[position] != use.stamp.client {

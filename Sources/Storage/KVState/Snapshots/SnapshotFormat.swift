@@ -19,8 +19,9 @@ package struct SnapshotChunk: Sendable {
   package var term: Term
   /// The chunk's number, starting at 0.
   package var sequence: UInt32
-  /// Chained hash of the preceding chunks. It prevents the receiver from mixing chunks of two
-  /// different snapshots.
+  /// Chained hash of the preceding chunks. A sender may read the group's state twice and get two
+  /// snapshots with the same index and term. This hash prevents the receiver from mixing their
+  /// chunks, which `index` and `term` cannot tell apart.
   package var digestBefore: UInt64
   /// Present only in the first chunk.
   package var header: SnapshotHeader?

@@ -28,9 +28,10 @@ package final class SnapshotReader<View: StateView> {
   }
 
   /// Returns the chunk at `cursor` and the cursor of the next chunk, which is `nil` after the last
-  /// chunk. An empty cursor selects the first chunk. A chunk is at most about `maxBytes` long but
-  /// holds at least one record. The same cursor and size always produce the same bytes. Throws
-  /// `.misuse` for a cursor that did not come from this reader.
+  /// chunk. An empty cursor selects the first chunk; any other cursor must come from this reader. A
+  /// chunk is at most about `maxBytes` long, but its first record is included regardless of size.
+  /// The same cursor and size always produce the same bytes. Throws `.misuse` for a malformed
+  /// cursor.
   package func chunk(
     at cursor: Bytes, maxBytes: Int
   ) throws(StorageError) -> (bytes: Bytes, next: Bytes?) {
@@ -143,8 +144,9 @@ extension StateMachines {
         #endif
         return reader
       }
-      // The view lacks the state. That is expected if a snapshot replaced it in the meantime, so
-      // retry. Otherwise the store has lost data.
+      // The view lacks the group's state. That is expected if the group's generation changed in the
+      // meantime, because a snapshot was installed or the replica was removed, so retry. Otherwise
+      // the store has lost data.
       let after = published.withLock { $0[group] }
       guard after?.generation != seen.generation else {
         throw .damaged("the stored state of \(group) is missing (generation \(seen.generation))")

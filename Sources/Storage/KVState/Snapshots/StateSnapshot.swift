@@ -61,7 +61,8 @@ package struct StateSnapshot: Hashable, Sendable {
     return records
   }
 
-  /// Describes the first row that differs from `other`, or returns `nil` if all rows are equal.
+  /// Describes the first row that differs from `other`, or returns `nil` if all rows are equal. The
+  /// description calls `other` the reference state.
   package func difference(from other: StateSnapshot) -> String? {
     var at = 0
     while at < rows.count, at < other.rows.count, rows[at] == other.rows[at] { at += 1 }

@@ -16,10 +16,10 @@ internal import KVLeaderless
 /// | 8, or 12 + … | hint: u64 replica; for a hinted key also u32 keyspace, user key |
 /// | 12 + … | due: u32 keyspace, u64 time, user key |
 ///
-/// The plane is `c` for a cp replica and `a` for an ap replica. The generation numbers the
-/// installed copies of a replica's state. A due row schedules the purge of a record. An ap replica
-/// uses its partition's group ID and a single generation, and has no session rows. A cp replica has
-/// no hint rows and no due rows.
+/// The plane is `c` for a cp replica and `a` for an ap replica. Each installed copy of a replica's
+/// state has its own generation number. A row of kind `due` schedules the purge of a record. An ap
+/// replica uses its partition's group ID and a single generation, and has no session rows. A cp
+/// replica has no `hint` rows and no `due` rows.
 ///
 /// Each replica's state is one contiguous key range. The part of a key after the generation is its
 /// suffix. Snapshots contain only suffixes, because generations differ between nodes. The plane
@@ -221,7 +221,8 @@ package struct StateKey: Hashable, Sendable {
   }
 
   /// Parses the key of a hint, given without its prefix. Returns the replica that the hint is for,
-  /// and the hinted key. The hinted key is `nil` for the entry that `hints(for:)` names.
+  /// and the hinted key. The hinted key is `nil` if `suffix` is the key from `hints(for:)`, which
+  /// stores a time instead of a hint.
   static func hint(inSuffix suffix: Bytes) throws(WireError) -> (ReplicaID, KeyName?) {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
@@ -234,8 +235,8 @@ package struct StateKey: Hashable, Sendable {
     return (replica, KeyName(keyspace, reader.readRest()))
   }
 
-  /// The key that schedules an ap record for purging. The record becomes empty once the stable time
-  /// (up to which all replicas agree) reaches `time`.
+  /// The key that schedules an ap record for purging. The record becomes empty once the replica's
+  /// stable time reaches `time`. The stable time is the time up to which all replicas agree.
   package func due(_ keyspace: KeyspaceID, _ time: HybridTime, _ key: Bytes) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 13 + key.count)
     writer.append(raw: prefix)

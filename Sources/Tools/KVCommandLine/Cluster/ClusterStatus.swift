@@ -79,7 +79,8 @@ package struct ClusterStatus: Sendable {
   }
 
   /// Describes how long ago the other nodes lost their connection to `node`. Uses the shortest time
-  /// reported, because a node that has never connected to `node` reports a misleadingly long time.
+  /// that any node reports. A longer time may come from a node that has never been connected to
+  /// `node`.
   private func lastSeen(_ node: NodeID) -> String {
     var shortest: (by: NodeID, milliseconds: UInt64)?
     for row in rows {
@@ -94,9 +95,9 @@ package struct ClusterStatus: Sendable {
     } ?? ""
   }
 
-  /// Explains why the cluster refuses `node`, or returns `nil` if no report in `reports` shows a
-  /// refusal. A node is refused if it has the wrong data directory, so simply restarting it would
-  /// not help.
+  /// Explains why the cluster refuses `node`, or returns `nil` if none of the other nodes'
+  /// `reports` shows a refusal. A node is refused if it has the wrong data directory, so simply
+  /// restarting it would not help.
   package static func refusal(of node: NodeID, _ reports: [NodeReport]) -> String? {
     let refusing = reports.first { report in
       report.peers.contains { $0.node == node && $0.link == .refused }

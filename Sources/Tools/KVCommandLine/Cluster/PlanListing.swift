@@ -44,7 +44,7 @@ package struct PlanListing: ClusterListing {
   var totalBytes: UInt64 { map.members.reduce(0) { $0 + bytes(gains($1.node)) } }
 
   /// The transfer rate in bytes per second. It is averaged over the nodes because each node's rate
-  /// fluctuates.
+  /// fluctuates. If no node responded, the configured rate limit is used.
   private var rate: UInt64 {
     let rates = status.rows.compactMap { $0.report?.replicas.bytesPerSecond }
     guard !rates.isEmpty else { return UInt64(map.transferBytesPerSecond) }
@@ -61,8 +61,9 @@ package struct PlanListing: ClusterListing {
       batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
   }
 
-  /// The members that did not respond. A node that was added but has not joined yet is excluded,
-  /// because the plan assumes that it will be started.
+  /// The members that did not respond, except those that are expected to join. A node is expected
+  /// after it was added or its disk was declared lost, and the plan assumes that it will be
+  /// started.
   private var down: [NodeID] { status.unresponsive.filter { map.member($0)?.isExpected == false } }
 
   /// The number of live replicas and of voters that each group has during the change, indexed by
@@ -117,8 +118,9 @@ package struct PlanListing: ClusterListing {
     }
   }
 
-  /// Returns the `kvctl` commands that cancel the join of `node`. If that would leave too few
-  /// nodes, the first command brings back a node that is being removed.
+  /// Returns the `kvctl` commands that remove `node`, which is expected to join but has not done
+  /// so. If too few nodes would remain, the first command cancels the removal of another node that
+  /// is leaving.
   private func cancelJoinCommands(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
     guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,

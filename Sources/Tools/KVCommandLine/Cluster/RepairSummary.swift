@@ -12,8 +12,8 @@ package struct RepairSummary: Sendable {
   package var compared: Int { Int(clamping: total.compared) }
 
   /// The exit code: 5 if a node was unreachable, and otherwise 1 if some records could not be
-  /// repaired automatically. Unreachable nodes come first, because the repair must then be rerun,
-  /// which reports those records again.
+  /// repaired automatically. Code 5 takes precedence because the repair must then be run again, and
+  /// the next run also reports the unrepaired records.
   package var exitCode: ExitCode {
     guard total.absent.isEmpty else { return .unavailable }
     return total.undecided == 0 ? .ok : .other

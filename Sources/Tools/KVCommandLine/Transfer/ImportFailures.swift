@@ -27,7 +27,7 @@ package struct ImportFailures: Sendable {
   package private(set) var count = 0
   /// The number of permanent failures, which are included in `count`.
   private var permanentCount = 0
-  /// The failed lines, to be written to a file.
+  /// The failed lines, to be written to a file. Only the first `maximumKept` are kept.
   package private(set) var lines: [[UInt8]] = []
 
   private static let maximumShown = 10

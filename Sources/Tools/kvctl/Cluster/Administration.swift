@@ -46,7 +46,8 @@ struct Administration {
   /// Fetches the cluster map and every member's status report.
   ///
   /// The node that returns the map may not have applied a recent change yet. If a member reports a
-  /// later epoch, the map is fetched again until it has caught up.
+  /// later epoch, the map is fetched again until it has reached that epoch. Throws if that takes
+  /// longer than `--timeout`.
   func status() async throws -> ClusterStatus {
     var view = try await context.client.map(try context.options())
     let options = try ClusterCommands.statusOptions(context)

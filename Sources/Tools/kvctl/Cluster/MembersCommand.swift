@@ -44,8 +44,8 @@ enum MembersCommand {
     ])
     for member in members { table.add(member.cells) }
     var lines: [String] = []
-    // Name the nodes whose view the table shows. The first node that responded reports on all
-    // others, and the second node reports on the first.
+    // Name the nodes whose view the table shows. The responding node with the lowest ID reports on
+    // all other nodes. The next responding node reports on that first node.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
       let itself = first == second ? "" : " (\(first) as seen by \(second))"
@@ -70,8 +70,8 @@ enum MembersCommand {
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))
   }
 
-  /// One line of the members table. The member's liveness comes from the first other node that
-  /// responded.
+  /// One line of the members table. The member's liveness is reported by another node: the
+  /// responding node with the lowest ID.
   private struct Row {
     var node: MemberRecord
     var own: NodeReport?

@@ -58,8 +58,8 @@ enum ScanCommandLine {
     return .ok
   }
 
-  /// The number of rows at which table output stops. A table is held in memory because its column
-  /// widths depend on all rows.
+  /// Table output stops after the page that reaches this number of rows. The limit is needed
+  /// because a table is held in memory: its column widths depend on all rows.
   private static let tableLimit = 100_000
 
   private static func query(_ context: Context) throws(UsageError) -> ScanQuery {

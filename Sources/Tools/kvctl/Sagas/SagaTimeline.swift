@@ -8,7 +8,8 @@ struct SagaTimeline {
   /// Whether a restart has already been reported. Only the first restart is printed.
   private var hasReportedRestart = false
 
-  /// Returns a line for each event that has not been reported yet.
+  /// Returns a line for each event that has not been reported yet. If the saga restarts several
+  /// times, only the first restart gets a line.
   mutating func newLines(in saga: Saga) -> [String] {
     var lines: [String] = []
     for event in saga.events where reported.insert(event).inserted {

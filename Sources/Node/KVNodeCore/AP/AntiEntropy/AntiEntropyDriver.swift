@@ -142,8 +142,8 @@ struct AntiEntropyDriver: Sendable {
   /// Handles a replica's response in the current round.
   ///
   /// - Parameter stable: The sender's stable time, up to which all replicas already agree.
-  /// - Parameter floor: This replica's stable time. The round is abandoned if it cannot raise that
-  ///   time.
+  /// - Parameter floor: This replica's stable time. The round is abandoned if its target time is
+  ///   not later than `floor`.
   mutating func receive(
     _ message: AntiEntropyMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
     now: Instant

@@ -12,7 +12,7 @@ struct AntiEntropyMember: Sendable {
     /// The replica set epoch that the round belongs to. See `MoveMember`.
     var epoch: Epoch
     /// The hybrid clock when the request arrived. The response waits until `HybridClock.mark`
-    /// reaches this time, because it would otherwise report a time far in the past.
+    /// reaches this time. An earlier response could report a low-water mark far in the past.
     var requestedAt: HybridTime
   }
 
@@ -58,8 +58,11 @@ struct AntiEntropyMember: Sendable {
   /// response is ready.
   ///
   /// The response is a low-water mark. All unfinished and future writes that this replica
-  /// coordinates have later timestamps, even after a crash. The response is ready once `mark`, the
-  /// time up to which the clock can guarantee this, has reached the arrival time of the request.
+  /// coordinates have later timestamps, even after a crash.
+  ///
+  /// `mark` is the time up to which the hybrid clock can guarantee this, and advances only after a
+  /// new ceiling is durable. The response waits until `mark` has reached the arrival time of the
+  /// request, and until the replica may take part in rounds of the request's epoch.
   mutating func takeMark(
     _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
   ) -> (AntiEntropyMessage, ReplicaID)? {

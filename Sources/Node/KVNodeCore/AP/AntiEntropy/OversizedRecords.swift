@@ -7,8 +7,8 @@ internal import KVLeaderless
 /// the limit if it missed the writes that superseded siblings but received the writes that added
 /// more. Data left by another software version can also exceed it.
 ///
-/// An oversized record is never sent. It would make the receiver close the connection, or stop when
-/// it appends the record to its log, and every retry would do the same.
+/// An oversized record is never sent. In a network frame, it would make the receiver close the
+/// connection. In the log, it would stop the node. Every retry would fail in the same way.
 struct OversizedRecords: Sendable {
   /// Minimum interval between two alarms.
   private static let alarmInterval = TimeAmount.seconds(60)

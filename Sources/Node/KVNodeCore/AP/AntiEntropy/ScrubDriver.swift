@@ -13,10 +13,11 @@ internal import KVWire
 /// 3. *Fetch*: Each replica returns its records for the keys that differ.
 /// 4. *Transfer*: Each replica is sent the merged records that it lacks.
 ///
-/// **Differences that a merge must not resolve.** A value that is missing at or below the stable
-/// time counts as deleted. If a replica has lost such records, a merge would therefore delete them
-/// everywhere. `APRecord.lost` distinguishes such a loss from a deletion. Lost values are left
-/// unchanged on all replicas and reported, so that an operator can rewrite or delete them.
+/// **Differences that a merge must not resolve.** Replicas are assumed to agree up to the stable
+/// time, so a value of that age counts as deleted if any replica lacks it. If a replica has lost
+/// such records, a merge would therefore delete them everywhere. `APRecord.lost` distinguishes such
+/// a loss from a deletion. Lost values are left unchanged on all replicas and reported, so that an
+/// operator can rewrite or delete them.
 struct ScrubDriver: Sendable {
   /// An action for the replica to execute. Responses carry the ID of their request.
   enum Action: Sendable {
@@ -41,8 +42,8 @@ struct ScrubDriver: Sendable {
     case pausing
   }
 
-  /// The sorted keys of a range whose checksums differ between replicas. `finishedThrough` records
-  /// how far the range has been compared while some keys remain to be fetched.
+  /// The sorted keys of a range whose checksums differ between replicas. All of these keys have
+  /// been compared once `names` is empty. Until then, only those up to `finishedThrough` have been.
   private struct Listed: Sendable {
     var keys: [Bytes]
     var through: Bytes?
@@ -272,7 +273,7 @@ struct ScrubDriver: Sendable {
       let isUndecidable = comparison.isUndecidable
       if isUndecidable { step.add(comparison.undecided(answers)) }
       // Merge the recent versions even if the replicas disagree about older data. An anti-entropy
-      // round will declare those versions present on all replicas.
+      // round will raise the stable time past those versions, so all replicas must have them.
       guard comparison.isMergeable, let record else { continue }
       merged.append(record.record)
       if !isUndecidable { repaired += 1 }

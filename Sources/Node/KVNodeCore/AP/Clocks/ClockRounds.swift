@@ -4,9 +4,9 @@ internal import KVBase
 /// iteration share one round.
 ///
 /// A write at `quorum` gets a timestamp above the clocks of a quorum, read after the write arrived.
-/// The write is therefore ordered after every write that was acknowledged before it. This is the
-/// multi-writer variant of Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing
-/// Systems", 1995. A response to one round also counts for all earlier rounds.
+/// The write is therefore ordered after every write that a quorum had acknowledged by then. This is
+/// the multi-writer variant of Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in
+/// Message-Passing Systems", 1995. A response to one round also counts for all earlier rounds.
 struct ClockRounds: Sendable {
   private struct Response: Sendable {
     var node: NodeID

@@ -56,8 +56,8 @@ struct HintDelivery: Sendable {
       let at = position(of: backlog.replica)
       switch targets[at].phase {
       case .idle: break
-      // Let the current lookup finish. Restarting would reset `changed`, the only record of the
-      // writes that the lookup misses.
+      // Let the current lookup finish. Its result lacks the writes made since it started. Only
+      // `changed` tracks those writes, and a new lookup would reset `changed`.
       case .lookingUp: continue
       case .sent: guard now - targets[at].since > Self.timeout else { continue }
       }

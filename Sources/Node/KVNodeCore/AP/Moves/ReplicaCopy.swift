@@ -95,9 +95,11 @@ struct ReplicaCopy: Sendable {
     operation == self.operation && source?.requestedAt != nil
   }
 
-  /// Handles a page received from the source replica. `clock` is the source's hybrid clock. It
-  /// becomes the new replica's write fence (older updates are rejected), because the source's own
-  /// fence cannot be later.
+  /// Handles a page received from the source replica.
+  ///
+  /// `clock` is the source's hybrid clock, which is at least as late as the source's write fence.
+  /// When the copy is complete, the new replica uses that time as its own write fence. It then
+  /// rejects every old update that the source would reject.
   mutating func pageReceived(
     _ records: [KeyedRecord], more: Bool, stable: HybridTime, clock: HybridTime
   ) -> [ReplicaAction] {

@@ -13,8 +13,8 @@ struct ReplicaMembership: Sendable {
   private(set) var hasLeft = false
   private var member = MoveMember()
   private var copy: ReplicaCopy
-  /// Rate limiting of the initial copy: the ticket for the last received page, and whether the
-  /// request for the next page is being delayed.
+  /// Rate limiting of the initial copy. `ticket` determines when `ReceiveBudget` allows the request
+  /// for the next page. `isCopyDelayed` is set while that request is being held back.
   private var ticket = ReceiveBudget.Ticket()
   private var isCopyDelayed = false
 
@@ -23,8 +23,9 @@ struct ReplicaMembership: Sendable {
     copy = ReplicaCopy(for: set.epoch, &random)
   }
 
-  /// Installs a new replica set. Returns true if the set has changed or a change has been
-  /// announced.
+  /// Replaces the replica set with the one from a new cluster map. Returns true if the set has a
+  /// different epoch, which happens when replicas change or when a move is announced. Also returns
+  /// true if this replica had left the partition and is now back.
   mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) -> Bool {
     defer {
       self.set = set
@@ -45,9 +46,11 @@ struct ReplicaMembership: Sendable {
 
   func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }
 
-  /// Whether the replica should process `message`. It ignores all messages while it is copying or
-  /// its cluster map is stale. It also ignores requests after it has left the partition, and
-  /// requests with an outdated epoch.
+  /// Whether the replica should process `message`. Pages of the initial copy bypass this check (see
+  /// `receivePage`).
+  ///
+  /// The replica ignores all messages while it is copying or its cluster map is stale. It also
+  /// ignores requests after it has left the partition, and requests with an outdated epoch.
   func accepts(
     _ message: APMessage, _ status: APStatus, _ node: borrowing APSharedState
   ) -> Bool {

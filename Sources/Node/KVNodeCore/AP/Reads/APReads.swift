@@ -111,8 +111,8 @@ struct APReads: Sendable {
     if !read.damaged.isEmpty { losses.found(read.damaged.map(\.node)) }
     guard lacking.isEmpty else { return Self.writeBack(read, number, to: lacking) }
     guard replica == set.own, read.merged == nil else { return [] }
-    // At level `session`, query all replicas if the local record is older than the version that the
-    // client last saw.
+    // Query all replicas during the joint phase of a replica move, or if a `session` read found
+    // that the local record is older than the version that the client last saw.
     let asksAll = read.request.level == .session || set.isJoint
     let count = asksAll ? set.count : read.needed - 1
     return (keys[number]?.queryMore(count, number, set, peers) ?? []).map { .send($0, to: $1) }
@@ -234,8 +234,8 @@ struct APReads: Sendable {
         questions += read.queryMore(set.count, number, set, peers)
         keys[number] = read
       }
-      // Query again the replicas whose responses were too far behind to be merged. They have
-      // probably caught up by now, and otherwise the request itself carries the newer stable time.
+      // Query again the replicas whose responses were too far behind to be used. They have probably
+      // caught up by now. If not, the request itself carries the newer stable time and clock.
       questions += read.requeryLagging(number)
       let unconfirmed = keys[number]?.repairsToRetry(now: now) ?? []
       actions += Self.writeBack(read, number, to: unconfirmed)

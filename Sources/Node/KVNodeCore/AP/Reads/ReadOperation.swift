@@ -30,8 +30,8 @@ struct ReadResponse: Sendable {
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower
-  /// than that of `merged`, and it has an old value that `merged` lacks. Such a response cannot
-  /// show whether the value was deleted or lost.
+  /// than that of `merged`, and `merged` lacks one of its values from before the higher stable
+  /// time. This response cannot show whether the other replicas deleted that value or lost it.
   fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
@@ -94,22 +94,23 @@ struct ReadResponse: Sendable {
 /// A read of one key that this replica coordinates. It accumulates responses until they satisfy the
 /// consistency level.
 ///
-/// **Read repair.** When `needed` replicas have responded, their records are merged. Replicas that
-/// lack part of the merged record are sent it, and the client gets a reply once `needed` replicas
-/// have it. No later read can then return older data. This is the write-back phase of the Attiya,
-/// Bar-Noy and Dolev algorithm.
+/// **Read repair.** When `needed` replicas have responded, their records are merged. The merged
+/// record is sent to the responders that lack part of it. Except at level `session`, the client
+/// gets a reply only when `needed` replicas have that record. If `needed` is a majority, no later
+/// majority read can return older data. This is the write-back phase of the Attiya, Bar-Noy and
+/// Dolev algorithm.
 ///
 /// **Lost records.** A replica that lost a record through damage or manual intervention responds
 /// like one that has purged a tombstone. `APRecord.lost` distinguishes the two cases if the
-/// responses have the same stable time, and the read then returns the value. The value is not
-/// written back. Instead, the replicas without it are reported (`damaged`), because only an
-/// operator can decide which side is right. A response with a lower stable time cannot be
-/// evaluated, so its replica is queried again.
+/// responses have the same stable time. If the value was lost, the read returns it but does not
+/// write it back. Instead, the replicas without the value are reported (`damaged`), because only an
+/// operator can decide which side is right. If a response has a lower stable time and leaves the
+/// two cases indistinguishable, its replica is queried again.
 ///
 /// **Expiry.** A value counts as expired only when the clocks of `needed` replicas are past its
-/// expiry time. Every later read queries one of those replicas, and so also sees the value as
-/// expired. Replicas whose clocks are behind are queried again, and that request advances their
-/// clocks.
+/// expiry time. If `needed` is a majority, every later majority read queries one of those replicas,
+/// and so also sees the value as expired. Replicas whose clocks are behind are queried again, and
+/// that request advances their clocks.
 struct ReadOperation: Sendable {
   /// The consumer of the read's result.
   enum ReadCaller: Sendable {
@@ -163,8 +164,8 @@ struct ReadOperation: Sendable {
   /// The coordinator's own response, which is always the first.
   var own: ReadResponse? { answers.first }
   var responders: [ReplicaID] { answers.map(\.replica) }
-  /// Whether the local response has arrived and responses from other replicas are needed. A session
-  /// read needs them if the local record is too old.
+  /// Whether the local response has arrived and responses from other replicas are needed. A read at
+  /// level `session` needs them if the local record is older than the version that the client saw.
   var waitsForOthers: Bool { own != nil && (needed > 1 || merged == nil) }
   /// Whether enough replicas have responded and none of them appears to have lost data.
   var isMergedAndIntact: Bool { merged != nil && damaged.isEmpty }
@@ -187,7 +188,8 @@ struct ReadOperation: Sendable {
     _ number: UInt64, to replicas: [ReplicaID]
   ) -> [(APMessage.Body, ReplicaID)] {
     guard let own, !replicas.isEmpty else { return [] }
-    // Send the coordinator's version, so that a replica with the same version can omit the record.
+    // For `lastWriteWins`, send the version of the coordinator's record. A replica that has this
+    // version can omit the record from its response.
     let known = own.record.policy == .lastWriteWins ? self.known?.live.last?.version : nil
     return replicas.map {
       (.read(operation: number, name, own.record.policy, known: known ?? .zero), $0)

@@ -11,8 +11,9 @@ internal import KVWire
 struct APWrites: Sendable {
   /// A replica that has not acknowledged a write within this time gets a hint.
   private static let acknowledgementTimeout = TimeAmount.seconds(1)
-  /// Maximum wait for other nodes' clocks. An isolated node notices only after seconds of silence
-  /// that its connections are dead. Failing earlier lets the client safely try another node.
+  /// Maximum time that a write waits for other nodes' clocks. Without this limit, a write on an
+  /// isolated node would wait for seconds, until the dead connections time out. Nothing has been
+  /// written when the limit is reached, so the client can safely retry on another node.
   private static let clockQueryTimeout = TimeAmount.milliseconds(500)
   /// Delay before a write is sent again to a replica that was overloaded.
   private static let overloadRetryDelay = TimeAmount.milliseconds(150)
@@ -40,8 +41,8 @@ struct APWrites: Sendable {
   /// Bytes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
   var waitingBytes: Int { awaitingTimestamp.reduce(0) { $0 + (open[$1]?.requestBytes ?? 0) } }
 
-  /// Returns the earliest timestamp of any write in flight or reserved version, or `nil` if there
-  /// is none. Anti-entropy must not block updates at or after this timestamp yet.
+  /// Returns the earliest timestamp among the writes in flight and the reserved versions, if any.
+  /// Anti-entropy must keep its write fence below it, so that replicas still accept these writes.
   mutating func earliestInFlight(now: Instant) -> HybridTime? {
     let sent = open.numbers.compactMap { number in
       open[number].flatMap { $0.wasSent ? $0.version.time : nil }
@@ -49,8 +50,8 @@ struct APWrites: Sendable {
     return [sent, reserved.earliest(now: now)].compactMap { $0 }.min()
   }
 
-  /// Extends the reservation of a version when its write arrives, because the write may have to
-  /// wait. It is too late if replicas already reject that version (at or below `fence`).
+  /// Extends a version's reservation when its write arrives, because the write may not start at
+  /// once. Does nothing if the version is at or below `fence`, because replicas then reject it.
   mutating func renew(_ versioning: APRequest.Versioning, fence: HybridTime, now: Instant) {
     guard case .preassigned(let version) = versioning, version.time > fence else { return }
     reserved.renew(version, now: now)
@@ -138,7 +139,8 @@ struct APWrites: Sendable {
         awaitingTimestamp.append(number)
         continue
       }
-      // Wait for the clocks, and then until enough replicas are available to meet the level.
+      // Wait for the clocks, and then until enough replicas are available to meet the consistency
+      // level. A write that is sent to too few replicas would be left partially applied.
       guard WriteReadiness.isReady(operation.phase, set, node.clockRounds) else {
         awaitingTimestamp.append(number)
         continue
@@ -247,7 +249,7 @@ struct APWrites: Sendable {
     case .refused: open[number]?.missing.append(replica)
     case .overloaded:
       // The coordinator retries, because a client cannot safely retry a partial write. The bytes
-      // stay counted as in flight, which applies backpressure to new writes.
+      // stay counted as in flight, which holds back new writes before they get a version.
       guard open[number]?.overloaded.contains(replica) == false else { return }
       open[number]?.overloaded.append(replica)
       open[number]?.retryAt = now.instant + Self.overloadRetryDelay
@@ -350,7 +352,7 @@ struct APWrites: Sendable {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     open[number]?.retransmitAt = now + (now - operation.sentAt)
-    // Resend even if the node's limit of in-flight bytes is reached. This update counts toward it.
+    // Resend even to a node at its limit of in-flight bytes, because they include this update.
     for replica in set.others where !operation.hasResponded(replica) {
       if !operation.sentTo.contains(replica) {
         node.sent(operation.bytes, to: replica.node)
