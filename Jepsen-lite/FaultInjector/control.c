@@ -88,7 +88,8 @@ __attribute__((constructor)) static void start(void) {
     // Publish the control file now, because journal_start and later calls update its counters.
     __atomic_store_n(&faults_words, mapped, __ATOMIC_RELEASE);
     if (!journal_start(undo, fault_load(mapped, FAULT_JOURNAL_LIMIT))) {
-      fprintf(stderr, "jepsen-faults: can't use %s: no faults in this process\n", undo);
+      fprintf(stderr, "jepsen-faults: can't use the undo journal in %s; no faults are injected\n",
+              undo);
       __atomic_store_n(&faults_words, NULL, __ATOMIC_RELEASE);
     } else {
       pthread_atfork(NULL, NULL, stop_in_child);

@@ -36,7 +36,7 @@ package struct BitRot: Sendable {
     var copies: [(file: String, copy: String)] = []
     let positions = try files.map { (path) throws(FaultError) in try WrittenPositions(path) }
     let total = positions.reduce(0) { $0 + $1.count }
-    guard total > 0 else { throw FaultError("no bytes to flip in \(files.count) files") }
+    guard total > 0 else { throw FaultError("can't flip bits: \(files.count) files hold no data") }
     for _ in 0..<bits {
       var position = Int(random.below(UInt64(total)))
       var index = 0

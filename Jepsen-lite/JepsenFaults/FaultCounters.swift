@@ -79,10 +79,14 @@ package struct FaultCounters: Hashable, Sendable {
   /// power loss is exact.
   package var caveats: [String] {
     var found: [String] = []
-    if journalOverflows > 0 { found.append("the journal was full \(journalOverflows) times") }
-    if sharedMappings > 0 { found.append("\(sharedMappings) writable shared mappings") }
-    if untrackedWrites > 0 { found.append("\(untrackedWrites) untracked writes") }
-    if untrackedNames > 0 { found.append("\(untrackedNames) untracked directory operations") }
+    if journalOverflows > 0 { found.append("the undo journal was full \(journalOverflows) times") }
+    if sharedMappings > 0 {
+      found.append("\(sharedMappings) writable shared mappings bypassed the undo journal")
+    }
+    if untrackedWrites > 0 { found.append("\(untrackedWrites) writes bypassed the undo journal") }
+    if untrackedNames > 0 {
+      found.append("\(untrackedNames) directory operations bypassed the undo journal")
+    }
     return found
   }
 }

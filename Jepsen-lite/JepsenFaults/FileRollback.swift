@@ -112,7 +112,7 @@ struct FileRollback {
     case .torn:
       kept = tear(piece, &random)
       try file.write(Array(piece.bytes[..<kept]), at: piece.offset)
-      dropped.torn = "at \(piece.offset), \(kept) of \(piece.bytes.count) bytes"
+      dropped.torn = "at offset \(piece.offset), \(kept) of \(piece.bytes.count) bytes kept"
     case .scattered:
       for part in sectors(of: piece) where random.chance(1, in: 2) {
         try file.write(Array(piece.bytes[part]), at: piece.offset + part.lowerBound)

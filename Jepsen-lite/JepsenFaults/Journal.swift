@@ -55,7 +55,8 @@ struct Journal {
     guard Self.word(head, FAULT_JOURNAL_MAGIC_WORD) == UInt64(FAULT_JOURNAL_MAGIC) else { return }
     let version = Self.word(head, FAULT_JOURNAL_VERSION)
     guard version == UInt64(FAULT_CONTROL_VERSION) else {
-      throw FaultError("\(path) has version \(version), expected \(FAULT_CONTROL_VERSION)")
+      throw FaultError(
+        "undo journal \(path) has format version \(version), expected \(FAULT_CONTROL_VERSION)")
     }
     let active = Self.word(head, FAULT_JOURNAL_ACTIVE)
     let tail = Self.word(head, active == 0 ? FAULT_JOURNAL_TAIL_0 : FAULT_JOURNAL_TAIL_1)

@@ -48,10 +48,10 @@ package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
 
   package var description: String {
     var text =
-      "\(bytesDropped) unsynced bytes of \(writesDropped) writes dropped,"
+      "\(bytesDropped) unsynced bytes dropped from \(writesDropped) writes,"
       + " \(namesDropped) directory operations rolled back"
-    if !torn.isEmpty { text += ", torn: \(torn.joined(separator: ", "))" }
-    if !files.isEmpty { text += "; in \(files.joined(separator: ", "))" }
+    if !torn.isEmpty { text += ", torn writes: \(torn.joined(separator: ", "))" }
+    if !files.isEmpty { text += "; affected files: \(files.joined(separator: ", "))" }
     if !caveats.isEmpty { text += "; simulation inexact: \(caveats.joined(separator: ", "))" }
     return text
   }

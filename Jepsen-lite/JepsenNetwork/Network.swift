@@ -66,7 +66,7 @@ package final class Network: Sendable {
   private func startFinder() throws {
     let core = core
     try isClosed.withLock { isClosed in
-      guard !isClosed else { throw NetworkError("the network is closed") }
+      guard !isClosed else { throw NetworkError("can't open a link: the network is closed") }
       try finder.withLock { finder in
         if finder == nil { finder = try NetworkThread(name: "proxy-sources") { core.runFinder() } }
       }

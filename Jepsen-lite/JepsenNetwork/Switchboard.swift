@@ -44,7 +44,7 @@ final class Switchboard {
   func listen(_ listener: Listener) throws(NetworkError) {
     guard !isClosed else {
       Descriptor.close(listener.descriptor)
-      throw NetworkError("the network is closed")
+      throw NetworkError("can't open a link: the network is closed")
     }
     let id = ConnectionID(slot: listeners.count, use: 0)
     guard poller.add(listener.descriptor, id.token(of: .listener), Readiness.readable) else {

@@ -95,13 +95,14 @@ struct Page {
     let isKept = verdict.status == .passed || !verdict.isGuaranteed
     var text = "<h2>\(isKept ? name : "Why \(name) is \(verdict.status.rawValue)")</h2>\n"
     text +=
-      "<p>These \(witness.operations.count) operations on <code>\(Markup.escaped(witness.key))"
-      + "</code> are sufficient to show the result:</p>\n<ol>\n"
+      "<p>The following \(witness.operations.count) operations on key "
+      + "<code>\(Markup.escaped(witness.key))</code> are enough to demonstrate this verdict:"
+      + "</p>\n<ol>\n"
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
     text += "</ol>\n"
     text += Self.legend([
       ("#2f7fb8", "reads"), ("#1f8a4c", "writes"), ("--unknown", "unknown: may take effect later"),
-      ("--soft", "others on this key"),
+      ("--soft", "other operations on this key"),
     ])
     text += WitnessTimeline(witness, history).svg
     text +=

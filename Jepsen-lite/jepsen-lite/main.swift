@@ -10,7 +10,7 @@ let usage = """
     replay      repeat the faults of a run, or shrink them to a minimal set
     judge       repeat the checks of a recorded run
     check       check a recorded history
-    sim         run the production cores in a deterministic simulation
+    sim         run the nodes' production code in a deterministic simulation
     self-test   verify that the checks catch the planted faults
     moves       simulate a crash of each node at each step of a replica move
     gossip      simulate gossip convergence with up to thousands of nodes

@@ -9,25 +9,25 @@ extension Guarantees {
     for own in byProcess(key.reads) {
       for (earlier, later) in zip(own, own.dropFirst()) {
         findings.examined += 1
-        let fault: String?
+        let problem: String?
         switch (history[earlier].value, history[later].value) {
         case (.list(let before), let after):
           let after = after.flatMap { $0.elements } ?? []
           if isList {
-            fault = after.starts(with: before) ? nil : "does not extend the earlier list"
+            problem = after.starts(with: before) ? nil : "does not extend the earlier list"
           } else {
-            fault = Set(after).isSuperset(of: before) ? nil : "lacks an element read earlier"
+            problem = Set(after).isSuperset(of: before) ? nil : "lacks an element read earlier"
           }
         case (.integer(let before), let after) where !canFall:
-          fault = (after?.integer ?? 0) >= before ? nil : "is lower than the earlier value"
-        default: fault = nil
+          problem = (after?.integer ?? 0) >= before ? nil : "is lower than the earlier value"
+        default: problem = nil
         }
-        guard let fault else { continue }
+        guard let problem else { continue }
         findings.violated(
           witness(key.key, [earlier, later]) { names in
             [
-              "process \(history[later].process) ran \(names[later] ?? "") after"
-                + " \(names[earlier] ?? ""), but the result \(fault)."
+              "Non-monotonic read: process \(history[later].process) ran \(names[later] ?? "")"
+                + " after \(names[earlier] ?? ""), but the later result \(problem)."
             ]
           })
       }

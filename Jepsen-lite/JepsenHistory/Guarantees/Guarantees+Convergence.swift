@@ -23,8 +23,8 @@ extension Guarantees {
         findings.violated(
           witness(key.key, [first, other]) { names in
             [
-              "\(names[first] ?? "") was served by node \(history[first].node ?? 0), and"
-                + " \(names[other] ?? "") by node \(history[other].node ?? 0)."
+              "The replicas differ: node \(history[first].node ?? 0) served \(names[first] ?? ""),"
+                + " but node \(history[other].node ?? 0) served \(names[other] ?? "")."
             ]
           })
       }
@@ -44,7 +44,8 @@ extension Guarantees {
     guard incomplete == 0 else {
       return Verdict(
         name, .unknown, method: "comparison",
-        text: "\(compared) keys are equal \(among); \(incomplete) were not read from every node")
+        text: "\(compared) keys are equal \(among); \(incomplete) other keys could not be compared,"
+          + " because they were not read from every node")
     }
     return Verdict(
       name, .passed, method: "comparison", text: "all \(compared) keys are equal \(among)")

@@ -139,7 +139,9 @@ extension Guarantees {
           + " \(names[earlier] ?? ""): the process \(why)."
       ]
       if let index = operation.index, let before = history[earlier].index, index < before {
-        sentences.append("The later operation has index \(index), the earlier one \(before).")
+        sentences.append(
+          "The later operation has index \(index), but the earlier one has the higher index"
+            + " \(before).")
       } else if let shown {
         sentences.append(
           "The stale value comes from \(names[shown.source] ?? ""), which precedes the write of the"

@@ -97,8 +97,9 @@ extension Guarantees {
     findings.violated(
       witness(key.key, [first, read]) { names in
         [
-          "\(names[first] ?? "") was acknowledged before \(names[read] ?? "") started, but the"
-            + " read lacks its element; acknowledged elements missing in total: \(lost.count)."
+          "Lost element: \(names[first] ?? "") was acknowledged before \(names[read] ?? "")"
+            + " started, but the read lacks the added element. Total number of acknowledged"
+            + " elements missing from the read: \(lost.count)."
         ]
       })
   }

@@ -67,9 +67,9 @@ package struct Guarantees: Sendable {
   ) -> Witness {
     witness(key, [read, old.source, new.source]) { names in
       [
-        "\(names[read] ?? "") returned the value from \(names[old.source] ?? "").",
-        "\(names[new.source] ?? "") started after that value was written, and was acknowledged"
-          + " before the read started.",
+        "Stale read: \(names[read] ?? "") returned the value from \(names[old.source] ?? "").",
+        "The value had been overwritten: \(names[new.source] ?? "") started after the value was"
+          + " written, and was acknowledged before the read started.",
       ]
     }
   }

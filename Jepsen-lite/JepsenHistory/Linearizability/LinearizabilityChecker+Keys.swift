@@ -99,7 +99,7 @@ private struct Tally {
         return Verdict(name, .violated, method: decision.method, text: problem.text)
       }
       let text =
-        "\(size): \(key) is not linearizable; \(decision.shortText(history)).\(more)"
+        "\(size): key \(key) is not linearizable; \(decision.shortText(history)).\(more)"
       return Verdict(name, .violated, method: decision.method, text: text, witness: witness)
     }
     if let unsupported, let problem = unsupported.problem {
@@ -110,7 +110,8 @@ private struct Tally {
       let more = undecided.count > 5 ? ", …" : ""
       return Verdict(
         name, .unknown, method: all.isEmpty ? "search" : all,
-        text: "\(size): \(undecided.count) of the keys could not be decided: \(named)\(more).")
+        text: "\(size): the check was inconclusive for \(undecided.count) of the keys: "
+          + "\(named)\(more).")
     }
     let by = methods.map { "\($0.keys) by \($0.name)" }.joined(separator: ", ")
     return Verdict(

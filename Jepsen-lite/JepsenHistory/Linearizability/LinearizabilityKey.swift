@@ -89,6 +89,6 @@ struct KeyDecision {
     guard let prepared, let step = stuckAt ?? proof?.last else {
       return "no order of the operations explains the observed results"
     }
-    return "no order explains \(history[prepared.steps[step].source].mention)"
+    return "no order of the operations explains \(history[prepared.steps[step].source].mention)"
   }
 }

@@ -71,7 +71,8 @@ struct PreparedKey {
       guard let value else { return 0 }
       guard let integer = value.integer else {
         if value.text == nil { throw unsupportedProblem(history, source) }
-        throw Problem(text: "not a number: \(history[source].jsonLine)", operation: source)
+        throw Problem(
+          text: "a counter value is not an integer: \(history[source].jsonLine)", operation: source)
       }
       return integer
     }

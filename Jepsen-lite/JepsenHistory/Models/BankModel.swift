@@ -79,7 +79,8 @@ final class BankModel: SearchModel {
       starts = found
     } else {
       return .undecided(
-        "the first read overlaps too many transfers; specify the initial balances")
+        "cannot infer the initial balances, because the first read overlaps too many transfers; "
+          + "specify the initial balances")
     }
     return SearchedOutcome.decide(input, self, initial: starts, checker.bounds, deadline) {
       finding(history, positions, input, starts, stuckAt: $0, checker.bounds)
@@ -132,7 +133,7 @@ final class BankModel: SearchModel {
 
   private func nameAccounts(in value: HistoryValue) throws {
     guard case .map(let fields) = value else {
-      throw Problem(text: "not a map of balances: \(value.json)")
+      throw Problem(text: "expected a map of account balances, found \(value.json)")
     }
     for field in fields { name(field.name) }
   }
@@ -149,7 +150,7 @@ final class BankModel: SearchModel {
     guard case .map(let fields)? = value else { return balances }
     for field in fields {
       guard let account = accounts[ExactText(field.name)], let balance = field.value.integer else {
-        throw Problem(text: "not a balance: \(field.value.json)")
+        throw Problem(text: "an account balance is not an integer: \(field.value.json)")
       }
       balances[account] = balance
     }
@@ -170,7 +171,11 @@ final class BankModel: SearchModel {
         let amount = fields.first(where: { $0.name == "amount" })?.value.integer,
         let source = accounts[ExactText(from.text ?? from.json)],
         let target = accounts[ExactText(to.text ?? to.json)]
-      else { throw Problem(text: "not a transfer: \(operation.jsonLine)") }
+      else {
+        throw Problem(
+          text: "a transfer needs the fields from, to and amount (an integer): "
+            + operation.jsonLine)
+      }
       action = .transfer(from: source, to: target, amount: amount)
     }
     if let known = actionNumbers[action] { return known }
@@ -200,8 +205,8 @@ final class BankModel: SearchModel {
       let found = try balances(history[position].value)
       if !allowsNegative, let account = found.firstIndex(where: { $0 < 0 }) {
         return .violated(
-          "the balance of \(names[account]) was read as \(found[account])", [position],
-          method: "totals")
+          "negative balance: a read returned \(found[account]) for account \(names[account])",
+          [position], method: "totals")
       }
       let total = found.reduce(0, &+)
       if let expected, expected != total, !hasWrites {

@@ -204,7 +204,7 @@ package enum HistoryBench {
     times.sort()
     guard let longest = times.last else { return "no hard histories" }
     let by = methods.keys.sorted().map { "\(methods[$0] ?? 0) by \($0)" }.joined(separator: ", ")
-    return "\(count) histories of 100 operations, repeated values, 20–30 % unknown: "
+    return "\(count) histories of 100 operations, repeated values, 20–30 % unknown outcomes: "
       + "\(statuses[.passed] ?? 0) linearizable, \(statuses[.violated] ?? 0) violated, "
       + "\(statuses[.unknown] ?? 0) unknown; p50 \(milliseconds(times[times.count / 2])), "
       + "p99 \(milliseconds(times[times.count * 99 / 100])), max \(milliseconds(longest)) (\(by))"

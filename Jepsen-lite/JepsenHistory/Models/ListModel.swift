@@ -98,14 +98,14 @@ enum ListModel {
       let source = longest?.source ?? 0
       if ranks.updateValue(rank, forKey: element) != nil {
         return .violated(
-          "\(element.json) appears in the list twice but was appended only once",
+          "element \(element.json) appears in the list twice but was appended only once",
           [source] + (appends[element].map { [$0] } ?? []), method: method)
       }
       if appends[element] == nil {
         return .violated(
           refused[element] == nil
-            ? "\(element.json) was read but never appended"
-            : "\(element.json) was read although its append was refused",
+            ? "element \(element.json) was read but never appended"
+            : "element \(element.json) was read although its append was refused",
           [source] + (refused[element].map { [$0] } ?? []), method: method)
       }
     }
@@ -160,9 +160,9 @@ enum ListModel {
       "the append of \(element(ended)) ended before the append of \(element(began)) started, but "
         + "the list contains \(element(began)) without \(element(ended)) before it"
     case (.append, _):
-      "a read missed \(element(ended)), although its append ended before the read started"
+      "a read missed element \(element(ended)), although its append ended before the read started"
     case (_, .append):
-      "a read returned \(element(began)) and ended before the append of that element started"
+      "a read returned element \(element(began)) but ended before that element's append started"
     default: "a read returned fewer elements than another read that ended before it started"
     }
   }

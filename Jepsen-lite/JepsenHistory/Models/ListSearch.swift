@@ -101,17 +101,17 @@ struct ListSearch: SearchModel {
       }
     }
     let horizon = input[stuckAt].end ?? .max
-    let started = input.indices.filter { input[$0].end ?? .max <= horizon }
-    let later = longerReads(input, started)
+    let returned = input.indices.filter { input[$0].end ?? .max <= horizon }
+    let later = longerReads(input, returned)
     let witness = OwnTimeWitness(
       input: input, model: model, initial: [0], dropped: dropped,
       freeStarts: { model.initialStates($0) }, bounds: .init(bounds),
-      seeds: { _ in model.seeds(input, started, later) }, modelOf: { model.restricted($0) })
+      seeds: { _ in model.seeds(input, returned, later) }, modelOf: { model.restricted($0) })
     let found =
       witness.reduce(stuckAt: stuckAt)
       ?? .init(
-        positions: Array(Set(started + later)).sorted(), isIrreducible: false, isFromAnyState: false
-      )
+        positions: Array(Set(returned + later)).sorted(), isIrreducible: false,
+        isFromAnyState: false)
     return SearchedOutcome.finding(
       found, of: sources, in: history, stuckAt: stuckAt,
       because: "The reads show the order of the elements, but no linearization of these operations "
@@ -124,8 +124,8 @@ struct ListSearch: SearchModel {
 
   /// Finds the reads that saw a longer list than every read in `returned`, and so reveal more of
   /// the element order. Returns the indexes of the shortest and the longest such read.
-  private func longerReads(_ input: [SearchSpace.Input], _ started: [Int]) -> [Int] {
-    let most = started.reduce(0) { max($0, count(input[$1]) ?? 0) }
+  private func longerReads(_ input: [SearchSpace.Input], _ returned: [Int]) -> [Int] {
+    let most = returned.reduce(0) { max($0, count(input[$1]) ?? 0) }
     let more = input.indices.filter { count(input[$0]) ?? 0 > most }
       .sorted { count(input[$0]) ?? 0 < count(input[$1]) ?? 0 }
     guard let first = more.first, let last = more.last else { return [] }
@@ -136,9 +136,9 @@ struct ListSearch: SearchModel {
   /// Unless `later` is empty, each candidate also includes one of its reads, which reveals the
   /// element order.
   private func seeds(
-    _ input: [SearchSpace.Input], _ started: [Int], _ later: [Int]
+    _ input: [SearchSpace.Input], _ returned: [Int], _ later: [Int]
   ) -> [[Int]] {
-    let sorted = started.sorted { input[$0].start < input[$1].start }
+    let sorted = returned.sorted { input[$0].start < input[$1].start }
     var seeds: [[Int]] = []
     var size = 8
     while size < min(sorted.count * 2, 20_000) {

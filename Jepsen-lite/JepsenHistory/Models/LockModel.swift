@@ -131,7 +131,8 @@ enum LockModel {
   private static func order(_ acquires: [Use]) -> ModelOutcome? {
     tokenInversion(acquires).map {
       .violated(
-        "an acquire received token \($0.later) after an earlier acquire received \($0.earlier)",
+        "an acquire received token \($0.later), but an earlier acquire had received the higher "
+          + "token \($0.earlier)",
         $0.positions, method: method)
     }
   }
@@ -139,9 +140,9 @@ enum LockModel {
   private static func fencing(_ writes: [Use]) -> ModelOutcome? {
     tokenInversion(writes).map {
       .violated(
-        "a write with token \($0.later) was accepted after a write with token \($0.earlier)",
-        $0.positions,
-        method: method)
+        "a write with stale token \($0.later) was accepted after a write with the higher token "
+          + "\($0.earlier)",
+        $0.positions, method: method)
     }
   }
 

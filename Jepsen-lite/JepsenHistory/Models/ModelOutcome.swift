@@ -55,7 +55,7 @@ extension ModelOutcome {
     if !undecided.isEmpty {
       return Verdict(
         name, .unknown, method: method,
-        text: "\(size): \(undecided.count) of the keys could not be decided: "
+        text: "\(size): the check was inconclusive for \(undecided.count) of the keys: "
           + "\(undecided.prefix(5).joined(separator: ", ")).")
     }
     return Verdict(name, .passed, method: method, text: "\(size): no violation found.")

@@ -134,31 +134,33 @@ enum ScanModel {
     for (one, other) in zip(found, found.dropFirst()) where !precedes(one, other) {
       return finding(
         one.hasSameBytes(as: other)
-          ? "a scan returned \(one) twice" : "a scan returned \(other) out of order, after \(one)")
+          ? "a scan returned key \(one) twice"
+          : "a scan returned key \(other) out of order, after key \(one)")
     }
     if let outside = found.first(where: { !$0.utf8.starts(with: scan.key.utf8) }) {
-      return finding("a scan of prefix \(scan.key) returned \(outside), which lacks that prefix")
+      return finding(
+        "a scan of prefix \(scan.key) returned key \(outside), which lacks that prefix")
     }
     let start = scan.startNanoseconds
     let end = scan.endNanoseconds ?? UInt64.max
     var next = 0
     for key in keys where key.name.utf8.starts(with: scan.key.utf8) {
       if next < found.count && precedes(found[next], key.name) {
-        return finding("a scan returned \(found[next]), which was never written")
+        return finding("a scan returned key \(found[next]), which was never written")
       }
       if next < found.count && found[next].hasSameBytes(as: key.name) {
         next += 1
         if let why = surelyAbsent(key, start, end) {
-          return finding("a scan returned \(key.name), which was \(why.text)", why.sources)
+          return finding("a scan returned key \(key.name), which was \(why.text)", why.sources)
         }
       } else if let write = surelyPresent(key, start, end) {
         return finding(
-          "a scan missed \(key.name), which was written before the scan and not deleted",
+          "a scan missed key \(key.name), which was written before the scan and not deleted",
           [write])
       }
     }
     return next < found.count
-      ? finding("a scan returned \(found[next]), which was never written") : nil
+      ? finding("a scan returned key \(found[next]), which was never written") : nil
   }
 
   private static func surelyPresent(_ key: Key, _ start: UInt64, _ end: UInt64) -> Int? {

@@ -40,7 +40,7 @@ enum SearchedOutcome {
       ($0.startNanoseconds, $0.process) < ($1.startNanoseconds, $1.process)
     }
     return ModelFinding(
-      text: "no order explains \(history[positions[stuckAt]].mention)",
+      text: "no order of the operations explains \(history[positions[stuckAt]].mention)",
       operations: found.positions.map { positions[$0] },
       explanation: SearchExplanation.facts(operations) + [conclusion]
         + SearchExplanation.claim(

@@ -71,7 +71,7 @@ enum SetModel {
         let elements = found.map { number($0) }.sorted()
         for (one, other) in zip(elements, elements.dropFirst()) where one == other {
           return .violated(
-            "\(values[Int(one)].json) appears in the set twice", [position], method: method)
+            "element \(values[Int(one)].json) appears in the set twice", [position], method: method)
         }
         reads.append(Read(source: position, elements: elements))
       default:
@@ -98,7 +98,7 @@ enum SetModel {
       if position > 0, let missing = missing(reads[position - 1].elements, in: read.elements) {
         return .violated(
           "two reads returned sets where neither contains the other: "
-            + "\(values[Int(missing)].json) is only in the smaller set",
+            + "element \(values[Int(missing)].json) is only in the smaller set",
           [reads[position - 1].source, read.source], method: method)
       }
       for element in read.elements where firstSet[Int(element)] < 0 {
@@ -107,8 +107,8 @@ enum SetModel {
           let value = values[Int(element)].json
           return .violated(
             refused[element] == nil
-              ? "\(value) was read but never added"
-              : "\(value) was read although its add was refused",
+              ? "element \(value) was read but never added"
+              : "element \(value) was read although its add was refused",
             [read.source] + (refused[element].map { [$0] } ?? []), method: method)
         }
       }
@@ -170,9 +170,9 @@ enum SetModel {
       "the add of \(element(ended)) ended before the add of \(element(began)) started, but a read "
         + "returned \(element(began)) without \(element(ended))"
     case (.add, _):
-      "a read missed \(element(ended)), although its add ended before the read started"
+      "a read missed element \(element(ended)), although its add ended before the read started"
     case (_, .add):
-      "a read returned \(element(began)) and ended before the add of that element started"
+      "a read returned element \(element(began)) but ended before that element's add started"
     default: "a read returned fewer elements than another read that ended before it started"
     }
   }

@@ -237,7 +237,7 @@ struct EDNCursor {
       for _ in 0..<4 {
         guard at < bytes.count else { throw unexpectedEnd("a string") }
         guard let digit = JSONCursor.hexDigit(bytes[at]) else {
-          throw ByteProblem(at: at, text: "an escape needs four hexadecimal digits")
+          throw ByteProblem(at: at, text: "a Unicode escape needs four hexadecimal digits")
         }
         code = code << 4 | UInt32(digit)
         at += 1

@@ -24,7 +24,7 @@ struct EDNHistoryReader {
     try advance(isLast: false)
     guard remaining.count <= options.limits.operationBytes else {
       throw HistoryProblem(
-        line: line, text: "a form is longer than \(options.limits.operationBytes) bytes")
+        line: line, text: "an EDN form is longer than \(options.limits.operationBytes) bytes")
     }
   }
 

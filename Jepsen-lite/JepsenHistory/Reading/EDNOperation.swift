@@ -28,8 +28,9 @@ struct EDNOperation {
     }
     guard let known = Self.kind(function) else {
       throw Problem(
-        text: "unsupported :f :\(function); supported are :read, :write, :cas, :delete, :add,"
-          + " :append, :transfer, :generate, :acquire, :release and :txn with one operation")
+        text: "unsupported operation :\(function) in field :f; expected :read, :write, :cas,"
+          + " :delete, :add, :append, :transfer, :generate, :acquire, :release, or a :txn with one"
+          + " operation")
     }
     kind = known
     switch kind {

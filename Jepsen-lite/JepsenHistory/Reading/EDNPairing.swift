@@ -30,7 +30,7 @@ struct EDNPairing {
       skipped += 1
       return
     }
-    guard let type = event.type else { throw Problem(text: ":type is missing") }
+    guard let type = event.type else { throw Problem(text: "field :type is missing") }
     let time = try self.time(of: event)
     events += 1
     if type == "invoke" {
@@ -47,7 +47,7 @@ struct EDNPairing {
     if hasTime == nil { hasTime = given != nil }
     if let given, hasTime == true { return given }
     guard hasTime == false else {
-      throw Problem(text: ":time is missing, though earlier operations have it")
+      throw Problem(text: "field :time is missing, though earlier operations have it")
     }
     return UInt64(events) + 1
   }
@@ -63,7 +63,7 @@ struct EDNPairing {
     guard operations.count < options.limits.operations else {
       throw Problem(text: "too many operations: the limit is \(options.limits.operations)")
     }
-    guard let function = event.function else { throw Problem(text: ":f is missing") }
+    guard let function = event.function else { throw Problem(text: "field :f is missing") }
     if event.readsTuple(options) {
       throw Problem(
         text: "a read is invoked with \(event.value.text), which looks like a [key value] pair;"
@@ -158,6 +158,6 @@ struct EDNEvent {
       default: break
       }
     }
-    guard hasProcess else { throw EDNPairing.Problem(text: ":process is missing") }
+    guard hasProcess else { throw EDNPairing.Problem(text: "field :process is missing") }
   }
 }

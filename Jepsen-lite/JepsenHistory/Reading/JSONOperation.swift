@@ -163,7 +163,7 @@ struct JSONOperation {
     case UInt8(ascii: "\""):
       let start = cursor.at
       guard try cursor.string(expected) == "unknown" else {
-        throw JSONError(at: start, text: "ok must be true, false or \"unknown\"")
+        throw JSONError(at: start, text: "field \"ok\" must be true, false or \"unknown\"")
       }
       return .unknown
     default: throw cursor.unexpected(expected)
@@ -173,11 +173,11 @@ struct JSONOperation {
   private struct Missing: Error { var text: String }
 
   private func operation(_ failedCas: FailedCas) throws(Missing) -> HistoryOperation {
-    guard let process else { throw Missing(text: "process is missing") }
-    guard let kind else { throw Missing(text: "op is missing") }
-    guard let key else { throw Missing(text: "key is missing") }
-    guard let start else { throw Missing(text: "start_ns is missing") }
-    guard let ok else { throw Missing(text: "ok is missing") }
+    guard let process else { throw Missing(text: "field \"process\" is missing") }
+    guard let kind else { throw Missing(text: "field \"op\" is missing") }
+    guard let key else { throw Missing(text: "field \"key\" is missing") }
+    guard let start else { throw Missing(text: "field \"start_ns\" is missing") }
+    guard let ok else { throw Missing(text: "field \"ok\" is missing") }
     try requireValues(of: kind, ok)
     if let end, end < start {
       throw Missing(text: "end_ns \(end) is before start_ns \(start)")
@@ -190,7 +190,8 @@ struct JSONOperation {
     case .no: outcome = .refused(error ?? "")
     }
     if end == nil, outcome == .ok || outcome == .mismatch {
-      throw Missing(text: "end_ns is missing, but ok indicates that the operation completed")
+      throw Missing(
+        text: "field \"end_ns\" is missing, but field \"ok\" shows that the operation completed")
     }
     var operation = HistoryOperation(
       process: process, kind: kind, key: key, value: value, expected: expected, result: result,
@@ -214,7 +215,7 @@ struct JSONOperation {
     guard needsValue else { return }
     func guardSeen(_ field: Field, _ name: String) throws(Missing) {
       guard seen & (1 << field.rawValue) == 0 else { return }
-      throw Missing(text: "\(name) is missing; write null for an absent value")
+      throw Missing(text: "field \"\(name)\" is missing; write null for an absent value")
     }
     try guardSeen(.value, "value")
     if kind == .cas { try guardSeen(.expected, "expected") }

@@ -27,7 +27,7 @@ struct RegisterExplanation {
     sentences.append(
       dropped == .anyTime
         ? "The violation holds no matter when any other writes took effect."
-        : "No other write in the history could have taken effect at a time that explains this.")
+        : "No other write in the history is timed so that it could explain these results.")
     sentences.append(SearchExplanation.necessity(kept.count, isIrreducible))
     return sentences
   }
@@ -61,7 +61,8 @@ struct RegisterExplanation {
   private func order(_ early: Int, _ late: Int, _ sources: [Int]) -> [String] {
     if valueAfter(late) == valueAfter(early) {
       return [
-        fact(late), "\(before(late, early)): it saw a value that had not been written yet.",
+        fact(late),
+        "\(before(late, early)), so the former saw a value that had not been written yet.",
       ]
     }
     return links(sources, but: [early, late]) + [
@@ -89,8 +90,8 @@ struct RegisterExplanation {
         "\(before(otherEnded, own)), so the latter must see \(valueAfter(otherEnded)) or a "
           + "newer value.")
       result.append(
-        "But it returned \(valueAfter(own)), which \(valueAfter(otherEnded)) had replaced. "
-          + "Each value was written at most once.")
+        "But that read returned the older value \(valueAfter(own)), which had already been "
+          + "replaced by \(valueAfter(otherEnded)). Each value was written at most once.")
     } else {
       result.append(
         "\(before(otherEnded, own)), so the register held \(valueAfter(otherEnded)) before "

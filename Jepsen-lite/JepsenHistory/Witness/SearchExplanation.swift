@@ -13,7 +13,7 @@ enum SearchExplanation {
     var sentences: [String] = []
     if isFromAnyState {
       sentences.append(
-        "The violation holds regardless of the operations that ended before these started.")
+        "The violation does not depend on any operation that ended before the listed ones started.")
     }
     sentences.append(
       "The violation holds whether or not any other concurrent operations took effect.")

@@ -32,8 +32,8 @@ extension Witness {
     init?(_ steps: [LinearizabilityStep], suspects: [Int], initial: Int64) {
       let register = WitnessRegister(steps, initial: initial)
       if !suspects.isEmpty && suspects.count <= steps.count {
-        for way in [WitnessRegister.DroppedWrites.anyTime, .ownTime] {
-          if improve(suspects, whole: true, way, register), positions.count <= Self.readableSize {
+        for mode in [WitnessRegister.DroppedWrites.anyTime, .ownTime] {
+          if improve(suspects, whole: true, mode, register), positions.count <= Self.readableSize {
             return
           }
         }
@@ -56,18 +56,18 @@ extension Witness {
     /// Shrinks the operations in `candidates` to a witness, and keeps the witness if it is the
     /// smallest so far. Returns false if no violation could be confirmed within the limits.
     private mutating func improve(
-      _ candidates: [Int], whole: Bool, _ way: WitnessRegister.DroppedWrites,
+      _ candidates: [Int], whole: Bool, _ mode: WitnessRegister.DroppedWrites,
       _ register: WitnessRegister
     ) -> Bool {
       var reducer = WitnessReducer()
       let found = reducer.reduce(candidates, firstSize: whole ? candidates.count : 16) {
-        register.isViolated(keeping: $0, way)
+        register.isViolated(keeping: $0, mode)
       }
       guard let found else { return false }
       if positions.isEmpty || found.positions.count < positions.count {
         positions = found.positions
         isIrreducible = found.isIrreducible
-        dropped = way
+        dropped = mode
       }
       return true
     }

@@ -134,10 +134,10 @@ struct OwnTimeWitness<Model: SearchModel> {
     var isSure = true
     for isObservation in [true, false] {
       let units = kept.filter { model.isObservation(Int(input[$0].action)) == isObservation }
-      let told = reducer.drop(units[...], from: &kept) {
+      let isConclusive = reducer.drop(units[...], from: &kept) {
         isViolated($0, window, isFromAnyState: isFromAnyState, &work)
       }
-      isSure = isSure && told
+      isSure = isSure && isConclusive
     }
     return Reduced(positions: kept.sorted(), isIrreducible: isSure, isFromAnyState: isFromAnyState)
   }

@@ -77,6 +77,8 @@ enum RegisterZones {
         }
       }
     }
-    throw .notApplicable("no order was found that fits the failed compare-and-sets")
+    throw .notApplicable(
+      "inconclusive: the zone algorithm found no linearization that explains every failed "
+        + "compare-and-set, so a full search is needed")
   }
 }

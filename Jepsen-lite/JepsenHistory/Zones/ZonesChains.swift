@@ -46,7 +46,7 @@ struct ZoneChains {
       let operation = history.operations[position]
       guard operation.kind == .write || operation.kind == .cas else { continue }
       guard writer[Int(operation.value)] == Self.none else {
-        throw .notApplicable("a value was written twice")
+        throw .notApplicable("the zone algorithm needs unique values, but one was written twice")
       }
       writer[Int(operation.value)] = Int32(position)
     }
@@ -149,16 +149,16 @@ struct ZoneChains {
       guard operation.kind == .cas, rank[Int(operation.value)] == Self.none,
         !operation.isUnknown || isObserved[Int(operation.value)]
       else { continue }
-      var circle: [Int] = []
+      var cycle: [Int] = []
       var value = operation.value
       repeat {
         let next = Int(successor[Int(value)])
-        circle.append(next)
+        cycle.append(next)
         value = history.operations[next].value
       } while value != operation.value
       throw .violated(
         ZoneContradiction(
-          kind: .cycle(circle), positions: ZoneProof.withObservers(circle, history)))
+          kind: .cycle(cycle), positions: ZoneProof.withObservers(cycle, history)))
     }
   }
 }

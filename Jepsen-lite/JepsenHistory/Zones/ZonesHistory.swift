@@ -23,14 +23,18 @@ struct ZoneHistory {
   private(set) var mismatchCount = 0
 
   init(_ steps: [LinearizabilityStep], initial: Int64) throws(ZoneEnd) {
-    guard steps.count < Int(Int32.max) / 4 else { throw .notApplicable("too many operations") }
+    guard steps.count < Int(Int32.max) / 4 else {
+      throw .notApplicable("the history has too many operations for the zone algorithm")
+    }
     let numbers = ZoneNumbers(steps, initial: initial)
     valueCount = numbers.count
     initialValue = numbers[initial]
     operations.reserveCapacity(steps.count)
     for step in steps {
       let end = step.end ?? Self.never
-      guard step.start < Self.never - 1 else { throw .notApplicable("times out of range") }
+      guard step.start < Self.never - 1 else {
+        throw .notApplicable("an operation's start time is too large for the zone algorithm")
+      }
       guard step.start <= end else { throw .notApplicable("an operation ends before it starts") }
       var operation = Operation(
         kind: .nothing, isUnknown: step.end == nil, value: 0, expected: 0, start: step.start + 1,
@@ -52,7 +56,7 @@ struct ZoneHistory {
         operation.value = numbers[expected]
         if step.end != nil { mismatchCount += 1 }
       case .add, .addReturning:
-        throw .notApplicable("not a register")
+        throw .notApplicable("the zone algorithm supports only registers, not counters")
       }
       operations.append(operation)
     }

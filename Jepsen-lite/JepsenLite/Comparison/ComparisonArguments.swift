@@ -34,13 +34,13 @@ struct ComparisonArguments {
     that node's side of a network partition. Reports the availability and
     consistency of each keyspace.
       --partition G    network partition to inject: n3 isolates node 3, n1,n2/n3
-                       lists both sides (isolate the last node)
+                       lists both sides (default: isolate the last node)
       --seconds S      duration of the network partition or of the nemeses (60)
       --schedule FILE  read faults from a file instead: 'at 10 s: cut n3 for 5 s'
                        (syntax: docs/testing/schedules.md)
       --nemesis N,…    use these nemeses instead: see jepsen-lite run --help
       --levels L,…     ap keyspaces to compare with cp: quorum, one, siblings, all
-                       (the first three); 'cp' tests only the cp keyspace
+                       (default: the first three); 'cp' tests only the cp keyspace
       --rate N         operations per second in each keyspace; 0: no limit (150)
       --clients N      clients per keyspace, spread over the nodes (two per node)
       --nodes N        number of nodes, at most 7 (3)
@@ -48,7 +48,7 @@ struct ComparisonArguments {
       --seed N         random seed (1)
       --out DIR        output directory (comparison-TIME)
       --force          overwrite an earlier comparison in DIR
-      --bin DIR        directory that contains kvnode (that of jepsen-lite)
+      --bin DIR        directory that contains kvnode (default: next to jepsen-lite)
     Writes report.html, report.txt, summary.json and schedule.txt to DIR, plus one
     directory per keyspace that jepsen-lite judge can check again.
     exit codes: 0 all guarantees held, 1 violated, 2 usage, 3 unknown, 4 invalid
@@ -91,7 +91,8 @@ struct ComparisonArguments {
     }
     guard load.nodes <= Self.maximumNodes else {
       throw .init(
-        text: "compare supports at most \(Self.maximumNodes) nodes, since each stores every record")
+        text: "compare supports at most \(Self.maximumNodes) nodes, because every node must "
+          + "store every record")
     }
     let ways = [
       partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,

@@ -52,23 +52,23 @@ package enum ComparisonCommand {
     _ record: ComparisonRecord, _ arguments: ComparisonArguments, _ folder: RunFolder
   ) -> SimulationCommand.ExitCode {
     let text = Report.text(record)
-    var isWhole = true
+    var isComplete = true
     for (name, content) in [
       ("report.html", Report.html(record)), ("report.txt", text),
       ("summary.json", Report.summaryJSON(record)),
       (StoredRun.schedule, RunReports.schedule(record.run.faults)),
     ] where !folder.write(name, content) {
-      isWhole = false
+      isComplete = false
     }
     SimulationCommand.show(text)
     SimulationCommand.printError(
-      isWhole ? "report: \(folder.file("report.html"))" : "the report could not be written")
+      isComplete ? "report: \(folder.file("report.html"))" : "the report could not be written")
     if record.run.status == .passed {
       for node in 1...arguments.load.nodes {
         Scratch.remove(folder.file("node-\(node)"))
         Scratch.remove(folder.file("faults-\(node)"))
       }
     }
-    return isWhole ? CheckCommand.exitCode(record.run.status) : .invalid
+    return isComplete ? CheckCommand.exitCode(record.run.status) : .invalid
   }
 }

@@ -70,9 +70,9 @@ struct ComparisonPlan {
     var queried: [[Verdict]] = []
     for (column, result) in zip(columns, converged) {
       log("running the final reads and checks for keyspace \(column.name)")
-      let (keyspace, asked) = await conclude(column, result, healed, cluster, run, stop)
+      let (keyspace, liveVerdicts) = await conclude(column, result, healed, cluster, run, stop)
       keyspaces.append(keyspace)
-      queried.append(asked)
+      queried.append(liveVerdicts)
     }
     var record = ComparisonRecord(run: run, keyspaces: keyspaces)
     record.run.liveVerdicts = [healed]
@@ -81,7 +81,7 @@ struct ComparisonPlan {
     }
     record.run.liveVerdicts += await system.inspect(cluster.layout).map { Verdict($0) }
     record.run.verdicts = record.run.liveVerdicts + keyspaces.flatMap(\.verdicts)
-    for (column, asked) in zip(columns, queried) { store(column, asked, record.run) }
+    for (column, liveVerdicts) in zip(columns, queried) { store(column, liveVerdicts, record.run) }
     return record
   }
 
@@ -167,26 +167,26 @@ struct ComparisonPlan {
     _ column: Column, _ converged: ConvergenceProbe.Result, _ healed: Verdict,
     _ cluster: LocalCluster,
     _ run: RunRecord, _ stop: StopFlag
-  ) async -> (ComparedKeyspace, asked: [Verdict]) {
+  ) async -> (ComparedKeyspace, liveVerdicts: [Verdict]) {
     let inLoad = column.recorder.history()
-    var asked: [Verdict] = []
+    var liveVerdicts: [Verdict] = []
     if healed.status == .passed {
       var reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
         number in
         try system.connect(client: number, to: column.keyspace, cluster.layout)
       }
       reads.convergenceTimeout = HarnessLimits.convergence
-      asked.append(await reads.verdict(inLoad))
+      liveVerdicts.append(await reads.verdict(inLoad))
       let caller = column.load.caller(column.harnessClient, column.load.clients, column.recorder)
       await column.workload.finish(caller, inLoad)
     }
     column.recorder.flush()
     for client in column.connections + [column.harnessClient] { await client.close() }
     let history = column.recorder.history()
-    asked.append(validity(column, history, run, stop))
+    liveVerdicts.append(validity(column, history, run, stop))
     let verdicts =
       RunChecker(history, finalFrom: run.finalNanoseconds).verdicts(of: column.workload.checks)
-      + asked
+      + liveVerdicts
     let sets = Guarantees(history.filter(KeyPart.sets.has))
     let keyspace = ComparedKeyspace(
       name: column.name, about: column.about,
@@ -195,7 +195,7 @@ struct ComparisonPlan {
       additions: sets.additions(finalFrom: run.finalNanoseconds),
       staleness: sets.setStaleness(finalFrom: run.finalNanoseconds),
       probeRecords: converged.records, convergenceNanoseconds: converged.nanoseconds)
-    return (keyspace, asked)
+    return (keyspace, liveVerdicts)
   }
 
   /// Checks that the run was a meaningful test of the keyspace.
@@ -217,11 +217,11 @@ struct ComparisonPlan {
   }
 
   /// Stores the keyspace's results as a run directory that `jepsen-lite judge` can read.
-  private func store(_ column: Column, _ asked: [Verdict], _ run: RunRecord) {
+  private func store(_ column: Column, _ liveVerdicts: [Verdict], _ run: RunRecord) {
     var stored = run
     stored.workload = column.arguments.workload
     stored.command = column.arguments.command
-    stored.liveVerdicts = run.liveVerdicts + asked
+    stored.liveVerdicts = run.liveVerdicts + liveVerdicts
     _ = Scratch.write(StoredRun.text(stored), to: "\(column.arguments.out)/\(StoredRun.file)")
     _ = Scratch.write(
       RunReports.schedule(run.faults), to: "\(column.arguments.out)/\(StoredRun.schedule)")

@@ -119,7 +119,7 @@ extension CrashReport {
     }
     let failures = lap.failures.filter { servesNew || $0.contains("the established") }
     if !failures.isEmpty {
-      violated("\(phase): \(failures.count) clients were not served: \(failures[0])")
+      violated("\(phase): \(failures.count) client requests failed; first error: \(failures[0])")
     }
   }
 }

@@ -45,7 +45,7 @@ struct BadBytes: Sendable {
 
   private mutating func runConnection(_ kind: Kind, _ at: Int, _ port: UInt16) {
     guard let socket = RawSocket(port: port) else {
-      problems.append("a connection for \(kind.rawValue) was refused")
+      problems.append("the node refused a connection for the \(kind.rawValue) test")
       return
     }
     tallies[at].made += 1
@@ -59,7 +59,7 @@ struct BadBytes: Sendable {
     if staysOpen, ending == .closed {
       problems.append("\(kind.rawValue): the node closed the connection after one bad request")
     } else if !staysOpen, ending == .stillOpen {
-      problems.append("\(kind.rawValue): the connection was still open after 3 s")
+      problems.append("\(kind.rawValue): the node did not close the bad connection within 3 s")
     }
   }
 

@@ -75,7 +75,9 @@ enum BadInput {
     report.fact("\(kind.rawValue)_opened", .integer(flood.opened))
     report.fact("\(kind.rawValue)_closed", .integer(flood.closed))
     if flood.opened < idleConnections {
-      report.proves(nothing: "only \(flood.opened) \(kind.rawValue) connections could be opened")
+      report.proves(
+        nothing: "only \(flood.opened) of \(idleConnections) \(kind.rawValue) connections could "
+          + "be opened")
     }
     report.times("peer restart to caught up", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
@@ -89,7 +91,9 @@ enum BadInput {
       let refusal = lap.failures.first { $0.contains("limit of open files") }
       report.addLine("error for a client over the connection limit: \(refusal ?? "none")")
       if refusal == nil {
-        report.violated("no client error mentions the file limit: \(lap.failures)")
+        report.violated(
+          "no client error during the connection flood mentions the node's open file limit; "
+            + "errors: \(lap.failures)")
       }
       // The flood has ended, so the node must accept new clients again.
       try await Task.sleep(for: .seconds(2))
@@ -102,8 +106,8 @@ enum BadInput {
   private static func check(_ attack: BadBytes, _ report: inout CrashReport) {
     for (kind, tally) in zip(BadBytes.Kind.allCases, attack.tallies) {
       report.addLine(
-        "\(kind.rawValue): \(tally.made) connections, \(tally.closed) closed, "
-          + "\(tally.explained) given a reason"
+        "\(kind.rawValue): \(tally.made) connections; the node closed \(tally.closed) and sent "
+          + "an error on \(tally.explained)"
       )
       report.fact(kind.rawValue, .integer(tally.made))
     }
@@ -121,7 +125,7 @@ enum BadInput {
     }
     if let early = half.closedAfter.min(), early < 9_500_000_000 {
       report.violated(
-        "a half-open connection was closed after \(DurationSummary.text(early)) ms: too early")
+        "a half-open connection was closed too early, after \(DurationSummary.text(early)) ms")
     }
   }
 

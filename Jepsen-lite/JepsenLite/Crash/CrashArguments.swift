@@ -44,11 +44,11 @@ package struct CrashArguments: Sendable {
     Starts three local nodes, applies load through the client library, injects
     failures, and checks the results that the clients observed.
       --scenario S    \(CrashScenario.allCases.map(\.rawValue).joined(separator: ", ")),
-                      or all (all); separate several with commas
+                      or all (the default); separate several with commas
       --rounds N      number of kills in leader-kill (50); term and kill-all run
                       N/5 rounds, or N rounds if no other scenario is selected
-      --bin DIR       directory that contains kvnode (that of jepsen-lite)
-      --dir DIR       directory for the nodes' data and logs (a temporary one)
+      --bin DIR       directory that contains kvnode (default: next to jepsen-lite)
+      --dir DIR       directory for the nodes' data and logs (default: temporary)
       --clients N     number of background writers (8)
       --rate N        operations per second for each writer (100)
       --value-bytes N size of the written values (128)

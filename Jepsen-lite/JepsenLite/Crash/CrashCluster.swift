@@ -111,12 +111,12 @@ final class CrashCluster {
       if Scratch.exists(before) {
         Scratch.remove(now)
         guard unsafe rename(before, now) == 0 else {
-          throw CrashFailure("can't rename \(before)")
+          throw CrashFailure("can't restore the data directory \(now) from \(before)")
         }
       }
       let copy = try await spawner.start(["/bin/cp", "-a", now, before], output: log(of: node))
       guard await copy.waitForExit(within: .seconds(30)) == .code(0) else {
-        throw CrashFailure("can't copy \(now)")
+        throw CrashFailure("can't back up the data directory \(now)")
       }
     }
   }
@@ -172,7 +172,8 @@ final class CrashCluster {
       try checkRunning()
       guard ContinuousClock.now < deadline else {
         throw CrashFailure(
-          violation: "preferred leaders were not restored within \(timeout): see \(directory)")
+          violation: "leadership did not return to the preferred nodes within \(timeout): "
+            + "see the logs in \(directory)")
       }
       try? await Task.sleep(for: HarnessLimits.poll)
     }
@@ -199,7 +200,8 @@ final class CrashCluster {
     while await leaders(by: client).contains(0) {
       try checkRunning()
       guard ContinuousClock.now < deadline else {
-        throw CrashFailure(violation: "some groups had no leader \(timeout) after the restart")
+        throw CrashFailure(
+          violation: "some groups did not elect a leader within \(timeout) of the restart")
       }
       try? await Task.sleep(for: .milliseconds(5))
     }
@@ -225,7 +227,8 @@ final class CrashCluster {
       try checkRunning()
       guard ContinuousClock.now < deadline else {
         throw CrashFailure(
-          violation: "node \(node) did not catch up within \(timeout): see \(directory)")
+          violation: "node \(node) did not catch up with the leaders within \(timeout): "
+            + "see the logs in \(directory)")
       }
       try? await Task.sleep(for: .milliseconds(5))
     }

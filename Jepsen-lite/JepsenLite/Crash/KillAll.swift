@@ -35,15 +35,17 @@ enum KillAll {
       }
       let written = crew.acknowledged - before
       if written < 100 {
-        report.proves(nothing: "round \(round): only \(written) writes were acknowledged")
+        report.proves(
+          nothing: "round \(round): too few writes to check: only \(written) were acknowledged")
       }
       SimulationCommand.printError(
         "kill-all \(round)/\(rounds): recovered \(DurationSummary.text(toServe.last ?? 0)) ms "
-          + "after the restart; \(written) writes acknowledged, \(crew.unknown) unknown so far")
+          + "after the restart; \(written) writes acknowledged in this round, \(crew.unknown) "
+          + "with unknown outcome in all rounds")
     }
     await crew.close()
     report.addLine(
-      "\(rounds) x kill -9 of all three nodes at once, under load; every key read back")
+      "killed all three nodes at once (kill -9) under load \(rounds) times and read back every key")
     report.times("restart to all leaders elected", "to_serve", toServe)
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }

@@ -95,11 +95,11 @@ enum LeaderFault {
     for problem in violations { report.violated("round \(round): \(problem)") }
     for problem in undecided { report.proves(nothing: "round \(round): \(problem)") }
     SimulationCommand.printError(
-      "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim), \(led.count) partitions, "
-        + "unavailable for \(DurationSummary.text(outage.overall)) ms (slowest partition "
-        + "\(DurationSummary.text(outage.worstPartition)) ms; before the fault "
-        + "\(DurationSummary.text(outage.before)) ms), caught up by "
-        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "log") in "
+      "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim) led \(led.count) partitions, "
+        + "which were unavailable for \(DurationSummary.text(outage.overall)) ms (slowest "
+        + "partition \(DurationSummary.text(outage.worstPartition)) ms; longest gap before the "
+        + "fault \(DurationSummary.text(outage.before)) ms); the node caught up from "
+        + "\(snapshots > 0 ? "\(snapshots) snapshots" : "the log") in "
         + "\(DurationSummary.text(caughtUp)) ms")
   }
 
@@ -150,11 +150,11 @@ enum LeaderFault {
     }
     if outage.servedByVictim * 10 < outage.successesBefore * 9 {
       report.proves(
-        nothing: "round \(round): the fault had no effect: the target node had served only "
-          + "\(outage.servedByVictim) of \(outage.successesBefore) probes")
+        nothing: "round \(round): the fault affected too few probes: the target node served only "
+          + "\(outage.servedByVictim) of \(outage.successesBefore) probes before the fault")
     }
     if outage.servedByOthers == 0 {
-      report.violated("round \(round): no other node served a probe after the fault")
+      report.violated("round \(round): no surviving node served a probe after the fault")
     }
   }
 
@@ -172,8 +172,8 @@ enum LeaderFault {
     if kind == .term { report.times("from signal to exit", "exit", times.toExit) }
     report.times("from restart to caught up", "caught_up", times.caughtUp)
     report.addLine(
-      "caught up by log \(times.caughtUp.count - times.bySnapshot) times, by snapshot "
-        + "\(times.bySnapshot)")
+      "the restarted node caught up from the log \(times.caughtUp.count - times.bySnapshot) "
+        + "times and from a snapshot \(times.bySnapshot) times")
     report.fact("by_snapshot", .integer(times.bySnapshot))
     report.addLine("probe: \(times.probed) operations, \(times.failed) failed")
     report.fact("probe_operations", .integer(times.probed))

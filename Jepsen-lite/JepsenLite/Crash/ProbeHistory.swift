@@ -32,8 +32,9 @@ enum ProbeHistory {
       }
       switch LinearizabilityChecker(maximumSteps: 1_000_000).checkKey(history, model: .register) {
       case .linearizable: break
-      case .violated(let why): violations.append("\(name) is not linearizable: \(why)")
-      case .unknown(let steps): undecided.append("\(name): check undecided after \(steps) steps")
+      case .violated(let why): violations.append("key \(name) is not linearizable: \(why)")
+      case .unknown(let steps):
+        undecided.append("linearizability check of key \(name) is undecided after \(steps) steps")
       }
     }
     return (violations, undecided)

@@ -31,7 +31,8 @@ enum SessionAttack {
         return raw.addEach(stamps)
       }
       report.addLine(
-        "\(sessions) sessions created \(ahead) ms in the future: \(answers.written) written, "
+        "\(sessions) commands from client IDs dated \(ahead) ms in the future: "
+          + "\(answers.written) written, "
           + "\(answers.refusedUnstarted) rejected before being proposed, "
           + "\(answers.refusedApplied) rejected when applied")
       report.fact("ahead_\(ahead)_written", .integer(answers.written))
@@ -150,7 +151,8 @@ enum SessionAttack {
         + "the active client ran \(active.sequence) commands")
     report.fact("short_clients", .integer(served))
     if !failures.isEmpty {
-      report.violated("\(failures.count) short-lived clients were not served: \(failures[0])")
+      report.violated(
+        "\(failures.count) short-lived clients were not served; first error: \(failures[0])")
     }
     let silent = active.raw
     for _ in 0..<(sessions + 99) / 100 {
@@ -163,7 +165,8 @@ enum SessionAttack {
       await active.add()
     }
     report.addLine(
-      "\(sessions) abandoned sessions; the active client ran \(active.sequence) commands in total")
+      "\(sessions) more clients abandoned their sessions; "
+        + "the active client ran \(active.sequence) commands in total")
     report.fact("commands_of_the_active", .integer(Int(active.sequence)))
     for problem in active.problems { report.violated(problem) }
   }

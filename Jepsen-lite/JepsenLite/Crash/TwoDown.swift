@@ -123,8 +123,8 @@ enum TwoDown {
       if isPut { puts.append(first.ended) } else { gets.append(first.ended) }
       if first.ended > bound {
         report.violated(
-          "round \(round): the first \(name) failed with UNAVAILABLE "
-            + "\(DurationSummary.text(first.ended)) ms after the kill; "
+          "round \(round): quorum loss was reported too late: the first \(name) failed with "
+            + "UNAVAILABLE \(DurationSummary.text(first.ended)) ms after the kill; "
             + "the limit is 1200 ms (two election timeouts)")
       }
       let late = refused.filter { $0.ended - $0.began > bound }
@@ -135,15 +135,17 @@ enum TwoDown {
         $0.error?.outcome == .unknown && (!isPut || $0.began > bound)
       }) {
         report.violated(
-          "round \(round): a \(name) started \(DurationSummary.text(unsure.began)) ms after the "
-            + "kill has an unknown outcome instead of a definite failure")
+          "round \(round): unknown outcome instead of a definite failure for a \(name) that "
+            + "started \(DurationSummary.text(unsure.began)) ms after the kill")
       }
       if round == 1, let last = refused.last?.error {
         report.addLine("error message for \(name): \(last.message)")
         report.fact("\(name)_sentence", .text(last.message))
       }
       if !error.message.contains("quorum") || !error.message.contains("retry") {
-        report.violated("round \(round): error message lacks 'quorum' or 'retry': \(error.message)")
+        report.violated(
+          "round \(round): the UNAVAILABLE error must contain the words 'quorum' and 'retry', "
+            + "but it is: \(error.message)")
       }
     }
   }

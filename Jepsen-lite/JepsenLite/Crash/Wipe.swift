@@ -33,7 +33,7 @@ enum Wipe {
     let advice = output.last { $0.contains("\(DirectoryAdvice.lostDisk)") }
     switch status {
     case nil: report.violated("the wiped node was still running after 10 s")
-    case .code(0): report.violated("the wiped node exited with 0")
+    case .code(0): report.violated("the wiped node exited with status 0 instead of an error")
     case .some(let status): report.addLine("the wiped node exited with \(status)")
     }
     report.times("wiped node, start to exit", "refused_after", [elapsed])
@@ -41,7 +41,8 @@ enum Wipe {
       report.addLine("advice in its log: \(advice)")
       report.fact("advice", .text(String(advice)))
     } else {
-      report.violated("the wiped node logged no advice; last log line: \(output.last ?? "none")")
+      report.violated(
+        "the wiped node logged no recovery advice; last log line: \(output.last ?? "none")")
     }
     if status != nil { cluster.forget(victim) }
     await crew.stop()

@@ -136,8 +136,8 @@ struct WriterLedger: Sendable {
     } else {
       let later = known.unknown.map { "\($0)" }.joined(separator: ", ")
       violations.append(
-        "\(name(ofKey: key)) holds write \(sequence), but the last acknowledged write is "
-          + "\(known.acknowledged)"
+        "\(name(ofKey: key)) holds the value of write \(sequence), but the last acknowledged "
+          + "write is number \(known.acknowledged)"
           + (later.isEmpty ? "" : " (later writes with unknown outcome: \(later))"))
     }
   }

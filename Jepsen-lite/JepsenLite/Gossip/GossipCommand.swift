@@ -9,7 +9,8 @@ package enum GossipCommand {
     parentheses. For each cluster size it reports:
       - the time until all nodes see each other as up after a start
       - the time until all nodes learn the new address of a restarted node
-      - the time until a dead node is suspected, declared down, and known to all as down
+      - the time until a dead node is suspected, until it is declared down, and
+        until all nodes see it as down
       - messages and bytes per node and second
       - the number of live nodes wrongly declared down
 

@@ -68,10 +68,12 @@ struct MemberChanges: Hashable, Sendable {
     var next = initialNodes + 1
     for change in all {
       if change.kind == .join {
-        guard change.node == next else { return "\(change): the next node to join is n\(next)" }
+        guard change.node == next else {
+          return "can't \(change): nodes must join in numerical order, and the next is n\(next)"
+        }
         next += 1
       } else if !members.contains(change.node) {
-        return "\(change): the node is not a member at that point"
+        return "can't \(change): the node is not a cluster member at that point in the run"
       }
       change.apply(to: &members)
       guard members.count >= initialNodes else {

@@ -36,8 +36,9 @@ struct MemberOperation {
         }
       let after = try await waitUntilStable(control) { _ in true }
       effect.proof =
-        "\(proof); \(after.moves - before.moves) moves, epoch \(before.epoch) to \(after.epoch); "
-        + "replicas before: \(before.replicaCounts); after: \(after.replicaCounts)"
+        "\(proof); \(after.moves - before.moves) replica moves, cluster map epoch "
+        + "\(before.epoch) to \(after.epoch); replicas per node before: \(before.replicaCounts); "
+        + "after: \(after.replicaCounts)"
       effect.tookEffect = after.moves > before.moves
     } catch {
       effect.proof = "did not complete: \(error)"
@@ -114,7 +115,8 @@ struct MemberOperation {
   private static func unstableMapError(_ view: MemberView?) -> ClusterFailure {
     ClusterFailure(
       view.map {
-        "the cluster map is still at epoch \($0.epoch); replicas per node: \($0.replicaCounts)"
+        "the cluster map has not reached the expected state (epoch \($0.epoch); "
+          + "replicas per node: \($0.replicaCounts))"
       }
         ?? "can't read the cluster map")
   }

@@ -28,19 +28,21 @@ struct MembershipVerdicts {
       return verdict(.invalid, "\(failed.summary): \(failed.proof)")
     }
     guard changes.count == planned.all.count else {
-      return verdict(.invalid, "only \(changes.count) of \(planned.all.count) changes were started")
+      return verdict(
+        .invalid, "only \(changes.count) of \(planned.all.count) membership changes were started")
     }
     let times = changes.map {
       "\($0.summary) in \(Tenths.text(Double($0.endNanoseconds - $0.startNanoseconds) / 1e9)) s"
     }
-    let text = "\(planned.sizes) nodes: " + times.joined(separator: ", ")
+    let text = "cluster size \(planned.sizes): " + times.joined(separator: ", ")
     guard !others.isEmpty else { return verdict(.passed, text) }
     let hits = others.count { fault in
       fault.tookEffect && changes.contains { $0.span.overlaps(fault.span) }
     }
     return verdict(
       hits == 0 && needsOverlap ? .invalid : .passed,
-      "\(text); \(hits) of \(others.count) other faults took effect during a change")
+      "\(text); \(hits) of \(others.count) injected faults took effect while a membership change "
+        + "was in progress")
   }
 
   /// Reports client latency and failed operations during joins and removals. High latency does not
@@ -64,7 +66,7 @@ struct MembershipVerdicts {
     guard before.p99 > 0 else { return nil }
     let slowdown = during.p99 / before.p99
     var text =
-      "before: \(before); during joins and removals: \(during); "
+      "before the first membership change: \(before); during joins and removals: \(during); "
       + "p99 is \(Tenths.text(slowdown)) times the baseline"
     if !kills.isEmpty { text += "; during the kill and replacement: \(started(during: kills))" }
     let hasFailed = during.completed == 0 || during.refused + during.unknown > 0

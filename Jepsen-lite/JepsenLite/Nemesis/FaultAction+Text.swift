@@ -157,7 +157,11 @@ extension FaultAction {
       let rates = word.split(separator: ",").compactMap { Int($0) }
       guard rates.count == word.split(separator: ",").count, !rates.isEmpty,
         rates.allSatisfy((1...10_000).contains)
-      else { throw .init(text: "invalid clock rates '\(word)': use thousandths, as 990,1010,1000") }
+      else {
+        throw .init(
+          text: "invalid clock rates '\(word)': give one rate per node in thousandths of normal "
+            + "speed, such as 990,1010,1000")
+      }
       try words.expect("cut")
       self = .rates(rates, try NodeChoice(scheduleText: &words))
     case "clock-rate":

@@ -100,7 +100,7 @@ extension FaultInjection {
       return "\(short)@\(bit.flip.offset)"
     }
     let restored = damage.count { $0.restore() }
-    var text = "n\(node.number) had bits flipped at \(flips.joined(separator: ", ")), \(reaction)"
+    var text = "bits flipped at \(flips.joined(separator: ", ")); n\(node.number) \(reaction)"
     text += "; \(restored) of \(damage.count) flipped bits restored"
     if restored < damage.count { text += ", the node had overwritten the rest" }
     return text

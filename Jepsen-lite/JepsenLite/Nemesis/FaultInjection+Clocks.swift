@@ -33,7 +33,7 @@ extension FaultInjection {
     var tookEffect = true
     for (at, (node, handle)) in hit.enumerated() {
       let changed = handle.counters.clockReadsChanged - before[at]
-      let text = "n\(node): clock read back \(looks[at].text), \(Measure.grouped(changed)) reads"
+      let text = "n\(node): the wall clock was \(looks[at].text); \(Measure.grouped(changed)) reads"
       parts.append(text + " returned a skewed time")
       if changed == 0 || !looks[at].isAsExpected(fault) { tookEffect = false }
       handle.healClocks()
@@ -176,17 +176,17 @@ extension FaultInjection {
     _ hit: [(node: Int, handle: FaultHandle)], _ rates: [Int], _ before: [DriftSample]
   ) -> (text: String, tookEffect: Bool) {
     var parts: [String] = []
-    var bitten = 0
-    var asked = 0
+    var drifted = 0
+    var targeted = 0
     for (at, (node, handle)) in hit.enumerated() where rates[node - 1] != 1000 {
       let drift = DriftSample(handle).since(before[at])
-      asked += 1
+      targeted += 1
       parts.append(
-        "n\(node): clock read back \(drift.observed / 1_000_000) ms off, "
+        "n\(node): the monotonic clock drifted by \(drift.observed / 1_000_000) ms, "
           + "expected \(drift.expected / 1_000_000) ms")
-      if drift.isAsExpected { bitten += 1 }
+      if drift.isAsExpected { drifted += 1 }
     }
-    return (parts.joined(separator: "; "), asked > 0 && bitten == asked)
+    return (parts.joined(separator: "; "), targeted > 0 && drifted == targeted)
   }
 }
 

@@ -36,14 +36,14 @@ extension FaultInjection {
     begin()
     let ends = await Self.terminate(nodes)
     var parts: [String] = []
-    var bites = 0
+    var nodesWithDataLoss = 0
     for (at, handle) in handles.enumerated() {
       handle.endStall()
       let mode = PowerLoss.Mode.allCases[Int(random.below(UInt64(PowerLoss.Mode.allCases.count)))]
       do {
         let report = try PowerLoss.apply(handle, mode: mode, seed: random.next())
         let damagesData = cluster.holdsServedData(report.files)
-        if report.tookEffect, damagesData { bites += 1 }
+        if report.tookEffect, damagesData { nodesWithDataLoss += 1 }
         parts.append(
           "n\(victims[at]) (\(mode.rawValue)): \(report)"
             + (report.tookEffect && !damagesData ? " (no client data was affected)" : ""))
@@ -56,7 +56,7 @@ extension FaultInjection {
     finish()
     return FaultEffect(
       what: what, nodes: victims, proof: (parts + problems).joined(separator: "; "),
-      tookEffect: bites > 0 && ends.allSatisfy { $0 == .signal(SIGKILL) })
+      tookEffect: nodesWithDataLoss > 0 && ends.allSatisfy { $0 == .signal(SIGKILL) })
   }
 
   // MARK: Disk faults
@@ -110,11 +110,12 @@ extension FaultInjection {
       let delays = after.delays - before.delays
       let seconds = Double(after.delayNanoseconds - before.delayNanoseconds) / 1e9
       (text, tookEffect) = (
-        "\(Measure.grouped(delays)) calls delayed, \(Tenths.text(seconds)) s in total", delays > 0
+        "\(Measure.grouped(delays)) disk calls delayed by \(Tenths.text(seconds)) s in total",
+        delays > 0
       )
     case .stalled:
       let stalls = after.stalls - before.stalls
-      (text, tookEffect) = ("\(stalls) calls stalled", stalls > 0)
+      (text, tookEffect) = ("\(stalls) disk calls stalled", stalls > 0)
     }
     if case .failSync = fault, hasEnded { text += "; " + afterFailedSync(handle) }
     handle.healDisk()
@@ -141,11 +142,11 @@ extension FaultInjection {
   private func restart(_ node: ClusterNode) async -> String {
     node.checkForExit()
     let status = node.allowedExitStatus
-    let words = node.lastLogLine
+    let lastLine = node.lastLogLine
     node.disallowExits()
     guard let status else { return "the node kept running" }
     let problems = await start([node])
-    return (["the node exited (\(status): \(words)) and was restarted"] + problems)
+    return (["the node exited (\(status): \(lastLine)) and was restarted"] + problems)
       .joined(separator: "; ")
   }
 }

@@ -9,10 +9,10 @@ struct LinkTraffic: Sendable {
   private let links: [Link]
   private let before: [LinkCounters]
 
-  init(_ links: [Link], on board: LinkRuleStack) {
+  init(_ links: [Link], on ruleStack: LinkRuleStack) {
     self.links = links
-    self.ruleStack = board
-    before = links.map { board.counters($0) }
+    self.ruleStack = ruleStack
+    before = links.map { ruleStack.counters($0) }
   }
 
   /// Returns the increase of a counter for each link, in the order in which the links were given.
@@ -74,7 +74,7 @@ extension FaultInjection {
       "bytes blocked: "
       + zip(cuts, blocked).filter { present.contains($0.0.from) && present.contains($0.0.to) }
       .map { "\($0) \(Measure.grouped($1))" }.joined(separator: ", ")
-      + "; \(Measure.grouped(passed)) bytes passed"
+      + "; \(Measure.grouped(passed)) bytes passed through the cut links"
     if dropped + leaked > 0 { text += "; \(dropped) datagrams dropped, \(leaked) passed" }
     if !silent.isEmpty {
       text +=
@@ -93,10 +93,10 @@ extension FaultInjection {
   private func silentPairs(
     _ inUse: [NodeLink], _ cuts: [NodeLink], _ stopped: [UInt64]
   ) -> [NodeLink] {
-    let speaking = zip(cuts, stopped).filter { $0.1 > 0 }.map(\.0)
+    let blocking = zip(cuts, stopped).filter { $0.1 > 0 }.map(\.0)
     return inUse.filter { link in
       guard cluster.node(link.from).isRunning, cluster.node(link.to).isRunning else { return false }
-      return !speaking.contains {
+      return !blocking.contains {
         $0 == link || $0 == NodeLink(from: link.to, to: link.from)
       }
     }
@@ -157,7 +157,7 @@ extension FaultInjection {
         + ", toggled every \(period) ms",
       nodes: partition.nodes(of: cluster.layout.nodes, leader: leader),
       proof:
-        "cut \(times) times; \(Measure.grouped(blocked)) bytes blocked on \(links.count) links",
+        "\(links.count) links cut \(times) times; \(Measure.grouped(blocked)) bytes blocked",
       tookEffect: blocked > 0)
   }
 
@@ -181,8 +181,8 @@ extension FaultInjection {
 
   private static func proof(of fault: TrafficFault, _ traffic: LinkTraffic) -> (String, Bool) {
     func sentence(_ count: UInt64, _ what: String) -> (String, Bool) {
-      let links = Measure.grouped(traffic.total(\.forwardedBytes))
-      return ("\(Measure.grouped(count)) \(what) (\(links) bytes passed)", count > 0)
+      let forwarded = Measure.grouped(traffic.total(\.forwardedBytes))
+      return ("\(Measure.grouped(count)) \(what) (\(forwarded) bytes passed)", count > 0)
     }
     switch fault {
     case .slow, .throttle: return sentence(traffic.total(\.delayedBytes), "bytes delayed")

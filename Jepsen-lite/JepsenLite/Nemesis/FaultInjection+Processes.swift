@@ -59,10 +59,10 @@ extension FaultInjection {
     }
     begin()
     let end = startNanoseconds + nanoseconds(1000)
-    var (looks, stopped) = (0, 0)
+    var (samples, stopped) = (0, 0)
     while clock.now < end, !Task.isCancelled {
       for node in nodes {
-        looks += 1
+        samples += 1
         if node.processState == "T" { stopped += 1 }
       }
       _ = await clock.wait(until: min(end, clock.now + 20_000_000))
@@ -75,10 +75,10 @@ extension FaultInjection {
     }
     let still = nodes.filter { $0.processState == "T" }.map(\.number)
     var proof =
-      "stopped (state T) in \(stopped) of \(looks) samples over \(Tenths.text(seconds)) s"
+      "stopped (state T) in \(stopped) of \(samples) samples over \(Tenths.text(seconds)) s"
     proof += still.isEmpty ? ", then resumed" : "; still stopped: \(NodeChoice.list(still))"
     return FaultEffect(
       what: "\(NodeChoice.list(victims)) stopped by SIGSTOP", nodes: victims, proof: proof,
-      tookEffect: looks > 0 && stopped == looks && still.isEmpty)
+      tookEffect: samples > 0 && stopped == samples && still.isEmpty)
   }
 }

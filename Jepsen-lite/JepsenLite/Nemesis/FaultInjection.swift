@@ -147,8 +147,8 @@ struct FaultInjection: Sendable {
       if let sighting = await cluster.queryLeader() {
         return ObservedLeader(
           leader: sighting.leader,
-          text: "n\(sighting.leader) led the group of key \(sighting.key), as reported at most "
-            + "\((clock.now - asked) / 1_000_000) ms earlier")
+          text: "n\(sighting.leader) was the leader for key \(sighting.key), according to a "
+            + "status that was at most \((clock.now - asked) / 1_000_000) ms old when received")
       }
       try? await Task.sleep(for: .milliseconds(100))
     }

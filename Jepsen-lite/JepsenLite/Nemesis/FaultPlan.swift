@@ -91,7 +91,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .swizzle(let cut, let heal):
       "cut \(cut.map(\.description).joined(separator: ", ")); heal "
         + heal.map(\.description).joined(separator: ", ")
-    case .flapping(let partition, let period): "\(partition), every \(period) ms"
+    case .flapping(let partition, let period): "\(partition), toggled every \(period) ms"
     case .traffic(let fault): "\(fault)"
     case .members(let change): "\(change)"
     case .kill(let choice): "kill \(choice)"
@@ -99,9 +99,9 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .clock(let choice, let fault): "\(choice): \(fault)"
     case .rates(let rates, let choice):
       "clocks run at " + rates.map { "\($0)/1000" }.joined(separator: ", ")
-        + ", then \(choice) is isolated"
+        + " of normal speed, then \(choice) is isolated"
     case .slowClocks(let choice, let rate):
-      "\(choice): clocks run at \(rate)/1000, and the node is isolated"
+      "\(choice): clocks run at \(rate)/1000 of normal speed, and the node is isolated"
     case .powerLoss(let choice): "power loss of \(choice)"
     case .disk(let choice, let fault): "\(choice): \(fault)"
     case .flipBits(let choice, let bits): "flip \(bits) bits in a file of \(choice)"

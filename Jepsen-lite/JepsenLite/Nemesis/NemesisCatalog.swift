@@ -60,7 +60,8 @@ enum NemesisCatalog {
       if let problem = problem(fault.action, abilities) { return "\(problem): \(fault)" }
       let clash = faults[..<at].first { $0.clashes(with: fault) }
       if let clash {
-        return "two faults overlap on the same node and would end each other: \(clash); \(fault)"
+        return "two faults overlap on the same node, so ending one would also end the other: "
+          + "\(clash); \(fault)"
       }
     }
     return nil
@@ -80,7 +81,7 @@ enum NemesisCatalog {
     case .swizzle(let cut, let heal): links = cut + heal
     case .members where !abilities.changesMembers: return membershipUnsupported
     case .disk, .slowClocks:
-      if named.count > 1 { return "this fault takes a single node" }
+      if named.count > 1 { return "this kind of fault can target only one node" }
     case .rates(let rates, _) where rates.count != abilities.nodes && !abilities.changesMembers:
       return "expected one clock rate for each of the \(abilities.nodes) nodes"
     default: break
@@ -94,7 +95,7 @@ enum NemesisCatalog {
     }
     if let unknown { return "no node n\(unknown) in a cluster of \(abilities.nodes) nodes" }
     if action.needsFrames, !abilities.hasFramedLinks {
-      return "this fault works on frames, but the harness can't parse this system's protocol"
+      return "this fault needs length-prefixed frames, but this system's protocol has none"
     }
     if action.needsFaultLibrary, !abilities.usesFaultLibrary {
       return "this fault needs the fault library, but this system runs without it"
@@ -130,8 +131,8 @@ enum NemesisCatalog {
         + "\(abilities.nodes): add --nodes \(nemesis.nodes)"
     }
     if nemesis.needsFrames, !abilities.hasFramedLinks {
-      return "the nemesis \(nemesis.name) works on frames, but the harness can't parse this "
-        + "system's protocol"
+      return "the nemesis \(nemesis.name) needs length-prefixed frames, but this system's "
+        + "protocol has none"
     }
     if nemesis.needsFaultLibrary, !abilities.usesFaultLibrary {
       return "the nemesis \(nemesis.name) needs the fault library, but this system runs "
@@ -261,7 +262,7 @@ enum NemesisCatalog {
       }),
     Nemesis(
       name: "clock-rate",
-      text: "make clocks drift by up to 4 %, which leases tolerate; isolate the leader",
+      text: "make clocks drift by up to 4 % (safe for leases), then isolate the leader",
       nodes: 2, needsFaultLibrary: true,
       make: { nodes, random in
         .rates((0..<(nodes.max() ?? 0)).map { _ in 960 + index(81, &random) }, .leader)

@@ -209,9 +209,10 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
     case .groups(let groups):
       "cut " + groups.map { NodeChoice.list($0) }.joined(separator: " from ")
     case .links(let links): "cut " + links.map(\.description).joined(separator: ", ")
-    case .halves(let order): "halves of \(NodeChoice.list(order))"
-    case .bridge(let order): "bridge over \(NodeChoice.list(order))"
-    case .ring(let order): "ring of \(NodeChoice.list(order))"
+    case .halves(let order): "split the nodes \(NodeChoice.list(order)) into two halves"
+    case .bridge(let order):
+      "split the nodes \(NodeChoice.list(order)) in two, with the last node reaching both sides"
+    case .ring(let order): "connect the nodes \(NodeChoice.list(order)) in a ring"
     case .deaf(let choice): "\(choice) can't receive"
     case .mute(let choice): "\(choice) can't send"
     }

@@ -61,7 +61,7 @@ package enum ReplayCommand {
       throw SystemProblem("specify the directory of the run to replay, and --out for the new run")
     }
     guard !Scratch.isSame(folder, out) else {
-      throw SystemProblem("\(out) is the run being replayed: choose another --out")
+      throw SystemProblem("directory \(out) holds the run being replayed: choose another --out")
     }
     request.folder = folder
     request.out = out
@@ -103,7 +103,8 @@ package enum ReplayCommand {
   static func difference(_ faults: [ScheduledFault], _ done: [ScheduledFault]) -> String {
     let before = faults.sorted { $0.startMilliseconds < $1.startMilliseconds }
     guard before.map(\.action.scheduleText) == done.map(\.action.scheduleText) else {
-      return "the replay injected other faults: \(done.map { "\($0)" }.joined(separator: "; "))"
+      return "the replay injected different faults than the original run: "
+        + done.map { "\($0)" }.joined(separator: "; ")
     }
     let apart = zip(before, done).map { abs($0.startMilliseconds - $1.startMilliseconds) }.max()
     return "replayed \(done.count) faults on the same nodes; start times differed by at most "
@@ -150,8 +151,8 @@ package enum ReplayCommand {
     SimulationCommand.show(
       Interrupt.isRequested
         ? "interrupted: \(kept.count) of \(faults.count) faults remain so far"
-        : "\(kept.count) of \(faults.count) faults remain; without any one of them, the violation "
-          + "did not recur in \(ScheduleShrinker.tries) attempts")
+        : "shrunk to \(kept.count) of \(faults.count) faults; with any one of them removed, "
+          + "the violation did not recur in \(ScheduleShrinker.tries) attempts")
     for fault in changes + kept { SimulationCommand.show("\(fault)") }
     return .violated
   }

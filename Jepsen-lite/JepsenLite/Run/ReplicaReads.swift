@@ -114,7 +114,7 @@ struct ReplicaReads {
         if before.values.map({ Array($0.utf8) }) != answer.values.map({ Array($0.utf8) }) {
           return Verdict(
             name, .violated, method: method,
-            text: "\(key) is \(shown(before.values)) on n\(before.node) and "
+            text: "replicas differ: key \(key) is \(shown(before.values)) on n\(before.node) and "
               + "\(shown(answer.values)) on n\(node)")
         }
       }
@@ -126,7 +126,7 @@ struct ReplicaReads {
         name, .unknown, method: method,
         text: keys.isEmpty
           ? "there are no keys to read"
-          : "\(unread) of \(reads) reads got no response" + remaining)
+          : "can't compare the replicas: \(unread) of \(reads) reads got no response" + remaining)
     }
     return Verdict(
       name, .passed, method: method,

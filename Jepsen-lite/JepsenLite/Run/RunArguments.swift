@@ -111,7 +111,9 @@ package struct RunArguments: Hashable, Sendable {
     if !isLengthGiven { seconds = (end + Self.secondsAfterSchedule).rounded(.up) }
     // A run with membership changes extends the load automatically, so any length is accepted.
     guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
-      throw Problem(text: "the last fault ends at \(Self.short(end)) s: increase --seconds")
+      throw Problem(
+        text: "the run is too short for its last fault, which ends at \(Self.short(end)) s: "
+          + "increase --seconds")
     }
     nemeses = [NemesisCatalog.schedule]
   }
@@ -127,7 +129,7 @@ package struct RunArguments: Hashable, Sendable {
     guard WorkloadCatalog.named(workload)?.makeForAP != nil else {
       let fitting = WorkloadCatalog.all.filter { $0.makeForAP != nil }.map(\.name)
       return "the workload \(workload) and its checks rely on consensus, which an ap keyspace does "
-        + "not provide: use \(fitting.joined(separator: ", ")), or --mode cp"
+        + "not provide: use --mode cp, or one of the workloads \(fitting.joined(separator: ", "))"
     }
     guard !keepsSiblings || ["set", "shop"].contains(workload) else {
       return "the workload \(workload) does not handle siblings: use --conflict siblings only with "

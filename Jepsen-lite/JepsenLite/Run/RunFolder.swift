@@ -30,7 +30,7 @@ struct RunFolder: Sendable {
       }
       if let schedule, Scratch.isSame(schedule, file(StoredRun.schedule)) {
         throw SystemProblem(
-          "\(schedule) belongs to the run that would be overwritten: choose another --out")
+          "the schedule \(schedule) would be overwritten by this run: choose another --out")
       }
       for name in names
       where Self.files.contains(name)

@@ -20,7 +20,7 @@ enum RunHelp {
       --min-rate N     the run is invalid if fewer operations complete per second
                        (rate / 5, or 10 with --rate 0)
       --system S       system under test: kvnode or etcd (kvnode)
-      --bin DIR        directory of the node executable (that of jepsen-lite)
+      --bin DIR        directory of the node executable (jepsen-lite's directory)
       --reads K        kvnode's linearizable reads: read-index or lease (read-index)
       --mode M         mode of the keyspace under test: cp or ap (cp)
       --level L        consistency level for ap: one, quorum or all (quorum)

@@ -28,8 +28,8 @@ struct RunPlan {
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
     if let problem = changes.problem { return problem }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
-      return "replace is unsafe at level one, because the erased disk may hold the only copy of "
-        + "a write: use --level quorum, or the nemeses grow and shrink"
+      return "replacing a node is unsafe at level one, because its erased disk may hold the only "
+        + "copy of a write: use --level quorum, or the nemeses grow and shrink"
     }
     guard arguments.faults.isEmpty else {
       abilities.nodes = changes.nodes
@@ -37,7 +37,9 @@ struct RunPlan {
     }
     if let problem = NemesisCatalog.problem(arguments.nemeses, abilities) { return problem }
     guard changes.all.isEmpty else {
-      return arguments.groups.map { _ in "--groups requires fixed membership: use --schedule" }
+      return arguments.groups.map { _ in
+        "--groups can't be combined with membership changes: use --schedule instead"
+      }
     }
     return FaultSchedule.problem(arguments.nemeses, seconds: arguments.seconds)
   }
@@ -100,12 +102,12 @@ struct RunPlan {
     }
     recorder.flush()
     record.nodeStates = cluster.nodeStates
-    let inside = healed.status == .passed ? await system.inspect(cluster.layout) : []
+    let inspections = healed.status == .passed ? await system.inspect(cluster.layout) : []
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
     log("checking \(record.history.count) operations")
     record.verdicts = RunChecker(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
-    record.liveVerdicts = [healed] + copies + inside.map { Verdict($0) }
+    record.liveVerdicts = [healed] + copies + inspections.map { Verdict($0) }
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.liveVerdicts.append(ends)
     }

@@ -5,7 +5,7 @@ internal import JepsenReport
 enum RunReports {
   /// Returns whether all files were written.
   static func write(_ record: RunRecord, _ folder: RunFolder) -> Bool {
-    var isWhole = true
+    var wroteAll = true
     for (name, text) in [
       ("report.html", Report.html(record)), ("report.txt", Report.text(record)),
       ("summary.json", Report.summaryJSON(record)), ("junit.xml", Report.junit(record)),
@@ -13,11 +13,11 @@ enum RunReports {
       (StoredRun.file, StoredRun.text(record)),
       (StoredRun.schedule, schedule(record.faults)),
     ] where !folder.write(name, text) {
-      isWhole = false
+      wroteAll = false
     }
     let lost = lostWrites(record)
-    if !lost.isEmpty, !folder.write(lostFile, lost) { isWhole = false }
-    return isWhole
+    if !lost.isEmpty, !folder.write(lostFile, lost) { wroteAll = false }
+    return wroteAll
   }
 
   static let lostFile = "lost.jsonl"

@@ -49,12 +49,12 @@ struct RunValidity {
         name, .invalid, method: "counting",
         text: problems.joined(separator: "; ") + "." + ineffectiveFaultsText)
     }
-    let biting = faults.count(where: \.tookEffect)
+    let effective = faults.count(where: \.tookEffect)
     let text =
       "\(counts.completed) of \(counts.all) operations completed "
       + "(\(Tenths.text(rate)) per second), \(counts.refused) refused, \(counts.unknown) unknown; "
-      + "\(biting) of \(faults.count) faults took effect"
-      + (wasFull ? "; the load ended early: the history was full" : "") + "."
+      + "\(effective) of \(faults.count) faults took effect"
+      + (wasFull ? "; the load ended early: the history reached its size limit" : "") + "."
       + ineffectiveFaultsText
     return Verdict(name, .passed, method: "counting", text: text)
   }
@@ -105,12 +105,12 @@ struct RunValidity {
   }
 
   private static func problem(_ name: String, _ tried: [FaultRecord]) -> String? {
-    let bitten = tried.count(where: \.tookEffect)
-    if bitten == 0 {
+    let effective = tried.count(where: \.tookEffect)
+    if effective == 0 {
       return tried.isEmpty ? nil : "none of the \(tried.count) \(name) faults took effect"
     }
-    guard tried.count - bitten > allowedMisses(of: tried.count) else { return nil }
-    return "only \(bitten) of the \(tried.count) \(name) faults took effect"
+    guard tried.count - effective > allowedMisses(of: tried.count) else { return nil }
+    return "only \(effective) of the \(tried.count) \(name) faults took effect"
   }
 
   /// A sentence that lists the faults with no demonstrable effect. Empty if there are none.

@@ -20,7 +20,9 @@ enum FencingCheck {
     for operation in guarded where operation.outcome == .ok {
       guard let version = operation.index, let text = operation.value?.text else { continue }
       guard let token = Int64(text.prefix { $0 != ":" }) else {
-        return violated(operation.key, [operation], "a guarded record holds a value with no token")
+        return violated(
+          operation.key, [operation],
+          "a record guarded by a lock holds a value without a fencing token")
       }
       seen[operation.key, default: []].append(
         Observation(version: version, token: token, operation: operation))
@@ -30,15 +32,16 @@ enum FencingCheck {
       for (older, newer) in zip(order, order.dropFirst()) where newer.token < older.token {
         return violated(
           key, [older.operation, newer.operation],
-          "the record guarded by \(key) accepted a write with token \(newer.token) after a write "
-            + "with token \(older.token), although the writer had lost the lock")
+          "stale fencing token accepted: the record guarded by lock \(key) accepted a write with "
+            + "token \(newer.token) after a write with the higher token \(older.token)")
       }
     }
     var verdict = checker.check(guarded, model: .register)
     verdict.name = name
     if verdict.status == .passed {
       let writes = guarded.count { $0.kind == .write && $0.outcome == .ok }
-      verdict.text = "\(writes) guarded writes, none with a lower token than an earlier write."
+      verdict.text =
+        "\(writes) guarded writes, none with a lower fencing token than an earlier write."
     }
     return verdict
   }

@@ -78,7 +78,8 @@ struct RunChecker {
       return Verdict(
         name, found.unread > 0 ? .unknown : .invalid, method: "counting",
         text: found.unread > 0
-          ? "\(found.unread) sets have no final read" : "no addition was acknowledged")
+          ? "lost additions cannot be counted, because \(found.unread) sets have no final read"
+          : "nothing to check: no addition to a set was acknowledged")
     }
     var verdict = Verdict(
       name, .passed, method: "counting",
@@ -94,7 +95,7 @@ struct RunChecker {
       "\(first.write.summary) was acknowledged but is missing from the final read."
     ]
     if let survivor = first.survivor {
-      explanation.append("It raced with \(survivor.summary), which survived.")
+      explanation.append("That addition probably raced with \(survivor.summary), which survived.")
     }
     verdict.witness = Witness(
       key: first.write.key,
@@ -117,7 +118,8 @@ struct RunChecker {
     let text =
       "\(stale) of \(found.versions.count) reads of \(what) were stale; staleness: "
       + "p50 \(milliseconds(50)) ms, "
-      + "p99 \(milliseconds(99)) ms, max \(oldest / 1_000_000) ms and \(furthest) writes behind"
+      + "p99 \(milliseconds(99)) ms, max \(oldest / 1_000_000) ms; "
+      + "reads were at most \(furthest) writes behind"
     guard found.unwritten == 0 else {
       return Verdict(
         name, .violated, method: "counting",

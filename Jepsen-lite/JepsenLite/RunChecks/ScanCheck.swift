@@ -35,7 +35,7 @@ enum ScanCheck {
         }
         let known = keys[operation.key] ?? []
         if let stranger = found.first(where: { !known.contains($0) }) {
-          return violated(operation, "a scan returned \(stranger), which was never written")
+          return violated(operation, "a scan returned key \(stranger), which was never written")
         }
         expanded += reads(of: operation, Set(found), known)
       default: break

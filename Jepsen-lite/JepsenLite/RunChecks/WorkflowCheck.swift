@@ -40,8 +40,8 @@ struct WorkflowCheck {
     var unread = expected.filter { $0.value.integer != nil && !uncertain.contains($0.key) }
     if let violation = checkReads(uncertain, &unread) { return violation }
     let text =
-      "\(counts[.completed, default: 0]) completed, \(counts[.undone, default: 0]) compensated, "
-      + "each with a single outcome"
+      "\(counts[.completed, default: 0]) workflows completed and "
+      + "\(counts[.undone, default: 0]) were compensated; none reported two different outcomes"
     guard open.isEmpty, unread.isEmpty else {
       return Verdict(
         Self.name, .unknown, method: "counting",
@@ -93,7 +93,9 @@ struct WorkflowCheck {
   ) -> Verdict? {
     for read in history where read.kind == .read && read.outcome == .ok {
       if read.value != nil, compensatedRecords.contains(read.key) {
-        return violated([read], "a read saw \(read.key), whose workflow was compensated")
+        return violated(
+          [read],
+          "a read saw record \(read.key), although the workflow that created it was compensated")
       }
       if case .integer(let sum)? = read.value, sum < 0 {
         return violated([read], "counter \(read.key) was negative: \(sum)")
@@ -104,8 +106,8 @@ struct WorkflowCheck {
       func text(_ value: HistoryValue?) -> String { value?.json ?? "absent" }
       return violated(
         [read],
-        "the final value of \(read.key) is \(text(read.value)), but the completed workflows imply "
-          + text(expected[read.key]))
+        "the final value of key \(read.key) is \(text(read.value)), but the completed workflows "
+          + "should have left it at \(text(expected[read.key]))")
     }
     return nil
   }

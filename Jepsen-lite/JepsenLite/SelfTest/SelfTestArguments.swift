@@ -109,11 +109,11 @@ package struct SelfTestArguments: Hashable, Sendable {
   /// Returns the kinds of run for `fault` that `--ways` selects: simulated, on real processes, or
   /// both.
   func backends(of fault: SelfTestFault) -> [SelfTestBackend] {
-    fault.backends.filter { way in
+    fault.backends.filter { backend in
       switch backendFilter {
       case .all: true
-      case .sim: way.isSimulation
-      case .run: !way.isSimulation
+      case .sim: backend.isSimulation
+      case .run: !backend.isSimulation
       }
     }
   }

@@ -31,28 +31,24 @@ enum SelfTestCatalogue {
 
   private static let commit = [
     SelfTestFault(
-      "countLeaderBeforeDurable", "a leader counts its own copy before it is durable",
+      "countLeaderBeforeDurable",
+      "a leader counts its own copy of an entry toward the majority before the copy is durable",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
       "commitOldTermByCounting", "a leader commits entries of older terms by counting replicas",
       [.simulation(profile: "figure-8")]),
     SelfTestFault(
       "commitAtHighestMatch", "an entry is committed once one replica has it, without a majority",
-      [
-        .simulation(profile: "network"),
-        .run(workload: "register", nemesis: "isolate-leader"),
-      ]),
+      [.simulation(profile: "network"), .run(workload: "register", nemesis: "isolate-leader")]),
     SelfTestFault(
-      "acknowledgeBeforeCommit", "a write is acknowledged when it has only been proposed",
-      [
-        .simulation(profile: "network"),
-        .run(workload: "register", nemesis: "isolate-leader"),
-      ]),
+      "acknowledgeBeforeCommit", "a write is acknowledged to the client before it is committed",
+      [.simulation(profile: "network"), .run(workload: "register", nemesis: "isolate-leader")]),
     SelfTestFault(
       "acknowledgeBeforeDurable", "a follower acknowledges entries before they are durable",
       [.simulation(profile: "crash-votes")]),
     SelfTestFault(
-      "truncateOnEveryAppend", "a follower truncates its log after every append",
+      "truncateOnEveryAppend",
+      "a follower truncates its log on an append even if no entry conflicts",
       [.simulation(profile: "network")]),
     SelfTestFault(
       "leaderRewritesEntry", "a leader writes an entry of its log a second time",
@@ -71,10 +67,7 @@ enum SelfTestCatalogue {
   private static let disk = [
     SelfTestFault(
       "skippedSync", "the log never syncs",
-      [
-        .simulation(profile: "crash-votes"),
-        .run(workload: "register", nemesis: "power-loss-all"),
-      ]),
+      [.simulation(profile: "crash-votes"), .run(workload: "register", nemesis: "power-loss-all")]),
     SelfTestFault(
       "failedSyncIgnored", "a failed sync is treated as successful",
       [.simulation(profile: "disk")]),
@@ -85,7 +78,8 @@ enum SelfTestCatalogue {
       "neededSegmentRecycled", "a log segment is recycled while a replica still needs it",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "rewriteCutShort", "when a group's entries are moved to the log's end, only some are copied",
+      "rewriteCutShort",
+      "log entries are lost while they are copied out of an old segment to free its space",
       [.simulation(profile: "members")]),
     SelfTestFault(
       "compactedPastFlush", "log entries are discarded before their effects are flushed to disk",
@@ -100,10 +94,12 @@ enum SelfTestCatalogue {
       "lostDiskAdmitted", "a node that has lost its disk is admitted under its old ID",
       [.simulation(profile: "disk")]),
     SelfTestFault(
-      "copyJudgedByStartCount", "rollback detection compares only how often a node has started",
+      "copyJudgedByStartCount",
+      "the check for a rolled-back data directory compares only start counts, not log positions",
       [.simulation(profile: "restored")]),
     SelfTestFault(
-      "positionsForgotten", "a node forgets its peers' log positions when it restarts",
+      "positionsForgotten",
+      "a restarted node forgets its peers' log positions, so it misses a rolled-back peer",
       [.simulation(profile: "restored")]),
     SelfTestFault(
       "formsWithoutAsking", "a node with an empty disk participates before its peers admit it",
@@ -119,19 +115,13 @@ enum SelfTestCatalogue {
       [.simulation(profile: "lease")]),
     SelfTestFault(
       "readWithoutMajority", "a leader serves reads without confirming leadership with a majority",
-      [
-        .simulation(profile: "lease"),
-        .run(workload: "register", nemesis: "clock-rate-beyond"),
-      ]),
+      [.simulation(profile: "lease"), .run(workload: "register", nemesis: "clock-rate-beyond")]),
     SelfTestFault(
       "readBeforeOwnTermCommit", "a new leader serves reads before committing an entry of its term",
       [.simulation(profile: "lease")]),
     SelfTestFault(
       "readFromFollower", "a follower serves linearizable reads",
-      [
-        .simulation(profile: "lease"),
-        .run(workload: "register", nemesis: "isolate-leader"),
-      ]),
+      [.simulation(profile: "lease"), .run(workload: "register", nemesis: "isolate-leader")]),
     SelfTestFault(
       "sessionReadTooEarly", "a session read is served by a replica that lags behind the session",
       [.simulation(profile: "cp")]),
@@ -140,28 +130,24 @@ enum SelfTestCatalogue {
       [.simulation(profile: "stale")]),
     SelfTestFault(
       "echoBeforeConfirmation",
-      "a leader tells followers that they are up to date before a majority has confirmed it",
+      "a leader tells followers that they are up to date before verifying that it still leads",
       [.simulation(profile: "succession")]),
   ]
 
   private static let state = [
     SelfTestFault(
       "conditionIgnored", "the condition of a conditional write is ignored",
-      [
-        .simulation(profile: "cp"),
-        .run(workload: "register", nemesis: "none"),
-      ]),
+      [.simulation(profile: "cp"), .run(workload: "register", nemesis: "none")]),
     SelfTestFault(
       "sessionsIgnored", "a retried mutation is applied again",
-      [
-        .simulation(profile: "sessions"),
-        .run(workload: "counter", nemesis: "reset-connections"),
-      ]),
+      [.simulation(profile: "sessions"), .run(workload: "counter", nemesis: "reset-connections")]),
     SelfTestFault(
-      "evictedWithoutFloor", "a client whose session was evicted is treated as a new client",
+      "evictedWithoutFloor",
+      "a retry from an evicted client session is executed instead of being rejected",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
-      "lastUseForgotten", "a restart loses the last-use times of client sessions",
+      "lastUseForgotten",
+      "a restart loses the last-use times of client sessions, so replicas evict different ones",
       [.simulation(profile: "sessions")]),
     SelfTestFault(
       "creationTimeUnchecked", "a leader accepts client IDs with a timestamp far in the future",
@@ -176,29 +162,20 @@ enum SelfTestCatalogue {
       "snapshotMissesRecords", "a snapshot lacks some of the records",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
-      "snapshotsMixed", "a snapshot transfer resumes from the chunks of a different snapshot",
+      "snapshotsMixed", "a resumed snapshot transfer mixes chunks of two snapshots",
       [.simulation(profile: "snapshot")]),
     SelfTestFault(
       "appliedTwice", "some entries are applied twice",
-      [
-        .simulation(profile: "cp"),
-        .run(workload: "counter", nemesis: "none"),
-      ]),
+      [.simulation(profile: "cp"), .run(workload: "counter", nemesis: "none")]),
     SelfTestFault(
       "entrySkippedOnOneReplica", "one replica skips the effect of some entries",
-      [
-        .simulation(profile: "cp"),
-        .run(workload: "register", nemesis: "none"),
-      ]),
+      [.simulation(profile: "cp"), .run(workload: "register", nemesis: "none")]),
     SelfTestFault(
       "oneEffectLost", "one replica skips the effect of exactly one entry",
       [.simulation(profile: "cp")]),
     SelfTestFault(
       "deleteLostOnRestart", "deletes are skipped when a node replays its log",
-      [
-        .simulation(profile: "disk"),
-        .run(workload: "register", nemesis: "kill-all"),
-      ]),
+      [.simulation(profile: "disk"), .run(workload: "register", nemesis: "kill-all")]),
   ]
 
   private static let links = [
@@ -221,7 +198,7 @@ enum SelfTestCatalogue {
 
   private static let apKeyspaces = [
     SelfTestFault(
-      "hintCountedAsCopy", "a hint counts as a replica's acknowledgement of a write",
+      "hintCountedAsCopy", "a hint stored for a replica counts toward the write quorum",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "deletionForgottenByAge", "tombstones are purged after two seconds, even if not replicated",
@@ -230,19 +207,23 @@ enum SelfTestCatalogue {
       "committedBeforeExchange", "anti-entropy declares replicas in sync before they converge",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fenceIgnored", "an ap replica accepts writes that are older than its write fence allows",
+      "fenceIgnored", "an ap replica accepts old writes that it has agreed to reject",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fencedBeforeDurable", "an ap replica acknowledges a write fence before it is durable",
+      "fencedBeforeDurable",
+      "an ap replica agrees to reject old writes before that agreement is durable",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "fenceJudgedAtReplay", "log replay drops valid ap writes because of a later write fence",
+      "fenceJudgedAtReplay",
+      "log replay rejects ap writes as too old although they were valid when logged",
       [.simulation(profile: "ap-clocks")]),
     SelfTestFault(
-      "markAboveOpenWrite", "a replica reports writes as replicated while they are in flight",
+      "markAboveOpenWrite",
+      "a replica tells anti-entropy that its writes have finished while one is still in flight",
       [.simulation(profile: "ap")]),
     SelfTestFault(
-      "exchangeDeletes", "anti-entropy deletes values that the sending replica lacks",
+      "exchangeDeletes",
+      "anti-entropy deletes a replica's values just because another replica lacks them",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "versionGivenAgain", "the hybrid clock resets at a restart, so versions can be reused",
@@ -256,7 +237,8 @@ enum SelfTestCatalogue {
           extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"]),
       ]),
     SelfTestFault(
-      "claimCoversUnseen", "an update supersedes all earlier writes by the same coordinator",
+      "claimCoversUnseen",
+      "an update overwrites siblings from the same coordinator that the client never read",
       [
         .simulation(profile: "ap-siblings"),
         .run(
@@ -264,17 +246,19 @@ enum SelfTestCatalogue {
           extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"]),
       ]),
     SelfTestFault(
-      "floorNotSeen", "a merge keeps old siblings that the sending replica has superseded",
+      "floorNotSeen",
+      "a merge keeps old values that the sending replica has overwritten or deleted",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
       "commitNotTakenFirst",
-      "a replica merges records without first learning up to what time the sender is in sync",
+      "a replica handles a message without first recording the anti-entropy progress it reports",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "pieceMergedAsWhole", "one sibling of a record is merged as if it were the whole record",
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
-      "writeWithoutClocks", "a write at 'quorum' gets its version without querying replica clocks",
+      "writeWithoutClocks",
+      "a quorum write gets its timestamp without first reading the other replicas' clocks",
       [.simulation(profile: "ap")]),
     SelfTestFault(
       "readWithoutWriteBack", "a read returns before read repair has reached a majority",
@@ -295,7 +279,8 @@ enum SelfTestCatalogue {
 
   private static let moves = [
     SelfTestFault(
-      "replicaTakenForAnother", "a new replica assumes the identity of its lost predecessor",
+      "replicaTakenForAnother",
+      "a new replica adopts the ID of an earlier replica on the same node",
       [.simulation(profile: "replaced")]),
     SelfTestFault(
       "staleMapObeyed", "a restarted node adds and removes replicas based on a stale cluster map",
@@ -307,7 +292,8 @@ enum SelfTestCatalogue {
       "joinerNotFilled", "old ap replicas are removed before the new one has copied their data",
       [.simulation(profile: "ap-members")]),
     SelfTestFault(
-      "lostReplicasMadeAnew", "a node with a new disk recreates the replicas of its lost disk",
+      "lostReplicasMadeAnew",
+      "a node with a new, empty disk acts as the replicas that were on its lost disk",
       [.simulation(profile: "members")]),
     SelfTestFault(
       "configurationAtApply", "elections use the last applied configuration, not the last appended",
@@ -322,13 +308,15 @@ enum SelfTestCatalogue {
       "clustersMerged", "a node of another cluster is admitted at a member's address",
       [.simulation(profile: "addresses")]),
     SelfTestFault(
-      "jointQuorumIgnored", "during a replica move, writes need a quorum of the old replicas only",
+      "jointQuorumIgnored",
+      "during a replica move, writes succeed without a quorum of the new replicas",
       [.simulation(profile: "ap-members")]),
   ]
 
   private static let sagas = [
     SelfTestFault(
-      "sagasJudgedEarly", "a new coordinator reports sagas that it has not loaded as finished",
+      "sagasJudgedEarly",
+      "a newly elected saga coordinator reports running sagas as finished before loading them",
       [.simulation(profile: "sagas")]),
     SelfTestFault(
       "sagaStepRepeated", "a participant forgets which saga steps it has executed",
@@ -343,7 +331,8 @@ enum SelfTestCatalogue {
       "lockLeftBehind", "a lock is not released when its saga ends",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "pivotNotAwaited", "the step after the pivot is sent before the pivot has completed",
+      "pivotNotAwaited",
+      "a saga continues past its pivot (point of no return) before the pivot step has completed",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "rowRemovedEarly",
@@ -359,7 +348,8 @@ enum SelfTestCatalogue {
       "watermarkPassesLive", "a coordinator reports a running saga as finished",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "ageForgotten", "a restarted saga loses its age, and with it its priority in conflicts",
+      "ageForgotten",
+      "a restarted saga loses its original start time, which sets its priority in conflicts",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "reservationForgotten", "a contended key is not reserved for the oldest waiting saga",
@@ -368,26 +358,30 @@ enum SelfTestCatalogue {
       "markOfSaga", "late cleanup of a saga attempt removes the next attempt's write intent",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "diedWithoutRow", "a step rejected in a conflict is not recorded, so a duplicate can apply",
+      "diedWithoutRow",
+      "a saga step's rejection in a conflict is not recorded, so a duplicate can take effect",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "undoOverwrites", "a compensation restores the old value over later writes",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "lockShared", "other sagas can add to a locked record",
+      "lockShared", "a saga can add to a counter that another saga has locked",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "abortForgetsLastStep",
       "aborting a saga compensates the acknowledged steps but not the step in flight",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "pivotTakenForRefused", "a pivot step that timed out is treated as refused",
+      "pivotTakenForRefused",
+      "a saga's pivot step (point of no return) is treated as refused when it only timed out",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "versionGivenAnew", "each retry of a saga step in an ap keyspace uses a new version",
+      "versionGivenAnew",
+      "each retry of a saga's ap write gets a new version, so the write can take effect twice",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "idStartsAnew", "a saga ID can start a second saga once the first is purged",
+      "idStartsAnew",
+      "a duplicate start request runs a saga again after the saga's record is purged",
       [.simulation(profile: "saga-rules")]),
   ]
 }

@@ -11,7 +11,7 @@ package enum SelfTestCommand {
     if arguments == ["--list"] {
       for fault in SelfTestCatalogue.all {
         SimulationCommand.show("\(fault.name): \(fault.text)")
-        for way in fault.backends { SimulationCommand.show("    \(way.text)") }
+        for backend in fault.backends { SimulationCommand.show("    \(backend.text)") }
       }
       return .passed
     }
@@ -66,29 +66,30 @@ package enum SelfTestCommand {
   private static func runAll(_ runner: SelfTestRunner) async -> SelfTestTable {
     let arguments = runner.arguments
     var table = SelfTestTable()
-    func tell(_ line: String) {
+    func printLine(_ line: String) {
       if arguments.isMarkdown {
         SimulationCommand.printError(line)
       } else {
         SimulationCommand.show(line)
       }
     }
-    tell(SelfTestTable.header)
-    var ways: [SelfTestBackend] = []
+    printLine(SelfTestTable.header)
+    var backends: [SelfTestBackend] = []
     for fault in arguments.faults {
-      for way in arguments.backends(of: fault) {
-        if !ways.contains(way) { ways.append(way) }
-        let finding = await runner.tryToCatch(fault, way)
-        let row = SelfTestTable.Row(fault: fault, backend: way, finding: finding)
+      for backend in arguments.backends(of: fault) {
+        if !backends.contains(backend) { backends.append(backend) }
+        let finding = await runner.tryToCatch(fault, backend)
+        let row = SelfTestTable.Row(fault: fault, backend: backend, finding: finding)
         table.rows.append(row)
-        tell(SelfTestTable.line(row))
+        printLine(SelfTestTable.line(row))
       }
     }
     guard arguments.hasControls else { return table }
-    for way in ways {
-      let row = SelfTestTable.Row(fault: nil, backend: way, finding: await runner.control(way))
+    for backend in backends {
+      let finding = await runner.control(backend)
+      let row = SelfTestTable.Row(fault: nil, backend: backend, finding: finding)
       table.rows.append(row)
-      tell(SelfTestTable.line(row))
+      printLine(SelfTestTable.line(row))
     }
     return table
   }

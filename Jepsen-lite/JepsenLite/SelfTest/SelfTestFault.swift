@@ -42,9 +42,9 @@ struct SelfTestFault: Hashable, Sendable {
   var text: String
   var backends: [SelfTestBackend]
 
-  init(_ name: String, _ text: String, _ ways: [SelfTestBackend]) {
+  init(_ name: String, _ text: String, _ backends: [SelfTestBackend]) {
     self.name = name
     self.text = text
-    self.backends = ways
+    self.backends = backends
   }
 }

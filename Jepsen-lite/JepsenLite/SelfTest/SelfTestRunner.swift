@@ -122,7 +122,7 @@ struct SelfTestOutput {
     case .code(1):
       finding.text = violated(lines)
       finding.outcome =
-        caught(lines) ? .violated : .inconclusive("unexpected check: \(finding.text)")
+        caught(lines) ? .violated : .inconclusive("wrong check failed: \(finding.text)")
     case .code(let code):
       let last = lines.last { !$0.hasPrefix("report:") } ?? "no output"
       let invalid = lines.first { $0.hasPrefix("invalid") || $0.hasPrefix("INVALID:") }

@@ -12,7 +12,8 @@ package struct MovesCommand {
       --change NAME    membership change to test (all), one of:
                        \(changeNames)
       --mode cp|ap     keyspace mode (both)
-      --seed N         random seed; also selects the node that leaves or is replaced (1)
+      --seed N         random seed; also selects the node that leaves or is
+                       replaced (1)
       --every N        test only every Nth crash point (1); avoid multiples of 5,
                        which would always crash the same node
       --trace N        test only crash point N and print its event trace
@@ -88,10 +89,10 @@ package struct MovesCommand {
       longest = max(longest, report.simulatedNanoseconds)
       let problems =
         report.violations.map { "\($0.check.rawValue): \($0.what)" }
-        + report.undecided.map { "the linearizability check of key \($0) reached no verdict" }
+        + report.undecided.map { "inconclusive: no linearizability verdict for key \($0)" }
       guard let problem = problems.first else { continue }
       failures += 1
-      SimulationCommand.show("jepsen-lite moves \(name) --trace \(crash): \(problem)")
+      SimulationCommand.show("failed run (jepsen-lite moves \(name) --trace \(crash)): \(problem)")
     }
     SimulationCommand.show(
       "\(change.rawValue), \(mode): \(crashes.count) of \(sweep.crashes.count) crashes run, "

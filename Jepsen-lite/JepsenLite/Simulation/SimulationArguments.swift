@@ -72,8 +72,8 @@ package struct SimulationArguments: Sendable {
     case "--faults":
       guard let selection = FaultSelection(parsing: value) else {
         throw Problem(
-          text: "--faults needs ascending fault numbers such as 3,7:120,12, or none, not "
-            + value)
+          text: "invalid --faults value '\(value)': expected 'none' or ascending fault numbers "
+            + "such as 3,7:120,12")
       }
       faults = selection
     case "--variant": variant = try Self.number(flag, value, atLeast: 0)

@@ -63,8 +63,8 @@ package enum SimulationCommand {
     let checks = Planting.all.first { $0.name == plant }?.checks ?? []
     guard let found = report.violations.first?.check else { return "not caught" }
     if checks.contains(found) { return caught + found.rawValue }
-    let own = checks.map(\.rawValue).joined(separator: ", ")
-    return "not caught by an expected check (\(own)), but by \(found.rawValue)"
+    let expected = checks.map(\.rawValue).joined(separator: ", ")
+    return "the planted fault failed the wrong check: \(found.rawValue) (expected: \(expected))"
   }
 
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>
@@ -110,7 +110,8 @@ package enum SimulationCommand {
         if ContinuousClock.now - shown > .seconds(5) {
           shown = ContinuousClock.now
           printError(
-            "\(summary.runs) of \(arguments.seeds.count) runs, \(summary.violated.count) violated")
+            "progress: \(summary.runs) of \(arguments.seeds.count) runs finished, "
+              + "\(summary.violated.count) with a violation")
         }
       }
     }
@@ -166,7 +167,9 @@ package enum SimulationCommand {
       show("  replay: \(arguments.replayCommand(seed: report.seed))")
     }
     if !report.undecided.isEmpty {
-      show("seed \(report.seed): no linearizability verdict for keys \(report.undecided)")
+      show(
+        "seed \(report.seed) is inconclusive: no linearizability verdict for keys "
+          + "\(report.undecided)")
     }
     if arguments.isReplay {
       show(
@@ -186,7 +189,7 @@ package enum SimulationCommand {
       for sentence in witness.explanation { lines.append("  \(sentence)") }
     }
     for violation in violations.dropFirst().prefix(3) {
-      lines.append("  also \(violation.check.rawValue): \(violation.what)")
+      lines.append("  also violated: \(violation.check.rawValue): \(violation.what)")
     }
     if violations.count > 4 { lines.append("  and \(violations.count - 4) more") }
     return lines

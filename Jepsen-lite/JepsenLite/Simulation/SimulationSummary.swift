@@ -62,10 +62,10 @@ package struct SimulationSummary: Sendable {
       // If no log was compacted, the runs tested neither recovery from a compacted log nor
       // snapshots.
       if counts.compactions == 0 {
-        found.append("no log was compacted in \(counts.definite) operations")
+        found.append("compaction is untested: none occurred in \(counts.definite) operations")
       } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
         // A snapshot is expected only with faults, because otherwise no follower falls behind.
-        found.append("no snapshot was installed in \(counts.definite) operations")
+        found.append("snapshots are untested: none was installed in \(counts.definite) operations")
       }
     }
     // Require at least one membership change per two runs.

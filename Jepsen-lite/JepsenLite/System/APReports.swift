@@ -25,22 +25,23 @@ struct APReports {
         name, isPassed: false, couldCheck: false,
         text: "\(silent) nodes did not report their status")
     }
-    let unrest = reports.compactMap { report in
+    let problems = reports.compactMap { report in
       Self.problem(report.apReport).map { "n\(report.node.rawValue) \($0)" }
     }
     return Inspection(
-      name, isPassed: unrest.isEmpty,
-      text: unrest.isEmpty
-        ? "no pending hints, no alarms, and the stable time has passed all writes"
-        : unrest.joined(separator: "; "))
+      name, isPassed: problems.isEmpty,
+      text: problems.isEmpty
+        ? "no hints are pending, no alarms were raised, and all replicas agree on all writes"
+        : problems.joined(separator: "; "))
   }
 
   private static func problem(_ report: APReport) -> String? {
-    if report.alarms > 0 { return "raised \(report.alarms) alarms" }
+    if report.alarms > 0 { return "raised \(report.alarms) alarms that need an operator" }
     if let hint = report.hints.first {
       return "has pending hints for n\(hint.node.rawValue) (\(hint.keys) records)"
     }
     guard report.stableLagMilliseconds > 0 else { return nil }
-    return "has a stable time that lags by \(report.stableLagMilliseconds) ms"
+    return "has not confirmed that all replicas agree on the writes of the last "
+      + "\(report.stableLagMilliseconds) ms"
   }
 }

@@ -55,8 +55,8 @@ final class KVAPClient: SystemClient {
   /// - Parameter localNode: The node that this client is co-located with and prefers, numbered from
   ///   1. `nil` rotates among the nodes.
   init(
-    _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0, beside home: Int? = nil,
-    holders: @escaping @Sendable (String) -> [Int]?
+    _ clients: [Client], _ keyspace: KVKeyspace, startingAt first: Int = 0,
+    beside localNode: Int? = nil, holders: @escaping @Sendable (String) -> [Int]?
   ) {
     self.holders = holders
     self.clients = clients
@@ -64,7 +64,7 @@ final class KVAPClient: SystemClient {
     let now = ContinuousClock.now
     rotation = Locked(
       Rotation(
-        next: first, localNode: home.map { $0 - 1 }, avoidedUntil: clients.map { _ in now },
+        next: first, localNode: localNode.map { $0 - 1 }, avoidedUntil: clients.map { _ in now },
         refusals: clients.map { _ in 0 }))
   }
 

@@ -59,7 +59,9 @@ struct KVEvents {
 
   var inspections: [Inspection] {
     let couldCheck = nodesWithoutEvents.isEmpty
-    let silent = "no events from " + nodesWithoutEvents.map { "n\($0)" }.joined(separator: ", ")
+    let silent =
+      "can't check: no events were logged by "
+      + nodesWithoutEvents.map { "n\($0)" }.joined(separator: ", ")
     return [
       Inspection(
         "at most one leader a term", isPassed: twoLeaders == nil && couldCheck,
@@ -69,7 +71,8 @@ struct KVEvents {
       Inspection(
         "commits only rise", isPassed: backwards == nil && couldCheck,
         couldCheck: couldCheck || backwards != nil,
-        text: backwards ?? (couldCheck ? "the index never fell in \(commits) commits" : silent)),
+        text: backwards
+          ?? (couldCheck ? "the commit index never decreased in \(commits) commits" : silent)),
     ]
   }
 }

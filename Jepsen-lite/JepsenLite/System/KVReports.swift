@@ -115,7 +115,8 @@ struct KVReports {
       guard found.sorted() != nodes.sorted() else { continue }
       return Inspection(
         name, isPassed: false,
-        text: "group \(number) is on \(found.sorted()); the cluster map expects \(nodes.sorted())")
+        text: "misplaced replicas: group \(number) is on nodes \(found.sorted()), but the "
+          + "cluster map lists nodes \(nodes.sorted())")
     }
     return Inspection(
       name, isPassed: true, text: "all \(mapped.joined().count) replicas found, and no extra ones")

@@ -119,9 +119,9 @@ package final class KVSystem: SystemUnderTest {
   /// Creates a client for `keyspace`. If `localNode` is given, the client is co-located with that
   /// node (numbered from 1) and can reach only the nodes that `localNode` can reach.
   func connect(
-    client number: Int, to keyspace: KVKeyspace, beside place: Int? = nil, _ layout: Layout
+    client number: Int, to keyspace: KVKeyspace, beside localNode: Int? = nil, _ layout: Layout
   ) throws -> any SystemClient {
-    let ports = place.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
+    let ports = localNode.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
     guard keyspace.level != nil else {
       return KVSystemClient(try Client(ports: ports), keyspace: keyspace.name)
     }
@@ -130,7 +130,7 @@ package final class KVSystem: SystemUnderTest {
     }
     return KVAPClient(
       try (1...ports.count).map { try Client(reaching: $0, of: ports) }, keyspace,
-      startingAt: number, beside: place
+      startingAt: number, beside: localNode
     ) { [members] in members.holders(of: $0) }
   }
 
@@ -181,8 +181,8 @@ package final class KVSystem: SystemUnderTest {
       for group in report.groups {
         let target = committed[group.group] ?? .zero
         guard group.applied < target else { continue }
-        return "node \(report.node.rawValue) has applied \(group.applied.rawValue) of "
-          + "\(target.rawValue) entries of group \(group.group.rawValue)"
+        return "node \(report.node.rawValue) has applied only \(group.applied.rawValue) of the "
+          + "\(target.rawValue) committed entries of group \(group.group.rawValue)"
       }
     }
     return await members.view()?.isStable ?? false ? nil : "replicas are still moving"
@@ -212,7 +212,8 @@ package final class KVSystem: SystemUnderTest {
         return [all.convergence, all.agreement, placed]
       }
       if isLast {
-        let text = "\(NodeChoice.list(silent)) did not report their applied indexes"
+        let text =
+          "can't compare the replicas: \(NodeChoice.list(silent)) did not report an applied index"
         return [Inspection("all replicas equal", isPassed: false, couldCheck: false, text: text)]
       }
       try? await Task.sleep(for: HarnessLimits.convergencePoll)

@@ -35,11 +35,11 @@ struct ClusterConsole {
   }
 
   /// Reads and executes commands until `quit` or an interrupt.
-  mutating func run(_ orders: CommandReader) async {
+  mutating func run(_ commands: CommandReader) async {
     let isTyped = isatty(STDIN_FILENO) == 1
     if isTyped { prompt() }
     while !Interrupt.isRequested {
-      guard let line = orders.next() else {
+      guard let line = commands.next() else {
         try? await Task.sleep(for: .milliseconds(20))
         continue
       }

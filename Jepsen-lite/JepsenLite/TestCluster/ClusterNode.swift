@@ -155,7 +155,7 @@ final class ClusterNode: Sendable {
       !state.isTerminating && state.process.map { !$0.isRunning } ?? false
     }
     guard hasEnded else { return }
-    let words = lastLogLine
+    let lastLine = lastLogLine
     let output = Scratch.read(
       log, from: max(state.withLock { $0.logOffset }, Scratch.size(log) - 4096))
     state.withLock { state in
@@ -166,19 +166,19 @@ final class ClusterNode: Sendable {
       state.isPaused = false
       if state.membershipExits.contains(where: { $0.matches(by: status, saying: output) }) {
         state.didExitForMembership = true
-      } else if let excuse = state.allowedExits {
-        if excuse.ends.contains(where: { $0.matches(by: status, saying: output) }) {
+      } else if let allowed = state.allowedExits {
+        if allowed.ends.contains(where: { $0.matches(by: status, saying: output) }) {
           state.allowedExitStatus = status
           return
         }
         state.findings.append(
           NodeFinding(
-            text: "n\(number) exited in an unexpected way (\(status)) after "
-              + "\(excuse.why); last log line: \(words)", isViolation: true))
+            text: "n\(number) exited after \(allowed.why), but with an unexpected status or "
+              + "message (\(status)); last log line: \(lastLine)", isViolation: true))
       } else {
         state.findings.append(
           NodeFinding(
-            text: "n\(number) exited unexpectedly (\(status)); last log line: \(words)",
+            text: "n\(number) exited unexpectedly (\(status)); last log line: \(lastLine)",
             isViolation: state.system?.isViolation(ending: status, saying: output)
               ?? status.isTrap))
       }

@@ -33,7 +33,7 @@ final class CommandReader: Sendable {
     for descriptor in [STDIN_FILENO, pipe] {
       let lines = lines
       // The thread runs until its input ends or the process exits.
-      _ = NamedThread(name: "orders") { Self.read(descriptor, into: lines) }
+      _ = NamedThread(name: "commands") { Self.read(descriptor, into: lines) }
     }
   }
 

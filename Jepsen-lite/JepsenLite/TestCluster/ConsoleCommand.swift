@@ -50,8 +50,8 @@ enum ConsoleCommand: Hashable {
     default: throw .init(text: "unknown command '\(verb)': type 'help' for a list")
     }
     guard words.isEmpty else { throw .init(text: "unexpected text '\(words.remaining)'") }
-    let strange = named.first { !(1...nodes).contains($0) }
-    if let strange { throw .init(text: "unknown node n\(strange): the nodes are n1 to n\(nodes)") }
+    let unknown = named.first { !(1...nodes).contains($0) }
+    if let unknown { throw .init(text: "unknown node n\(unknown): the nodes are n1 to n\(nodes)") }
   }
 
   private static func nodes(_ words: inout ScheduleTokenizer) throws(FaultSchedule.Problem) -> [Int]

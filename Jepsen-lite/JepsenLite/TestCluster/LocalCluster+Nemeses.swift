@@ -60,7 +60,7 @@ extension LocalCluster {
       let (elapsed, trouble) = await waitUntilHealthy(within: Self.recoveryTimeout)
       for at in done.indices {
         done[at].proof +=
-          trouble.map { "; still unhealthy \(Tenths.text(elapsed)) s later: \($0)" }
+          trouble.map { "; the cluster was still unhealthy \(Tenths.text(elapsed)) s later: \($0)" }
           ?? "; all nodes were serving \(Tenths.text(elapsed)) s later"
         log(done[at])
       }

@@ -102,10 +102,10 @@ final class LocalCluster: Sendable {
       folder: folder, nodes: count, clientPorts: clientPorts, peerPorts: peerPorts, links: links,
       clientLinks: clientLinks)
     if hasLocalClients {
-      layout.localClientLinks = try (1...count).map { place in
+      layout.localClientLinks = try (1...count).map { localNode in
         try (1...count).map {
           try network.openLink(
-            from: .clientsBeside(place), to: .node($0), target: clientPorts[$0 - 1])
+            from: .clientsBeside(localNode), to: .node($0), target: clientPorts[$0 - 1])
         }
       }
     }
@@ -238,10 +238,10 @@ final class LocalCluster: Sendable {
   func startMonitor(clock: RunClock, hotKey: String) {
     guard let system else { return }
     let nodes = nodes
-    runState.withLock { cast in
-      guard cast.monitor == nil else { return }
-      cast.hotKey = hotKey
-      cast.monitor = ClusterMonitor(nodes: nodes, system: system, clock: clock, hotKey: hotKey)
+    runState.withLock { state in
+      guard state.monitor == nil else { return }
+      state.hotKey = hotKey
+      state.monitor = ClusterMonitor(nodes: nodes, system: system, clock: clock, hotKey: hotKey)
     }
   }
 

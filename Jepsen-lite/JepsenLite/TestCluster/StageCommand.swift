@@ -8,7 +8,7 @@ package enum StageCommand {
       --nodes N   number of nodes (3)
       --out DIR   directory for data and logs (stage); the output of an earlier
                   jepsen-lite stage is overwritten
-      --bin DIR   directory that contains kvnode and kvctl (that of jepsen-lite)
+      --bin DIR   directory of kvnode and kvctl (jepsen-lite's directory)
     commands:
 
     """
@@ -21,8 +21,8 @@ package enum StageCommand {
 
   package static func run(_ arguments: [String]) async -> SimulationCommand.ExitCode {
     if arguments.contains("--help") || arguments.contains("-h") {
-      let orders = ConsoleCommand.overview.split(separator: "\n").map { "  \($0)" }
-      SimulationCommand.show(help + orders.joined(separator: "\n"))
+      let commands = ConsoleCommand.overview.split(separator: "\n").map { "  \($0)" }
+      SimulationCommand.show(help + commands.joined(separator: "\n"))
       return .passed
     }
     do throws(SystemProblem) {
@@ -85,12 +85,12 @@ package enum StageCommand {
     do {
       SimulationCommand.show("starting \(system.nodes) nodes")
       try await cluster.start(system)
-      var hand = ClusterConsole(cluster: cluster, system: system)
-      try hand.writeClientScripts(in: folder, bin: bin)
+      var console = ClusterConsole(cluster: cluster, system: system)
+      try console.writeClientScripts(in: folder, bin: bin)
       SimulationCommand.show(welcome(folder, system.nodes))
-      let orders = try CommandReader(pipe: folder.file("orders"))
-      await hand.run(orders)
-      orders.close()
+      let commands = try CommandReader(pipe: folder.file("orders"))
+      await console.run(commands)
+      commands.close()
     } catch {
       SimulationCommand.printError(RunCommand.wrapped("\(error)"))
       code = .invalid
@@ -103,7 +103,7 @@ package enum StageCommand {
   private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {
     let path = folder.path.contains("/") ? folder.path : "./\(folder.path)"
     return """
-      All \(nodes) nodes are ready. In another terminal, run kvctl from a node's side:
+      All \(nodes) nodes are ready. In another terminal, run kvctl through a node's script:
         \(path)/n1 put color blue
         \(path)/n\(nodes) get color
       Type commands here, or send them with: echo 'cut n\(nodes)' > \(path)/orders

@@ -137,7 +137,7 @@ final class Caller {
       case .mismatch, .unsupported: return found
       }
       guard let new = change(found.values) else {
-        return CallResult(.refused("update not allowed"))
+        return CallResult(.refused("the client aborted the update after reading the current value"))
       }
       let remaining = max(deadline - ContinuousClock.now, .milliseconds(1))
       let answer = await perform(

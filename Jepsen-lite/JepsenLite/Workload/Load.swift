@@ -41,7 +41,9 @@ struct Load {
     _ workload: any Workload, _ connections: [any SystemClient], _ recorder: Recorder,
     until end: UInt64, _ stop: StopFlag
   ) async {
-    precondition(connections.count == clients, "\(connections.count) clients, expected \(clients)")
+    precondition(
+      connections.count == clients,
+      "wrong number of client connections: got \(connections.count), expected \(clients)")
     await withTaskGroup(of: Void.self) { group in
       for (number, client) in connections.enumerated() {
         group.addTask { await self.runOne(number, client, workload, recorder, end, stop) }

@@ -78,7 +78,7 @@ package struct GossipCore: Sendable {
     table.recordContact(at, directoryID: message.directoryID, now: now.instant)
     reportChange(before, at, &outputs)
     for update in message.updates {
-      apply(update, isWhole: message.body.isExchange, now: now.instant, &outputs)
+      apply(update, isFullState: message.body.isExchange, now: now.instant, &outputs)
     }
     respond(to: message, at, by: transport, now: now, &outputs)
   }
@@ -172,12 +172,12 @@ package struct GossipCore: Sendable {
   /// Applies an update about a member. `isFullState` means that the update came from a full state
   /// exchange and may be outdated.
   private mutating func apply(
-    _ update: MemberUpdate, isWhole: Bool, now: Instant, _ outputs: inout GossipOutputs
+    _ update: MemberUpdate, isFullState: Bool, now: Instant, _ outputs: inout GossipOutputs
   ) {
     guard update.node != node else { return refute(update, &outputs) }
     var update = update
     // Downgrade a possibly outdated "down" to a suspicion, so that the member can refute it.
-    if isWhole, case .down(let by) = update.claim, by != update.node {
+    if isFullState, case .down(let by) = update.claim, by != update.node {
       update.claim = .suspect(by: [by])
     }
     guard let at = table.position(of: update.node) else { return }
@@ -353,7 +353,7 @@ package struct GossipCore: Sendable {
     let update = MemberUpdate(
       node: target, directoryID: member.directoryID, incarnation: member.incarnation,
       claim: claim)
-    apply(update, isWhole: false, now: now, &outputs)
+    apply(update, isFullState: false, now: now, &outputs)
   }
 
   /// Extends the deadlines if this process was paused, because it could not receive responses

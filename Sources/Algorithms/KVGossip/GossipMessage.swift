@@ -140,7 +140,7 @@ package struct GossipMessage: Hashable, Sendable {
         Vitals(
           wallMilliseconds: try reader.read(UInt64.self), load: try reader.read(UInt16.self)))
     case 4: return .nack(sequence: sequence)
-    default: throw .unknownValue(what: "gossip message", value: UInt64(kind))
+    default: throw .unknownValue(what: "gossip message type", value: UInt64(kind))
     }
   }
 }

@@ -69,20 +69,24 @@ package struct MemberUpdate: Hashable, Sendable {
     case 1:
       claim = .up(
         address: try reader.readText(limit: Limits.addressBytes, what: "address"),
-        software: try reader.readText(limit: Limits.addressBytes, what: "software"))
+        software: try reader.readText(limit: Limits.addressBytes, what: "software version"))
     case 2: claim = .suspect(by: try Self.sources(from: &reader))
     case 3: claim = .down(by: NodeID(try reader.read(UInt32.self)))
-    default: throw .unknownValue(what: "claim", value: UInt64(kind))
+    default: throw .unknownValue(what: "gossip update type", value: UInt64(kind))
     }
   }
 
   private static func sources(from reader: inout ByteReader) throws(WireError) -> [NodeID] {
     let count = try reader.read(UInt8.self)
-    guard (1...Suspicion.sourceLimit).contains(Int(count)) else { throw .invalid("suspicion") }
+    guard (1...Suspicion.sourceLimit).contains(Int(count)) else {
+      throw .invalid("gossip update: the number of suspecting nodes is out of range")
+    }
     var sources: [NodeID] = []
     for _ in 0..<count {
       let source = NodeID(try reader.read(UInt32.self))
-      guard sources.last.map({ $0 < source }) ?? true else { throw .invalid("suspicion") }
+      guard sources.last.map({ $0 < source }) ?? true else {
+        throw .invalid("gossip update: the suspecting nodes are not in ascending order")
+      }
       sources.append(source)
     }
     return sources

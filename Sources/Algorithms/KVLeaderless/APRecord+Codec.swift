@@ -36,7 +36,7 @@ extension APRecord {
       writer.append(UInt32(live.count))
       for sibling in live {
         guard let value = sibling.value else {
-          preconditionFailure("\(sibling.version): a siblings record must not contain a tombstone")
+          preconditionFailure("a siblings record contains a tombstone (version \(sibling.version))")
         }
         sibling.version.encode(into: &writer)
         writer.append(sibling.expiry.rawValue)

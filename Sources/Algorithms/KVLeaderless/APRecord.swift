@@ -73,7 +73,9 @@ package struct APRecord: Hashable, Sendable {
   package func merged(
     with other: APRecord, floor: HybridTime, otherFloor: HybridTime
   ) -> APRecord {
-    precondition(policy == other.policy, "\(policy) merged with \(other.policy)")
+    precondition(
+      policy == other.policy,
+      "cannot merge records with different conflict policies: \(policy) and \(other.policy)")
     var result = APRecord(policy)
     result.live = Self.union(live, other.live) {
       !other.seen.contains($0)

@@ -40,7 +40,7 @@ package struct AssignedVersions: Sendable {
     let last = younger[key] ?? older[key] ?? .zero
     younger[key] = time
     let start = max(last, since, stable)
-    precondition(start < time, "assigned timestamp \(time) is not after \(start)")
+    precondition(start < time, "timestamps must increase: new time \(time) is not after \(start)")
     if younger.count >= Limits.assignedVersions / 2 {
       since = olderThrough
       olderThrough = time

@@ -12,7 +12,7 @@ package struct SeenVersions: Hashable, Sendable {
     package let through: HybridTime
 
     package init(after: HybridTime, through: HybridTime) {
-      precondition(after < through, "(\(after), \(through)]")
+      precondition(after < through, "version interval (\(after), \(through)] must not be empty")
       self.after = after
       self.through = through
     }

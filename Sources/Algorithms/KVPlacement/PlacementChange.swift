@@ -105,7 +105,9 @@ struct PlacementChange {
     for number in lacking {
       let candidates = candidates(for: number)
       precondition(
-        !candidates.isEmpty, "none of \(table.count) nodes can join replica set \(lists[number])")
+        !candidates.isEmpty,
+        "placement failed: none of the \(table.count) nodes can take another replica of the "
+          + "partition that is on nodes \(lists[number]) (member table indexes)")
       loads[candidates[0]] += 1
       takers.append(candidates)
     }

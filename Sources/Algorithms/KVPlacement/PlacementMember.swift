@@ -25,7 +25,7 @@ struct MemberTable {
     let sorted = members.sorted { $0.node < $1.node }
     precondition(!sorted.isEmpty, "a placement needs at least 1 member, not 0")
     for (a, b) in zip(sorted, sorted.dropFirst()) {
-      precondition(a.node != b.node, "duplicate member \(a.node)")
+      precondition(a.node != b.node, "node \(a.node) is listed twice among the placement's members")
     }
     // Sort by UTF-8 bytes, because the order of `String` can depend on the Unicode version.
     var names: [String] = []

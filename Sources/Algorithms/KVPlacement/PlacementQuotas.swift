@@ -56,7 +56,9 @@ struct PlacementQuotas {
         let least = base[best] * partitions + given[best] + 1
         if load * sizes[best] < least * sizes[zone] { best = zone }
       }
-      precondition(best >= 0, "cannot spread \(units) extra replicas over zones of sizes \(sizes)")
+      precondition(
+        best >= 0,
+        "placement failed: \(units) replicas do not fit into zones with node counts \(sizes)")
       given[best] += 1
     }
     return given

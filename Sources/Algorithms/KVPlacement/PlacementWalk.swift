@@ -37,7 +37,8 @@ struct PlacementWalk {
       var steps = 0
       while free > 0 {
         precondition(
-          steps < ring.count, "cannot place \(free) extra replicas of partition \(partition)")
+          steps < ring.count,
+          "placement failed: found no zone for \(free) replicas of partition \(partition)")
         let zone = table.zoneOf[ring.owner(of: point)]
         if share[zone] > 0, counts[zone] == quotas.base[zone] {
           assign(zone, &share, &counts)
@@ -74,7 +75,8 @@ struct PlacementWalk {
     while chosen.count < quotas.replication {
       precondition(
         steps < ring.count,
-        "placed only \(chosen.count) of \(quotas.replication) replicas of partition \(partition)")
+        "placement failed: found nodes for only \(chosen.count) of the \(quotas.replication) "
+          + "replicas of partition \(partition)")
       let node = ring.owner(of: point)
       let zone = table.zoneOf[node]
       if !chosen.contains(node), isForced[node] || (free[zone] > 0 && nodeShare[node] > 0) {

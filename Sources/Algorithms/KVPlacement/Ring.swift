@@ -38,7 +38,7 @@ package enum Ring {
   package static func firstToken(of partition: PartitionID, partitions: Int) -> Token {
     precondition(
       isValid(partitions: partitions) && Int(partition.rawValue) < partitions,
-      "invalid partition \(partition) or partition count \(partitions)")
+      "partition \(partition) is out of range, or the partition count \(partitions) is invalid")
     // With a single partition, the shift is by 64 bits and yields 0.
     return Token(
       rawValue: UInt64(partition.rawValue) << UInt64(64 - partitions.trailingZeroBitCount))

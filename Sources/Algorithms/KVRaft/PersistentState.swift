@@ -49,7 +49,9 @@ struct PersistentState: Sendable {
   /// Advances to `term`. The term never decreases, and a vote never changes within a term (Raft
   /// paper §5.2).
   mutating func enter(_ term: Term, votingFor vote: ReplicaID? = nil) {
-    precondition(term > hardState.term, "term must increase: from \(hardState.term) to \(term)")
+    precondition(
+      term > hardState.term,
+      "the term must increase, but the current term is \(hardState.term) and the new term \(term)")
     hardState = HardState(term: term, vote: vote)
     durability.hardStateChanged()
   }
@@ -57,7 +59,8 @@ struct PersistentState: Sendable {
   mutating func vote(for candidate: ReplicaID) {
     guard hardState.vote != candidate else { return }
     precondition(
-      hardState.vote == nil, "voted twice in term \(hardState.term), now for \(candidate)")
+      hardState.vote == nil,
+      "voted twice in term \(hardState.term); the second vote is for replica \(candidate)")
     hardState.vote = candidate
     durability.hardStateChanged()
   }
@@ -222,16 +225,20 @@ struct PersistentState: Sendable {
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.
   var brokenInvariant: String? {
-    if log.lastTerm > term { return "last entry's term \(log.lastTerm) exceeds the current term" }
+    if log.lastTerm > term {
+      return "the last log entry has term \(log.lastTerm), which is above the current term"
+    }
     if let broken = log.brokenInvariant { return broken }
     if let broken = durability.brokenInvariant(lastIndex: log.lastIndex) { return broken }
     if log.tailFirst > stableIndex.next {
-      return "unstable entries evicted: tail starts at \(log.tailFirst), stable \(stableIndex)"
+      return "entries were evicted from memory before they were durable: the first index in memory "
+        + "is \(log.tailFirst), but the last durable index is \(stableIndex)"
     }
     if log.outline.configuration
       != IndexedConfiguration(index: configurationIndex, configuration: configuration)
     {
-      return "cached configuration (index \(configurationIndex)) differs from the log's latest"
+      return "the cached configuration (from entry \(configurationIndex)) differs from the latest "
+        + "configuration in the log"
     }
     return nil
   }

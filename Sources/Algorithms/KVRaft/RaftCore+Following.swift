@@ -10,9 +10,9 @@ extension RaftCore {
     switch roleState {
     case .follower(leader): break
     case .leader:
-      return protocolViolation("two leaders in one term: \(id) and \(leader)")
+      return protocolViolation("two leaders in one term: replicas \(id) and \(leader)")
     case .follower(let other?):
-      return protocolViolation("two leaders in one term: \(other) and \(leader)")
+      return protocolViolation("two leaders in one term: replicas \(other) and \(leader)")
     case .follower(nil), .preCandidate, .candidate:
       becomeFollower(term: persistent.term, leader: leader, now: now, into: &outputs)
     }
@@ -43,20 +43,21 @@ extension RaftCore {
     #if PlantedFaults
       truncateAnyway(request.entries, into: &outputs)
     #endif
-    let isTaken = !volatile.condition.contains(.refusesEntries)
+    let acceptsEntries = !volatile.condition.contains(.refusesEntries)
     switch persistent.merge(
-      isTaken ? request.entries : [], commitIndex: volatile.commitIndex, into: &outputs)
+      acceptsEntries ? request.entries : [], commitIndex: volatile.commitIndex, into: &outputs)
     {
     case .done:
-      if isTaken { volatile.received(request.entries, logEnd: persistent.log.lastIndex) }
+      if acceptsEntries { volatile.received(request.entries, logEnd: persistent.log.lastIndex) }
     case .conflict(let index, let committedTerm, let receivedTerm):
       _ = protocolViolation(
-        "committed entry \(index) of term \(committedTerm) conflicts with term \(receivedTerm)")
+        "conflict with a committed entry: entry \(index) was committed with term "
+          + "\(committedTerm), but the leader sent an entry with term \(receivedTerm)")
       return
     }
     // Entries that were dropped because of backpressure must not be acknowledged. In that case,
     // acknowledge only the entry before them, which passed the log consistency check.
-    let end = isTaken ? request.entries.count : 0
+    let end = acceptsEntries ? request.entries.count : 0
     let match = max(request.previousIndex + end, volatile.commitIndex)
     advanceCommit(to: min(request.commit, match), into: &outputs)
     outputs.send(

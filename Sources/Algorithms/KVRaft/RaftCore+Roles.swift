@@ -10,7 +10,7 @@ package import KVBase
 ///     |  '--------------------'---'---------------'                      |
 ///     |     election lost, leader discovered, or a higher term           |
 ///     '------------------------------------------------------------------'
-///           a higher term, no majority in contact, or no longer a member
+///           a higher term, no majority in contact, or no longer a voter
 /// ```
 extension RaftCore {
   /// Becomes a follower in `term`; `leader` is `nil` if no leader is known. A higher term clears

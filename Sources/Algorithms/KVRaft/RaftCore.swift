@@ -50,7 +50,7 @@ package import KVBase
 ///
 /// **Membership** changes use joint consensus (§4.3). A configuration takes effect when it is
 /// appended. The leader leaves a joint configuration automatically once that is committed, and
-/// steps down if it is then no longer a member.
+/// steps down if it is then no longer a voter.
 package struct RaftCore: Sendable {
   package let group: GroupID
   package let id: ReplicaID
@@ -75,7 +75,8 @@ package struct RaftCore: Sendable {
   ) {
     precondition(
       settings.leaseLength + settings.leaseDriftBound < settings.electionTimeout,
-      "lease \(settings.leaseLength) plus drift >= election timeout \(settings.electionTimeout)")
+      "invalid Raft settings: the lease length (\(settings.leaseLength)) plus the drift bound must "
+        + "be less than the election timeout (\(settings.electionTimeout))")
     self.group = group
     self.id = id
     self.settings = settings
@@ -311,7 +312,7 @@ package struct RaftCore: Sendable {
   /// Reports that the log store has discarded the entries up to and including `index`.
   package mutating func compacted(through index: LogIndex) {
     precondition(
-      index <= volatile.appliedIndex, "compacted \(index) > applied \(volatile.appliedIndex)")
+      index <= volatile.appliedIndex, "compacted index \(index) > applied index \(appliedIndex)")
     persistent.compact(through: index)
   }
 
@@ -367,7 +368,8 @@ package struct RaftCore: Sendable {
   ) -> Bool {
     guard !roleState.isLeader, isNeeded(snapshot: index, term: term) else { return false }
     withdrawCandidacy(now: now, into: &outputs)
-    precondition(persistent.durability.dirtyFrom == nil, "beginInstall(\(index)) before flush")
+    precondition(
+      persistent.durability.dirtyFrom == nil, "snapshot install at index \(index) before flush")
     volatile.beginInstall()
     return true
   }

@@ -15,7 +15,7 @@ extension RaftCore {
   }
 
   private func describe(_ message: String) -> String {
-    "\(group) \(id) term \(persistent.term): \(message)"
+    "group \(group), replica \(id), term \(persistent.term): \(message)"
   }
 
   #if PlantedFaults
@@ -33,18 +33,23 @@ extension RaftCore {
     check(leadership.brokenInvariant)
     check(replication.brokenInvariant(lastIndex: last, round: rounds.current))
     guard roleState.isLeader else {
-      require(replication.peers.isEmpty, "non-leader tracks peer progress: \(roleState)")
-      require(!leadership.isTransferring, "non-leader is transferring leadership: \(roleState)")
+      require(
+        replication.peers.isEmpty,
+        "only a leader may track peer progress, but the role is \(roleState)")
+      require(
+        !leadership.isTransferring,
+        "only a leader may transfer leadership, but the role is \(roleState)")
       return
     }
     require(persistent.hardState.vote == id, "leader did not vote for itself")
     require(
       persistent.log.lastTerm == persistent.term,
-      "leader's last entry is from another term (\(persistent.log.lastTerm))")
+      "the leader's last entry is from term \(persistent.log.lastTerm), not from its own term")
     let members = persistent.configuration.members.filter { $0 != id }
     require(
       replication.peers.map(\.replica) == members,
-      "tracked peers \(replication.peers.map(\.replica)) differ from members \(members)")
+      "the leader tracks the peers \(replication.peers.map(\.replica)), but the other members of "
+        + "the configuration are \(members)")
   }
 
   private func check(_ broken: String?) {

@@ -58,7 +58,8 @@ package struct RaftRecovery: Sendable {
   ) {
     precondition(
       appliedIndex >= outline.baseIndex && appliedIndex <= outline.lastIndex,
-      "applied index \(appliedIndex) is outside log \(outline.baseIndex)...\(outline.lastIndex)")
+      "applied index \(appliedIndex) is outside the log's index range "
+        + "\(outline.baseIndex)...\(outline.lastIndex)")
     self.hardState = hardState
     self.outline = outline
     self.appliedIndex = appliedIndex
@@ -78,8 +79,8 @@ package struct RaftRecovery: Sendable {
         configurations: configurations)
     else {
       preconditionFailure(
-        "inconsistent log \(baseIndex)...\(lastIndex): terms \(termRuns), base term \(baseTerm), "
-          + "configurations \(configurations)")
+        "invalid log metadata: index range \(baseIndex)...\(lastIndex), terms \(termRuns), "
+          + "base term \(baseTerm), configurations \(configurations)")
     }
     self.init(
       hardState: hardState, outline: outline, appliedIndex: appliedIndex,

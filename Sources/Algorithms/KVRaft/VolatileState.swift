@@ -47,14 +47,18 @@ struct VolatileState: Sendable {
   mutating func markDispatched(through index: LogIndex) {
     precondition(
       index > dispatchedIndex && index <= commitIndex,
-      "dispatch index \(index) out of range: dispatched \(dispatchedIndex), commit \(commitIndex)")
+      "cannot pass entries through index \(index) to the state machine: the index must be above "
+        + "the last one passed (\(dispatchedIndex)) and at most the commit index (\(commitIndex))")
     dispatchedIndex = index
   }
 
   /// Returns true if the applied index advanced.
   mutating func applied(through index: LogIndex) -> Bool {
     guard index > appliedIndex else { return false }
-    precondition(index <= dispatchedIndex, "applied \(index) > dispatched \(dispatchedIndex)")
+    precondition(
+      index <= dispatchedIndex,
+      "applied index \(index) exceeds the last index passed to the state machine "
+        + "(\(dispatchedIndex))")
     appliedIndex = index
     backlog.applied(through: index)
     return true
@@ -109,15 +113,21 @@ struct VolatileState: Sendable {
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(base: LogIndex, stable: LogIndex, last: LogIndex) -> String? {
     if commitIndex > last { return "commit index \(commitIndex) exceeds last index \(last)" }
-    if base > appliedIndex { return "log base \(base) exceeds applied index \(appliedIndex)" }
+    if base > appliedIndex {
+      return "unapplied entries were compacted: the log starts after index \(base), but the "
+        + "applied index is \(appliedIndex)"
+    }
     if appliedIndex > dispatchedIndex {
-      return "applied index \(appliedIndex) exceeds dispatched index \(dispatchedIndex)"
+      return "applied index \(appliedIndex) exceeds the last index passed to the state machine "
+        + "(\(dispatchedIndex))"
     }
     if dispatchedIndex > commitIndex {
-      return "dispatched index \(dispatchedIndex) exceeds commit index \(commitIndex)"
+      return "uncommitted entry \(dispatchedIndex) was passed to the state machine; the commit "
+        + "index is \(commitIndex)"
     }
     if dispatchedIndex > stable && !isInstalling {
-      return "dispatched index \(dispatchedIndex) exceeds stable index \(stable)"
+      return "entry \(dispatchedIndex) was passed to the state machine before it was durable; the "
+        + "last durable index is \(stable)"
     }
     return nil
   }

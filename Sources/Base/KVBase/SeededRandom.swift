@@ -54,7 +54,7 @@ package struct SeededRandom: RandomNumberGenerator, Sendable {
   /// Returns a random duration in `low...high`.
   @inlinable
   package mutating func amount(from low: TimeAmount, to high: TimeAmount) -> TimeAmount {
-    precondition(low <= high, "amount(from: \(low), to: \(high))")
+    precondition(low <= high, "invalid range: lower bound \(low) exceeds upper bound \(high)")
     return TimeAmount(
       nanoseconds: low.nanoseconds + below(high.nanoseconds - low.nanoseconds + 1))
   }

@@ -127,7 +127,7 @@ package struct ClusterMap: Hashable, Sendable {
       limit: Limits.partitions + 1, minimumSize: 25, what: "replica sets")
     for _ in 0..<groups { replicaSets.append(try ReplicaSet(from: &reader)) }
     guard isBootstrapped ? partitions.nonzeroBitCount == 1 : groups == 0 else {
-      throw .invalid("cluster map: the number of groups does not match its epoch")
+      throw .invalid("cluster map: the partition count must be a power of two (0 before bootstrap)")
     }
     replication = try reader.read(UInt8.self)
     lastMove = try reader.read(UInt32.self)

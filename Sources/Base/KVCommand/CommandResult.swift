@@ -109,13 +109,14 @@ package enum SagaRefusal: UInt8, Sendable {
         + "wait for some to finish, and resolve those listed by 'kvctl saga ls --stuck'"
     case .unknown: "the saga does not exist or has already ended"
     case .notStuck: "the saga is not stuck: it will continue without intervention"
-    case .stuck: "the saga is stuck: retry or skip the step, or resolve the saga"
+    case .stuck:
+      "the saga is stuck and cannot be aborted: retry or skip the stuck step, or resolve the saga"
     case .unclear:
-      "outcome of the step is unknown: its record does not exist, but may have been written and "
-        + "then deleted; check the record"
+      "outcome of the saga step is unknown: the step's record does not exist, but it may have been "
+        + "written and then deleted; check whether the record was deleted"
     case .decided:
-      "the saga's outcome is already decided: its pivot step has completed, or it is already being "
-        + "compensated"
+      "cannot abort: the saga's outcome is already decided (the saga is past its pivot step or is "
+        + "already being compensated)"
     case .recordTooLarge:
       "record too large: a saga can only change records of up to \(Limits.sagaValueBytes >> 10) KiB"
     }

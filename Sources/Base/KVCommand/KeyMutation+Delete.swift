@@ -28,7 +28,9 @@ extension KeyMutation.Delete {
 
   var needsConsensus: Bool { !condition.isAlways }
 
-  var adviceWithoutConsensus: String { "delete with the context returned by a read" }
+  var adviceWithoutConsensus: String {
+    "read the key and delete with the context that the read returns"
+  }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard condition.holds(for: current) else {

@@ -34,7 +34,9 @@ extension KeyMutation.Put {
 
   var needsConsensus: Bool { !condition.isAlways }
 
-  var adviceWithoutConsensus: String { "read the key and put with the context that was returned" }
+  var adviceWithoutConsensus: String {
+    "read the key and put with the context that the read returns"
+  }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard condition.holds(for: current) else {

@@ -104,7 +104,7 @@ extension MetaCommand {
     case .move:
       let group = GroupID(try reader.read(UInt32.self))
       let voters = try Self.nodes(from: &reader)
-      guard !voters.isEmpty else { throw .invalid("move: the group has no voters") }
+      guard !voters.isEmpty else { throw .invalid("move: the list of target voters is empty") }
       self = .move(group, voters: voters, learners: try Self.nodes(from: &reader))
     case .advanceMove:
       let group = GroupID(try reader.read(UInt32.self))

@@ -167,7 +167,8 @@ extension ClientCore {
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
     guard case .group(let group) = calls[slot].route else {
-      preconditionFailure("mutation is not routed to a group: \(calls[slot].route)")
+      preconditionFailure(
+        "invalid route for a mutation: expected a Raft group, found \(calls[slot].route)")
     }
     switch sessions.admit(calls.ref(slot), to: group) {
     case .admitted(let ticket):

@@ -65,7 +65,8 @@ extension ClientCore {
   ) -> String? {
     if let problem = routes.problem(with: new) { return problem }
     if peers.count + new.map.members.count > Limits.clientPeers {
-      return "the cluster map has too many nodes for this client (\(new.map.members.count))"
+      return "client peer limit reached: cannot add the \(new.map.members.count) nodes of the"
+        + " cluster map"
     }
     install(new)
     mapFetch.arrived(by: calls.ref(slot), now.instant)

@@ -162,7 +162,9 @@ extension ClientCore {
   /// Returns the advice for a mutation whose outcome is unknown. Retries are deduplicated only
   /// within one call, so repeating the call could apply the mutation twice.
   private static func adviceForUnknownOutcome(_ work: Work) -> String {
-    guard case .mutate = work else { return "check the keyspaces or members before repeating it" }
+    guard case .mutate = work else {
+      return "before repeating the request, list the keyspaces or members to see if it took effect"
+    }
     return "read the key before repeating the write, or it may be applied twice"
   }
 

@@ -113,7 +113,9 @@ extension ClientCore {
     case .createdAhead(let time):
       let failure = Failure(
         .aborted, .none, notStarted: true,
-        "too many client sessions have a creation time in the future", renewAt: time)
+        "client session refused: the Raft group has too many sessions with a creation time in the"
+          + " future; check that the clients' clocks are correct",
+        renewAt: time)
       sessionRefused(slot, failure, isCurrent: isCurrent, now, &outputs)
     case .sequenceTooLow:
       let failure = Failure(

@@ -213,10 +213,13 @@ package struct ClientCore: Sendable {
     if hello.role != .node { return (.wrongNode, "the peer is not a kvstore node") }
     if let expected = peers.node(of: peer), expected != hello.node {
       let address = peers.address(of: peer)
-      return (.wrongNode, "wrong node: \(address) identifies itself as \(hello.node)")
+      return (.wrongNode, "wrong node: the node at \(address) identifies itself as \(hello.node)")
     }
     if routes.clusterID != 0, hello.clusterID != 0, hello.clusterID != routes.clusterID {
-      return (.wrongCluster, "the node belongs to a different cluster; check the endpoints")
+      return (
+        .wrongCluster,
+        "the node belongs to a different cluster; check that all endpoints are in one cluster"
+      )
     }
     return nil
   }

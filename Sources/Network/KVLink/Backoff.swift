@@ -13,7 +13,9 @@ package struct Backoff: Sendable {
 
   package init(shortest: TimeAmount, longest: TimeAmount, random: SeededRandom) {
     precondition(
-      shortest > .zero && shortest <= longest, "back-off from \(shortest) to \(longest)")
+      shortest > .zero && shortest <= longest,
+      "invalid back-off bounds: the shortest delay (\(shortest)) must be positive and must not "
+        + "exceed the longest delay (\(longest))")
     self.shortest = shortest
     self.longest = longest
     self.random = random

@@ -66,7 +66,7 @@ package struct Link: Sendable {
 
   /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
-    precondition(side != .accepted, "a dialing link can't have the side \(side)")
+    precondition(side != .accepted, "invalid side for an outbound link: \(side)")
     self.init(side, settings, .idle, random)
   }
 
@@ -228,7 +228,7 @@ package struct Link: Sendable {
     case .ping: return .sendPong
     case .hello(let hello):
       guard case .greeting(var greeting) = state else {
-        preconditionFailure("HELLO was not rejected in state \(state)")
+        preconditionFailure("HELLO was processed outside the handshake, in link state \(state)")
       }
       greeting.peerRole = hello.role
       state = .greeting(greeting)

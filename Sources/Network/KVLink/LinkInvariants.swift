@@ -16,41 +16,42 @@ extension Link {
     switch state {
     case .idle: return nil
     case .connecting(let giveUpAt):
-      return giveUpAt <= now ? "still connecting \(now - giveUpAt) after the connect timeout" : nil
+      return giveUpAt <= now
+        ? "missed connect timeout: the link is still connecting \(now - giveUpAt) later" : nil
     case .greeting(let greeting):
       guard greeting.giveUpAt <= now else { return nil }
-      return "still waiting for HELLO \(now - greeting.giveUpAt) after the timeout"
+      return "missed HELLO timeout: the link is still waiting \(now - greeting.giveUpAt) later"
     case .ready(let ready):
       let limit = ready.silentSince + settings.silenceLimit
       guard ready.isMonitored, limit <= now else { return nil }
-      return "still open \(now - limit) after the silence limit expired"
+      return "missed liveness timeout: the silent link is still open \(now - limit) later"
     case .draining(let draining):
       guard draining.giveUpAt <= now else { return nil }
-      return "still draining \(now - draining.giveUpAt) after the drain deadline"
+      return "missed drain timeout: the link is still draining \(now - draining.giveUpAt) later"
     case .backingOff(let until):
       guard settings.staysConnected, until <= now else { return nil }
-      return "still backing off \(now - until) after the reconnect was due"
+      return "missed reconnect deadline: the link is still backing off \(now - until) later"
     }
   }
 
   private func brokenState(now: Instant) -> String? {
     switch state {
     case .connecting, .backingOff:
-      if side == .accepted { return "an accepted link is in the dial-only state \(state)" }
+      if side == .accepted { return "an inbound link is in the outbound-only state \(state)" }
     case .ready(let ready):
       if let problem = problem(with: ready, now) { return problem }
     case .greeting(let greeting):
       if greeting.giveUpAt > now + settings.helloTimeout {
-        return "the HELLO deadline is more than \(settings.helloTimeout) away"
+        return "invalid HELLO deadline: more than the timeout (\(settings.helloTimeout)) from now"
       }
     case .draining(let draining):
       if draining.giveUpAt > now + settings.drainLimit {
-        return "the drain deadline is more than \(settings.drainLimit) away"
+        return "invalid drain deadline: more than the timeout (\(settings.drainLimit)) from now"
       }
     case .idle: break
     }
     if case .connecting(let giveUpAt) = state, giveUpAt > now + settings.connectTimeout {
-      return "the connect deadline is more than \(settings.connectTimeout) away"
+      return "invalid connect deadline: more than the timeout (\(settings.connectTimeout)) from now"
     }
     if case .backingOff(let until) = state, until > now + settings.longestBackoff {
       return "the back-off delay exceeds the maximum of \(settings.longestBackoff)"
@@ -59,9 +60,11 @@ extension Link {
   }
 
   private func problem(with ready: Ready, _ now: Instant) -> String? {
-    if ready.since > now || ready.silentSince > now { return "a timestamp lies in the future" }
+    if ready.since > now || ready.silentSince > now {
+      return "invalid link state: the time of the handshake or last activity is in the future"
+    }
     if ready.silentSince < ready.since {
-      return "the time of the last activity is earlier than the time the link became ready"
+      return "invalid link state: the last activity is earlier than the end of the handshake"
     }
     switch (side, ready.traffic) {
     case (.dialsAsClient, .client), (.dialsAsNode, .peerSender), (.accepted, .server),

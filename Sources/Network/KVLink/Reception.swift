@@ -77,7 +77,7 @@ extension Goaway {
     case .unreadable(let error):
       self.init(.protocolViolation, "protocol violation: \(error)")
     case .refused, .lost, .connectTimeout, .helloTimeout, .silence, .goaway, .rejected, .requested:
-      preconditionFailure("\(violation) is not a protocol violation")
+      preconditionFailure("expected a protocol violation, but the cause is \(violation)")
     }
   }
 }

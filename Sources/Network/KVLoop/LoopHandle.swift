@@ -30,7 +30,7 @@ package class LoopHandle: @unchecked Sendable {
   func adopt<Handle>(
     _ type: Handle.Type, start: (UnsafeMutablePointer<Handle>) -> Int32
   ) -> Int32 {
-    precondition(unsafe raw == nil, "the owner already has a libuv handle")
+    precondition(unsafe raw == nil, "cannot create a libuv handle: this object already owns one")
     let memory = UnsafeMutablePointer<Handle>.allocate(capacity: 1)
     let status = unsafe start(memory)
     guard status >= 0 else {

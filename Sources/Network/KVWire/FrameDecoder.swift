@@ -23,7 +23,9 @@ package struct FrameDecoder: Sendable {
   private var failure: WireError?
 
   package init(limit: Int = Limits.frameBytes, requiresChecksums: Bool = false) {
-    precondition(limit >= Frame.headerSize + Frame.checksumSize, "frame limit \(limit) too small")
+    precondition(
+      limit >= Frame.headerSize + Frame.checksumSize,
+      "frame size limit too small: \(limit) bytes cannot hold a header and a checksum")
     self.limit = limit
     self.requiresChecksums = requiresChecksums
   }
@@ -38,7 +40,9 @@ package struct FrameDecoder: Sendable {
   /// consumed.
   package mutating func feed(_ bytes: Bytes) {
     guard failure == nil else { return }
-    precondition(offset == chunk.count, "previous chunk has \(chunk.count - offset) unread bytes")
+    precondition(
+      offset == chunk.count,
+      "frame decoder fed too early: \(chunk.count - offset) bytes of the previous input are unread")
     chunk = bytes
     offset = 0
   }

@@ -178,8 +178,8 @@ extension Request {
     case .context: apOptions = updatedAPOptions { $0.context = reader.readRest() }
     case .timeToLive:
       // Cap the value. A time to live beyond the clock's range means that the value never expires.
-      let life = TimeAmount.microseconds(min(try reader.read(UInt64.self), UInt64.max / 1000))
-      apOptions = updatedAPOptions { $0.timeToLive = life }
+      let duration = TimeAmount.microseconds(min(try reader.read(UInt64.self), UInt64.max / 1000))
+      apOptions = updatedAPOptions { $0.timeToLive = duration }
     case .clock:
       let clock = HybridTime(try reader.read(UInt64.self))
       apOptions = updatedAPOptions { $0.clock = clock }
@@ -192,9 +192,9 @@ extension Request {
   }
 
   private func updatedAPOptions(_ change: (inout APRequestOptions) -> Void) -> APRequestOptions {
-    var terms = apOptions ?? .none
-    change(&terms)
-    return terms
+    var options = apOptions ?? .none
+    change(&options)
+    return options
   }
 
   /// Decodes a duration in microseconds, capped at one day.

@@ -157,7 +157,7 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    host.dismissClientsIfDue(hasHandedOver: areReplicasDrained, now: now.instant, &outputs)
+    host.dismissClientsIfDue(areReplicasDrained: areReplicasDrained, now: now.instant, &outputs)
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an

@@ -61,12 +61,13 @@ extension NodeRecovery {
   ) throws(StorageError) -> APEntries {
     do throws(WireError) {
       guard case .data(_, _, let payload) = record.record else {
-        throw .invalid("log record: it does not belong to an ap replica")
+        throw .invalid("log record: expected a data record of an ap replica")
       }
       return try APEntries(decoding: payload)
     } catch {
       throw .damaged(
-        "can't decode the log record of \(partition) at position \(record.position): \(error)")
+        "can't decode a log record of partition \(partition) at log position \(record.position): "
+          + "\(error)")
     }
   }
 }

@@ -214,12 +214,14 @@ extension PeerMessage {
     var entries: [LogEntry] = []
     entries.reserveCapacity(count)
     guard previousIndex.rawValue < UInt64.max - UInt64(count) - 1 else {
-      throw .invalid("append: log index overflow")
+      throw .invalid("append message: the log index overflows")
     }
     var expected = previousIndex.next
     for _ in 0..<count {
       let entry = try LogEntry(from: &reader)
-      guard entry.index == expected else { throw .invalid("append: gap in the entry indexes") }
+      guard entry.index == expected else {
+        throw .invalid("append message: the entry indexes are not consecutive")
+      }
       expected = expected.next
       entries.append(entry)
     }

@@ -20,7 +20,8 @@ struct CreationDifference {
       var tried = present
       tried.replication = replication
       if tried.creationDigest == digest {
-        return "--replication \(replication), but the current value is \(present.replication)"
+        return "--replication \(replication), but this node now has "
+          + "--replication \(present.replication)"
       }
     }
     var partitions = 1
@@ -28,7 +29,8 @@ struct CreationDifference {
       var tried = present
       tried.partitions = partitions
       if tried.creationDigest == digest {
-        return "--partitions \(partitions), but the current value is \(present.partitions)"
+        return "--partitions \(partitions), but this node now has "
+          + "--partitions \(present.partitions)"
       }
       partitions *= 2
     }
@@ -36,7 +38,7 @@ struct CreationDifference {
       var tried = present
       tried.defaultMode = mode
       if tried.creationDigest == digest {
-        return "--mode \(name), but the current value is \(other)"
+        return "--mode \(name), but this node now has --mode \(other)"
       }
     }
     return differenceOfMembers(digest)
@@ -45,13 +47,13 @@ struct CreationDifference {
   private func differenceOfMembers(_ digest: UInt64) -> String? {
     var tried = present
     tried.members = present.members.map { .init(node: $0.node, address: $0.address) }
-    if tried.creationDigest == digest { return "no --zones, but zones are now specified" }
+    if tried.creationDigest == digest { return "no --zones, but this node now has --zones" }
     // Try the most common ID lists: 1 to n, or this node alone.
     let others = (1...9).map { count in (1...UInt32(count)).map { NodeID($0) } }
     for nodes in [[present.node]] + others {
       tried.members = nodes.map { .init(node: $0, address: "") }
       if tried.creationDigest == digest {
-        return "the --peers ids \(Self.list(nodes)), but the current ids are "
+        return "the --peers ids \(Self.list(nodes)), but this node now has the --peers ids "
           + Self.list(present.members.map(\.node))
       }
     }

@@ -5,7 +5,7 @@ internal import KVLoop
 enum ListenAddress {
   static func find(_ text: String) throws(Server.StartError) -> HostPort {
     guard let address = HostPort(parsing: text) else {
-      throw Server.StartError("'\(text)' is not HOST:PORT")
+      throw Server.StartError("the listen address '\(text)' is not HOST:PORT")
     }
     do {
       return try Listener.numericAddress(of: address)

@@ -116,12 +116,12 @@ final class LogThread: Sendable {
     // Seal the log only if no write was queued after the seal request. The purpose of a seal is to
     // record on disk that the earlier batches are durable. The batch of a later write already
     // records that in its header.
-    let writes = work.last { item in
+    let lastWriteOrSeal = work.last { item in
       switch item {
       case .persist, .seal: true
       case .compact, .rewrite: false
       }
     }
-    if case .seal? = writes { try log.seal() }
+    if case .seal? = lastWriteOrSeal { try log.seal() }
   }
 }

@@ -165,7 +165,8 @@ struct OpenedStores: Sendable {
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
     var history = try directory.history()
     if let reason = history.fencedBecause {
-      throw .foreign("\(directory.path) was fenced during an earlier run: \(reason)")
+      throw .foreign(
+        "the data directory \(directory.path) was fenced during an earlier run: \(reason)")
     }
     #if PlantedFaults
       if configuration.plantedFault?.comparesStarts == false { return }

@@ -62,7 +62,7 @@ struct StartNotices: Sendable {
     if let given = configuration.givenMode, let keyspace = map.keyspace(.default),
       given != keyspace.mode
     {
-      ignored.append("--mode \(given) ('\(keyspace.name)' is \(keyspace.mode))")
+      ignored.append("--mode \(given) (keyspace '\(keyspace.name)' has mode \(keyspace.mode))")
     }
     guard !ignored.isEmpty else { return [] }
     return [

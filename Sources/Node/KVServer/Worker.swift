@@ -132,7 +132,7 @@ actor Worker {
         self?.assumeIsolated { $0.step(.datagram(payload)) }
       }
     } catch {
-      report("warning: \(error): UDP is unavailable, so gossip probes use TCP only")
+      report("warning: UDP is unavailable, so gossip probes use TCP only: \(error)")
     }
   }
 

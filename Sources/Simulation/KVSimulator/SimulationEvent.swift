@@ -38,5 +38,5 @@ enum LoopInput: Sendable {
   indirect case lookedUp(ApplyRequest)
   /// A disk read has finished. It fetched the records that this ap apply request was waiting for.
   indirect case apLookedUp(APApplyRequest)
-  case apStep(PartitionID)
+  case apBackgroundTask(PartitionID)
 }

@@ -50,10 +50,10 @@ package struct DataDirectory {
     }
     // Ignore `LOCK`, which an interrupted first start leaves behind, and `lost+found`, which exists
     // in the root of a file system.
-    let stranger = try Files.names(in: path).first { !["LOCK", "lost+found"].contains($0) }
-    if let stranger {
+    let foreignName = try Files.names(in: path).first { !["LOCK", "lost+found"].contains($0) }
+    if let foreignName {
       throw .foreign(
-        "\(path) is not empty and is not a kvnode data directory (it contains \(stranger)): "
+        "\(path) is not empty and is not a kvnode data directory (it contains \(foreignName)): "
           + "\(DirectoryAdvice.notEmpty)")
     }
     try Files.makeDirectory(path)

@@ -28,7 +28,7 @@ package final class PosixFile: SegmentFile {
       }
       filled = transfer.done
     }
-    let action = "cannot read \(path) at \(offset + transfer.done)"
+    let action = "cannot read \(path) at offset \(offset + transfer.done)"
     if let failure = transfer.failure { throw systemError(action, failure) }
     guard bytes.count == count else { throw .io("\(action): unexpected end of file") }
     return Bytes(bytes)
@@ -44,7 +44,7 @@ package final class PosixFile: SegmentFile {
     }
     guard transfer.done == bytes.count else {
       throw systemError(
-        "cannot write \(path) at \(offset + transfer.done)", transfer.failure ?? ENOSPC)
+        "cannot write \(path) at offset \(offset + transfer.done)", transfer.failure ?? ENOSPC)
     }
   }
 

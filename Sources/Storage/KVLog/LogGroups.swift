@@ -21,11 +21,11 @@ package struct LogGroups: Sendable, Hashable {
   package mutating func apply(_ record: LogRecord) throws(StorageError) {
     switch record {
     case .hardState(let group, let state):
-      guard let place = logs.index(forKey: group) else { throw Self.unknown(group) }
-      try logs.values[place].replace(state, of: group)
+      guard let slot = logs.index(forKey: group) else { throw Self.unknown(group) }
+      try logs.values[slot].replace(state, of: group)
     case .entries(let group, let entries):
-      guard let place = logs.index(forKey: group) else { throw Self.unknown(group) }
-      try logs.values[place].append(entries, of: group)
+      guard let slot = logs.index(forKey: group) else { throw Self.unknown(group) }
+      try logs.values[slot].append(entries, of: group)
     case .reset(let group, let generation, let index, let term, let configuration):
       // The term and the vote survive a reset, because other nodes rely on them.
       logs[group] = RecoveredLog(
@@ -36,8 +36,9 @@ package struct LogGroups: Sendable, Hashable {
     case .data(let plane, let partition, let payload):
       guard plane == .ap, payload.count <= Limits.logDataBytes else {
         throw .misuse(
-          "invalid data record for \(plane) \(partition) (\(payload.count) bytes): it must belong "
-            + "to an ap replica and be at most \(Limits.logDataBytes) bytes")
+          "invalid data record for \(plane) partition \(partition) (\(payload.count) bytes): a "
+            + "data record must belong to an ap replica and be at most \(Limits.logDataBytes) bytes"
+        )
       }
     }
   }
@@ -53,8 +54,8 @@ package struct LogGroups: Sendable, Hashable {
   }
 
   package mutating func compact(_ group: GroupID, through index: LogIndex) {
-    guard let place = logs.index(forKey: group) else { return }
-    logs.values[place].compact(through: index)
+    guard let slot = logs.index(forKey: group) else { return }
+    logs.values[slot].compact(through: index)
   }
 }
 
@@ -76,7 +77,7 @@ extension RecoveredLog {
     guard first.index > baseIndex, first.index <= lastIndex.next else {
       throw .misuse(
         "\(group): cannot append entries starting at index \(first.index) to a log that holds "
-          + "\(baseIndex.next) to \(lastIndex)")
+          + "indexes \(baseIndex.next) to \(lastIndex)")
     }
     if first.index <= lastIndex { outline.truncate(after: first.index.previous) }
     for entry in entries {

@@ -263,7 +263,7 @@ package enum LogRecordCodec {
       let outline = LogOutline(
         baseIndex: baseIndex, baseTerm: baseTerm, lastIndex: lastIndex, termRuns: termRuns,
         configurations: configurations)
-    else { throw .invalid("terms or configurations in a log checkpoint") }
+    else { throw .invalid("log checkpoint: a group's terms or configurations are inconsistent") }
     return RecoveredLog(hardState: hardState, generation: generation, outline: outline)
   }
 }

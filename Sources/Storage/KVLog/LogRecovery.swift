@@ -121,22 +121,22 @@ struct LogRecovery<Directory: SegmentDirectory> {
     segment.end += checkpoint.length
     var synced = segment.end
     isSealed = true
-    var halves = 0
+    var sealBatches = 0
     let limit = next.map { $0.begin - header.begin } ?? bytes.count
     while segment.end < limit, let batch = BatchHeader(at: segment.end, of: bytes, in: header) {
       if batch.kind == .end {
         if next == nil { throw missing(header.sequence + 1) }
-        throw damaged(header, segment.end, "the segment ends early, before offset \(limit)")
+        throw damaged(header, segment.end, "the segment ends too early (expected offset \(limit))")
       }
       switch batch.kind {
       case .records:
         try replay(batch, at: segment.end, of: bytes, header, isLast: next == nil)
-        halves = 0
-      case .seal: halves += 1
+        sealBatches = 0
+      case .seal: sealBatches += 1
       case .checkpoint, .end:
         throw damaged(header, segment.end, "found a checkpoint in the middle of the segment")
       }
-      isSealed = halves >= 2
+      isSealed = sealBatches >= 2
       synced = max(synced, batch.synced)
       segment.end += batch.length
     }
@@ -167,8 +167,8 @@ struct LogRecovery<Directory: SegmentDirectory> {
           }
           tornTailBytes = offset + batch.length - end
         } else if offset == end {
-          let announced = Int(bytes.load(UInt32.self, at: offset + 8))
-          tornTailBytes = min(max(announced, LogFormat.batchHeaderSize), bytes.count - offset)
+          let length = Int(bytes.load(UInt32.self, at: offset + 8))
+          tornTailBytes = min(max(length, LogFormat.batchHeaderSize), bytes.count - offset)
         }
       }
       offset += LogFormat.alignment

@@ -60,7 +60,9 @@ extension SegmentLog where Directory == MemoryDirectory {
   /// `offset` is relative to the segment's first batch. It is taken modulo the total size of the
   /// batches, so that it always falls inside the log.
   package func damage(at offset: Int, mask: UInt8 = 0xFF) throws(StorageError) {
-    precondition(offset >= 0 && mask != 0, "invalid damage: offset \(offset), mask \(mask)")
+    precondition(
+      offset >= 0 && mask != 0,
+      "corrupting the log needs an offset >= 0 and a nonzero mask: offset \(offset), mask \(mask)")
     let active = extent
     let begin = LogFormat.segmentHeaderSize
     try directory.open(LogFormat.segmentName(active.sequence))

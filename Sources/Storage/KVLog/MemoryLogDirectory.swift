@@ -115,7 +115,7 @@ package final class MemoryFile: SegmentFile {
       return
     }
     state.withLock { Self.write(bytes.prefix(count), at: offset, &$0) }
-    throw .io("write at \(offset): input/output error")
+    throw .io("write at offset \(offset): input/output error")
   }
 
   private static func write(_ bytes: ArraySlice<UInt8>, at offset: Int, _ state: inout State) {

@@ -186,11 +186,14 @@ extension RecordIndex.State {
     _ plane: Plane, _ partition: PartitionID, before position: LogPosition
   ) throws(StorageError) {
     guard plane == .ap else {
-      throw .misuse("cannot release \(plane) \(partition): use compact for a group's entries")
+      throw .misuse(
+        "cannot release log records of \(plane) partition \(partition): release is only for ap "
+          + "replicas; use compact for a Raft group's entries")
     }
     guard position <= end else {
       throw .misuse(
-        "cannot release \(plane) \(partition) before position \(position): the log ends at \(end)")
+        "cannot release log records of \(plane) partition \(partition) before position "
+          + "\(position): the log ends at position \(end)")
     }
     guard let slot = partitions.index(forKey: partition) else { return }
     partitions.values[slot].release(before: position)

@@ -217,12 +217,12 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   /// Writes the end marker. Without the marker, a log whose last segment was deleted would appear
   /// to end with this segment.
   private func endActiveSegment() throws(StorageError) {
-    var mark = ByteWriter(capacity: LogFormat.batchHeaderSize)
-    BatchHeader.begin(into: &mark)
+    var marker = ByteWriter(capacity: LogFormat.batchHeaderSize)
+    BatchHeader.begin(into: &marker)
     BatchHeader.finish(
       from: 0, kind: .end, records: 0, synced: synced, sequence: active.sequence,
-      salt: active.salt, in: &mark)
-    try active.file.write(mark.bytes, at: active.end)
+      salt: active.salt, in: &marker)
+    try active.file.write(marker.bytes, at: active.end)
     try active.file.sync()
   }
 

@@ -29,7 +29,7 @@ extension DatabaseHandle {
         chosen.raw, "max_bgerror_resume_count=0", complete.raw, message)
     }
     do throws(StorageError) {
-      let opened = try unsafe RocksError.check("open of \"state\"") { message in
+      let opened = try unsafe RocksError.check("open of the \"state\" directory") { message in
         unsafe rocksdb_open(complete.raw, path, message)
       }
       guard let opened = unsafe opened else {

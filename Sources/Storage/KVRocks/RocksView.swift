@@ -25,7 +25,8 @@ package final class RocksView: StateView, @unchecked Sendable {
     switch try database.get(key, options) {
     case .value(let value): value
     case .absent: nil
-    case .incomplete: throw .io("RocksDB read: got \"incomplete\" although file reads were allowed")
+    case .incomplete:
+      throw .io("RocksDB read: unexpected status \"incomplete\" for a read that may use the disk")
     }
   }
 

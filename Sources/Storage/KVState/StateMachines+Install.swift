@@ -221,7 +221,9 @@ extension Installation {
   fileprivate mutating func accept(
     _ chunk: SnapshotChunk, group: GroupID
   ) throws(WireError) -> Bool {
-    guard chunk.group == group else { throw .invalid("snapshot: it belongs to a different group") }
+    guard chunk.group == group else {
+      throw .invalid("snapshot: the chunk belongs to a different group")
+    }
     if chunk.sequence > 0 || nextSequence > 0 {
       guard nextSequence == 0 || (chunk.index == index && chunk.term == term) else {
         throw .invalid("snapshot: the chunk belongs to a different snapshot")

@@ -18,7 +18,7 @@ extension StateMachines {
   package func removeOrphanedState(besides known: [GroupID]) throws(StorageError) -> [OrphanedState]
   {
     let view = try store.makeView()
-    var left: [OrphanedState] = []
+    var orphans: [OrphanedState] = []
     var from = Bytes(StateKey(GroupID(0), Generation(0)).prefix)
     let end = Bytes(StateKey(GroupID(.max), Generation(.max)).prefix + [0xFF])
     while let first = try view.firstRow(from: from, to: end) {
@@ -27,13 +27,13 @@ extension StateMachines {
       if !known.contains(group),
         let last = try view.firstRow(from: all.from, to: all.to, descending: true)
       {
-        left.append(OrphanedState(group: group, generation: try Self.key(of: last).generation))
+        orphans.append(OrphanedState(group: group, generation: try Self.key(of: last).generation))
         try remove(group)
       }
       from = all.to
     }
     groupsAtStart = known
-    return left
+    return orphans
   }
 
   private static func key(of row: Bytes) throws(StorageError) -> StateKey {
@@ -71,9 +71,9 @@ extension StateMachines {
     }
     guard status.appliedIndex >= log.base, status.appliedIndex <= log.last else {
       throw .damaged(
-        "the state of group \(group) is at entry \(status.appliedIndex), but its log holds entries "
-          + "\(log.base.next) to \(log.last), so they come from different data directories: "
-          + "\(DirectoryAdvice.mixed)")
+        "the state and the log of group \(group) come from different data directories (the state "
+          + "is at entry \(status.appliedIndex), but its log holds entries \(log.base.next) to "
+          + "\(log.last)): \(DirectoryAdvice.mixed)")
     }
     return status
   }

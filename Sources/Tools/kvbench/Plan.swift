@@ -100,14 +100,15 @@ struct Plan: Sendable {
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
   func problem(withExisting keyspace: KeyspaceDescriptor) -> String? {
     guard keyspace.mode == .ap, keyspace.apSettings.isPeriodic == apSettings?.isPeriodic else {
-      return "keyspace '\(keyspace.name)' exists with a different mode or durability; choose"
-        + " another with -k"
+      return "keyspace '\(keyspace.name)' already exists with a different mode or durability than"
+        + " requested; choose another keyspace with -k"
     }
     // The workload writes without reading first, so each put would add a sibling and every key
     // would soon reach the sibling limit.
     guard keyspace.apSettings.conflict == .lastWriteWins else {
-      return "keyspace '\(keyspace.name)' keeps siblings, so every put would add a sibling; choose"
-        + " another with -k"
+      return "cannot benchmark keyspace '\(keyspace.name)': it uses --conflict siblings, so every"
+        + " put would add a value to its key instead of overwriting it; choose another keyspace"
+        + " with -k"
     }
     return nil
   }

@@ -42,8 +42,8 @@ struct Context: Sendable {
     options.after = try settings.integer("after", in: 0...UInt64.max).map { LogIndex($0) }
     options.maximumAge = try settings.duration("max-age").map { TimeAmount($0) }
     if options.consistency == nil {
-      let isOfSession = options.session != nil || options.after != nil
-      options.consistency = isOfSession ? .session : options.maximumAge.map { _ in .stale }
+      let usesSession = options.session != nil || options.after != nil
+      options.consistency = usesSession ? .session : options.maximumAge.map { _ in .stale }
     }
     if options.after != nil, options.consistency != .session {
       throw UsageError("--after requires --consistency session")
@@ -51,10 +51,10 @@ struct Context: Sendable {
     // Without a session token or an index, a session read would guarantee no more than a stale
     // read.
     if options.consistency == .session, options.session == nil, options.after == nil {
-      let file = has("session") ? "--session FILE, or " : ""
+      let file = has("session") ? "--session FILE or " : ""
       throw UsageError(
-        "a read at level session must know the session's earlier writes; pass \(file)--after INDEX"
-          + " in a cp keyspace")
+        "--consistency session requires \(file)--after INDEX, to identify the earlier writes that"
+          + " the read must see; --after works only in cp keyspaces")
     }
     if options.maximumAge != nil, options.consistency != .stale {
       throw UsageError("--max-age requires --consistency stale")

@@ -27,7 +27,8 @@ enum Kvctl {
     Flag(
       "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
       repeats: true,
-      "comma-separated node addresses: host:port, or id=host:port to override a node's address"),
+      "comma-separated node addresses (host:port). Write id=host:port to reach a node at a"
+        + " different address than the cluster map lists"),
     Flag(
       "timeout", value: "TIME", default: "5s",
       "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
@@ -73,12 +74,13 @@ enum Kvctl {
   ]
   static let pendingFlag = Flag(
     "pending", isSetting: false,
-    "in a cp keyspace, also show uncommitted values in records that running sagas have locked."
-      + " These values may still be rolled back")
+    "in a cp keyspace, also show the uncommitted values that unfinished sagas have written to"
+      + " locked records. These values may still be rolled back")
   static let sessionFlag = Flag(
     "session", value: "FILE",
     "keep a session token in FILE, so that reads see the session's earlier writes and reads. Reads"
-      + " then default to level session. To replace siblings, a put still needs --context")
+      + " then default to level session. In ap keyspaces, the token covers only the 256 most"
+      + " recently used keys, and a put replaces siblings only if you also pass --context")
 
   /// Creates a subcommand. Prefixes `name` with `kvctl` in the help text and appends `commonFlags`
   /// to `flags`.
@@ -165,9 +167,9 @@ enum Kvctl {
       command.spec, parsed, environmentPrefix: environmentPrefix,
       environment: Console.environment, read: Console.readText)
     let context = try Context(settings)
-    let ending: ExitCode
+    let exitCode: ExitCode
     do {
-      ending = try await command.run(context)
+      exitCode = try await command.run(context)
     } catch {
       await context.client.close()
       throw error
@@ -175,7 +177,7 @@ enum Kvctl {
     // Closing the client releases the retry deduplication state that the partitions keep for it.
     // Otherwise every run of kvctl would leave such state behind.
     await context.client.close()
-    return ending
+    return exitCode
   }
 
   /// Returns the arguments without the words that name the command. For a command such as `moves`,

@@ -9,14 +9,14 @@ enum ExportCommand {
   static let spec = CommandSpec(
     "kvnode export", "print the ap writes that may exist only on a stopped node",
     examples: [
-      ("kvnode export --id 3 --keyspace carts > left.jsonl", "save them for 'kvctl import'")
+      ("kvnode export --id 3 --keyspace carts > left.jsonl", "save the writes for 'kvctl import'")
     ],
     flags: NodeFlags.flags.filter { ["id", "data-dir"].contains($0.name) } + [
       Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
     ],
     notes: [
-      "Prints only the values that were not yet known to be on all replicas (those newer than the"
-        + " stable time). Recently deleted keys are listed on standard error.",
+      "Prints only the values that the node did not yet know to be on all replicas. Recently"
+        + " deleted keys are listed on standard error.",
       "Review the lines before you import them. An import is a new write: it overwrites any later"
         + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
     ])

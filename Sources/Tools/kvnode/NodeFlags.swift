@@ -26,8 +26,9 @@ enum NodeFlags {
         + " node's entry in --peers, otherwise 127.0.0.1:7400+ID)"),
     Flag(
       "mode", value: "MODE", default: "cp",
-      "mode of the keyspace 'default': cp, or ap (last write wins, level quorum); fixed when the"
-        + " cluster is created. 'kvctl keyspace create' adds keyspaces of either mode"),
+      "mode of the keyspace 'default': cp, or ap (last write wins, consistency level 'quorum');"
+        + " fixed when the cluster is created. 'kvctl keyspace create' adds keyspaces of either"
+        + " mode"),
     Flag(
       "partitions", value: "Q", default: "32",
       "number of partitions, a power of two; fixed when the cluster is created"),
@@ -40,7 +41,8 @@ enum NodeFlags {
       "the zones of all nodes; required if zones are used, and must be the same on every node"),
     Flag(
       "linearizable-reads", value: "KIND", default: "read-index",
-      "read-index, or lease (faster, and correct as long as clocks drift less than 10 %)"),
+      "how leaders serve linearizable reads: read-index, or lease (faster, and correct as long as"
+        + " clocks drift less than 10 %)"),
     Flag(
       "events", value: "FILE",
       "append events (role changes, commits, warnings, errors) to FILE as JSON lines"),
@@ -54,7 +56,9 @@ enum NodeFlags {
     Flag(
       "cache", value: "BYTES", default: "32MiB",
       "size of the block cache for records read from disk, at least 1MiB"),
-    Flag("config", value: "FILE", isSetting: false, "read flags from lines 'flag = value'"),
+    Flag(
+      "config", value: "FILE", isSetting: false,
+      "read flags from FILE, one 'flag = value' per line"),
   ]
 
   static let run = CommandSpec(

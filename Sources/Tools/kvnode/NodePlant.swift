@@ -29,8 +29,8 @@ enum NodePlant {
         + "NOT HOLD REAL DATA."
     #else
       throw UsageError(
-        "\(variable) requests the planted fault '\(name)', but this build has none: unset it, or "
-          + "build with --traits PlantedFaults")
+        "\(variable) requests the planted fault '\(name)', but this build has no planted faults: "
+          + "unset the variable, or build with --traits PlantedFaults")
     #endif
   }
 }

@@ -109,7 +109,8 @@ enum NodeSettings {
     case "listen":
       let isOfPeers = !settings.texts("peers").isEmpty
       return (
-        try listen(settings, id: id), isOfPeers ? "its entry in --peers" : "default, from the id"
+        try listen(settings, id: id),
+        isOfPeers ? "this node's entry in --peers" : "default, from the id"
       )
     case "peers": return ("\(id)=\(try listen(settings, id: id))", "default, from the id")
     default: return nil

@@ -208,7 +208,7 @@ import Testing
     }
     let before = try rows()
     let watermark = SagaWatermark(live: [], applied: stage.log.lastIndex)
-    try stage.apply(.saga(SagaEntry.ended(home: sagaGroup, watermark).encoded))
+    try stage.apply(.saga(SagaEntry.ended(coordinator: sagaGroup, watermark).encoded))
     #expect(
       stage.updates?.trackedCoordinators == []
         && stage.updates?.respondedCoordinators == [sagaGroup])

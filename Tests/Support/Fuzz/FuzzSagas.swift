@@ -41,7 +41,7 @@ extension FuzzTarget {
             SagaEntry.answer(answer).encoded.array,
             SagaEntry.timedOut(record.run, record.id, number: 1, attempt: 0).encoded.array,
             SagaEntry.reminder(GroupID(2)).encoded.array,
-            SagaEntry.ended(home: GroupID(2), watermark).encoded.array,
+            SagaEntry.ended(coordinator: GroupID(2), watermark).encoded.array,
           ]
       },
       run: { (try? SagaEntry(decoding: $0))?.encoded.isEmpty == false }),

@@ -9,8 +9,8 @@ final class EtcdClient: SystemClient {
   /// Maximum number of attempts of `add` when concurrent writes conflict with it.
   private static let addTries = 32
 
-  init(_ doors: [EtcdEndpoint], first: Int) {
-    self.endpoints = doors
+  init(_ endpoints: [EtcdEndpoint], first: Int) {
+    self.endpoints = endpoints
     current = Locked(first)
   }
 
@@ -89,9 +89,11 @@ final class EtcdClient: SystemClient {
     let deadline = ContinuousClock.now + timeout
     for _ in 0..<Self.addTries {
       let found = await read(key, .linearizable, deadline - .now)
-      guard found.outcome == .done else { return CallResult(.refused("the initial read failed")) }
+      guard found.outcome == .done else {
+        return CallResult(.refused("can't increment: reading the current value failed"))
+      }
       guard let before = Int64(found.value ?? "0") else {
-        return CallResult(.refused("not a number"))
+        return CallResult(.refused("can't increment: the current value is not a number"))
       }
       var answer = await perform(
         .replace(key: key, found.seen, new: "\(before &+ delta)"),

@@ -114,10 +114,10 @@ package final class EtcdSystem: SystemUnderTest {
   /// Returns each node's status, or `nil` for a node that does not respond.
   @concurrent
   private func statuses() async -> [Status?] {
-    let doors = directEndpoints()
-    var found = [Status?](repeating: nil, count: doors.count)
+    let endpoints = directEndpoints()
+    var found = [Status?](repeating: nil, count: endpoints.count)
     await withTaskGroup(of: (Int, Status?).self) { group in
-      for (position, endpoint) in doors.enumerated() {
+      for (position, endpoint) in endpoints.enumerated() {
         group.addTask { (position, await self.status(of: endpoint)) }
       }
       for await (position, status) in group { found[position] = status }
@@ -166,7 +166,7 @@ package final class EtcdSystem: SystemUnderTest {
           text = "the node on port \(endpoint.port) did not return a hash"
           continue
         }
-        hashes.append("\(hash) up to \(answer["compact_revision"]?.integer ?? 0)")
+        hashes.append("\(hash) (compacted at revision \(answer["compact_revision"]?.integer ?? 0))")
         revisions.insert(answer["header"]?["revision"]?.integer ?? 0)
       }
       if hashes.count == nodes, revisions.count == 1 {
@@ -187,12 +187,12 @@ package final class EtcdSystem: SystemUnderTest {
   }
 
   package func close() async {
-    let doors = state.withLock { state in
-      let doors = state.endpoints
+    let endpoints = state.withLock { state in
+      let endpoints = state.endpoints
       state.endpoints = []
-      return doors
+      return endpoints
     }
-    for endpoint in doors { endpoint.close() }
+    for endpoint in endpoints { endpoint.close() }
     loop.stop()
   }
 }

@@ -100,11 +100,14 @@ struct Leadership: Sendable {
     var bytes = 0
     var previous = LogIndex.zero
     for position in 0..<unapplied.count {
-      let one = unapplied[position]
-      if one.upTo <= previous { return "proposals out of order: \(one.upTo) after \(previous)" }
-      previous = one.upTo
-      bytes += one.bytes
+      let proposals = unapplied[position]
+      if proposals.upTo <= previous {
+        return "unapplied proposals out of order: index \(proposals.upTo) follows index \(previous)"
+      }
+      previous = proposals.upTo
+      bytes += proposals.bytes
     }
-    return bytes == unappliedBytes ? nil : "proposals total \(bytes) bytes, not \(unappliedBytes)"
+    return bytes == unappliedBytes
+      ? nil : "unapplied proposals total \(bytes) bytes, but the cached total is \(unappliedBytes)"
   }
 }

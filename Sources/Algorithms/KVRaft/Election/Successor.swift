@@ -44,10 +44,10 @@ extension RaftCore {
   /// Returns the best successor among the peers that responded recently and satisfy `isReachable`.
   /// Leader only.
   package func bestSuccessor(
-    _ way: Successor.Mode, now: Instant, where isReachable: (NodeID) -> Bool = { _ in true }
+    _ mode: Successor.Mode, now: Instant, where isReachable: (NodeID) -> Bool = { _ in true }
   ) -> Successor? {
     let needed =
-      switch way {
+      switch mode {
       case .immediate: volatile.commitIndex
       case .afterCatchUp: persistent.log.tailFirst.previous
       }

@@ -113,21 +113,23 @@ struct ReadRounds: Sendable {
       return "confirmed heartbeat round \(confirmed) exceeds the current round \(current)"
     }
     if assigned > lastTicket || resolved > assigned {
-      return "tickets out of order: resolved \(resolved), assigned \(assigned), last \(lastTicket)"
+      return "linearizable reads are out of order: read \(resolved) is the last one finished, read "
+        + "\(assigned) the last one given a heartbeat round, read \(lastTicket) the last one issued"
     }
     var number: UInt64 = 0
     var ticket = resolved
     for position in 0..<open.count {
       let round = open[position]
       if round.number <= number || round.number > current {
-        return "heartbeat round \(round.number) is out of order"
+        return "unconfirmed heartbeat rounds are out of order at round \(round.number)"
       }
       number = round.number
-      guard let its = round.ticket else { continue }
-      if its <= ticket || its > assigned {
-        return "heartbeat round \(number) has out-of-order read ticket \(its)"
+      guard let served = round.ticket else { continue }
+      if served <= ticket || served > assigned {
+        return "linearizable reads were assigned to heartbeat rounds out of order: the last read "
+          + "of round \(number) is read \(served)"
       }
-      ticket = its
+      ticket = served
     }
     return nil
   }

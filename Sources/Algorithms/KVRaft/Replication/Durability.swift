@@ -88,7 +88,9 @@ struct Durability: Sendable {
   /// Marks all persist requests up to and including `token` as durable. Returns true if more log
   /// entries are durable as a result.
   mutating func complete(_ token: PersistToken) -> Bool {
-    precondition(token <= lastEmitted, "persisted token \(token) > last emitted \(lastEmitted)")
+    precondition(
+      token <= lastEmitted,
+      "disk write \(token) completed but was never requested; the last request is \(lastEmitted)")
     guard token > completed else { return false }
     completed = token
     let before = stableIndex
@@ -101,16 +103,22 @@ struct Durability: Sendable {
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
-    if stableIndex > lastIndex { return "stable index \(stableIndex) > last index \(lastIndex)" }
+    if stableIndex > lastIndex {
+      return "last durable index \(stableIndex) exceeds the last log index \(lastIndex)"
+    }
     var previous = completed
     for position in 0..<writes.count {
       let write = writes[position]
-      if write.token <= previous { return "persist token \(write.token.rawValue) is out of order" }
-      if write.upTo > lastIndex { return "write ends at \(write.upTo) > last index \(lastIndex)" }
+      if write.token <= previous {
+        return "pending disk writes are out of order at write \(write.token.rawValue)"
+      }
+      if write.upTo > lastIndex {
+        return "a pending disk write ends at index \(write.upTo), past last log index \(lastIndex)"
+      }
       previous = write.token
     }
     if let dirtyFrom, dirtyFrom > lastIndex {
-      return "first dirty index \(dirtyFrom) > last index \(lastIndex)"
+      return "first unwritten index \(dirtyFrom) exceeds the last log index \(lastIndex)"
     }
     return nil
   }

@@ -112,7 +112,8 @@ struct Progress: Sendable {
       inflightBytes += bytes
       next = last.next
     case .snapshot:
-      preconditionFailure("append through \(last) sent to \(replica), which awaits a snapshot")
+      preconditionFailure(
+        "an append through index \(last) was sent to replica \(replica), which needs a snapshot")
     }
   }
 
@@ -218,23 +219,28 @@ struct Progress: Sendable {
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(lastIndex: LogIndex) -> String? {
-    if match >= next { return "\(replica): match index \(match) >= next index \(next)" }
-    if match > lastIndex { return "\(replica): match index \(match) > last index \(lastIndex)" }
-    if next > lastIndex.next { return "\(replica): next index \(next) > last \(lastIndex) + 1" }
+    if match >= next { return "peer \(replica): match index \(match) >= next index \(next)" }
+    if match > lastIndex {
+      return "peer \(replica): match index \(match) exceeds the leader's last index \(lastIndex)"
+    }
+    if next > lastIndex.next {
+      return "peer \(replica): next index \(next) > the leader's last index \(lastIndex) + 1"
+    }
     var bytes = 0
     var last = match
     for position in 0..<inflight.count {
       let message = inflight[position]
       if message.lastIndex <= last {
-        return "\(replica): in-flight append through \(message.lastIndex) is out of order"
+        return "peer \(replica): in-flight appends are out of order at index \(message.lastIndex)"
       }
       last = message.lastIndex
       bytes += message.bytes
     }
     if bytes != inflightBytes {
-      return "\(replica): in-flight appends total \(bytes) bytes, not \(inflightBytes)"
+      return "peer \(replica): in-flight appends total \(bytes) bytes, but the cached total is "
+        + "\(inflightBytes)"
     }
-    if last >= next { return "\(replica): in-flight index \(last) >= next index \(next)" }
+    if last >= next { return "peer \(replica): in-flight index \(last) >= next index \(next)" }
     return nil
   }
 }

@@ -72,7 +72,8 @@ struct RaftLog: Sendable {
   func entries(from: LogIndex, through: LogIndex, maxBytes: Int) -> [LogEntry] {
     precondition(
       from >= tailFirst && through <= lastIndex && from <= through,
-      "entries \(from)...\(through) are not in the in-memory tail \(tailFirst)...\(lastIndex)")
+      "requested entries \(from)...\(through) are not all in memory, which holds entries "
+        + "\(tailFirst)...\(lastIndex)")
     let start = head + (from - tailFirst)
     let limit = head + (through - tailFirst)
     // Fast path for the common case: the whole tail is requested and fits within `maxBytes`.
@@ -162,14 +163,16 @@ struct RaftLog: Sendable {
     for position in head..<slots.count {
       let index = tailFirst + (position - head)
       if slots[position].index != index {
-        return "log tail has entry \(slots[position].index) in the slot for index \(index)"
+        return "in-memory log has entry \(slots[position].index) where entry \(index) should be"
       }
       if term(at: index) != slots[position].term {
-        return "term \(slots[position].term) of entry \(index) disagrees with the log metadata"
+        return "in-memory entry \(index) has term \(slots[position].term), but the log metadata "
+          + "records a different term"
       }
       bytes += slots[position].encodedSize
     }
-    return bytes == tailBytes ? nil : "log tail totals \(bytes) bytes, not \(tailBytes)"
+    return bytes == tailBytes
+      ? nil : "in-memory log entries total \(bytes) bytes, but the cached total is \(tailBytes)"
   }
 }
 

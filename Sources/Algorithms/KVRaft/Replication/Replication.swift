@@ -146,34 +146,34 @@ struct Replication: Sendable {
   /// one, so that the receiver can bound its staleness. `confirmed` is the latest heartbeat round
   /// that a majority has confirmed, or `nil` if no timestamps may be echoed.
   mutating func sendHeartbeats(
-    toVotersOnly: Bool, _ heading: Header, echoing confirmed: UInt64?,
+    toVotersOnly: Bool, _ header: Header, echoing confirmed: UInt64?,
     into outputs: inout RaftOutputs
   ) {
     for position in peers.indices where peers[position].isVoter || !toVotersOnly {
       if let confirmed { peers[position].echo.confirm(through: confirmed) }
       // Cap the commit index at the match index, because the peer's later entries may conflict.
       let heartbeat = RaftMessage.Heartbeat(
-        commit: min(heading.commit, peers[position].match), round: heading.round,
-        leaderCommit: heading.commit,
+        commit: min(header.commit, peers[position].match), round: header.round,
+        leaderCommit: header.commit,
         echo: confirmed == nil ? nil : peers[position].echo.confirmed)
-      outputs.send(.heartbeat(heartbeat), term: heading.term, to: peers[position].replica)
+      outputs.send(.heartbeat(heartbeat), term: header.term, to: peers[position].replica)
     }
   }
 
   /// Sends each peer its missing entries, as far as its window allows. `batch` caches the entries
   /// most recently copied from the log in this event loop iteration.
   mutating func sendEntries(
-    of log: RaftLog, _ heading: Header, sharing batch: inout EntryBatch, now: Instant,
+    of log: RaftLog, _ header: Header, sharing batch: inout EntryBatch, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     for position in peers.indices {
       sendEntries(
-        toPeerAt: position, of: log, heading, sharing: &batch, now: now, into: &outputs)
+        toPeerAt: position, of: log, header, sharing: &batch, now: now, into: &outputs)
     }
   }
 
   private mutating func sendEntries(
-    toPeerAt position: Int, of log: RaftLog, _ heading: Header, sharing batch: inout EntryBatch,
+    toPeerAt position: Int, of log: RaftLog, _ header: Header, sharing batch: inout EntryBatch,
     now: Instant, into outputs: inout RaftOutputs
   ) {
     let lastIndex = log.lastIndex
@@ -184,7 +184,7 @@ struct Replication: Sendable {
         return
       }
       if next > lastIndex {
-        sendAppend([], bytes: 0, toPeerAt: position, of: log, heading, now: now, into: &outputs)
+        sendAppend([], bytes: 0, toPeerAt: position, of: log, header, now: now, into: &outputs)
         continue
       }
       if next < log.tailFirst {
@@ -196,7 +196,7 @@ struct Replication: Sendable {
           log.entries(from: next, through: lastIndex, maxBytes: settings.appendBytes))
       }
       sendAppend(
-        batch.entries, bytes: batch.bytes, toPeerAt: position, of: log, heading, now: now,
+        batch.entries, bytes: batch.bytes, toPeerAt: position, of: log, header, now: now,
         into: &outputs)
     }
   }
@@ -204,20 +204,21 @@ struct Replication: Sendable {
   /// Sends an append that starts at the peer's next index. An empty append only checks whether the
   /// peer has the previous entry.
   private mutating func sendAppend(
-    _ entries: [LogEntry], bytes: Int, toPeerAt position: Int, of log: RaftLog, _ heading: Header,
+    _ entries: [LogEntry], bytes: Int, toPeerAt position: Int, of log: RaftLog, _ header: Header,
     now: Instant, into outputs: inout RaftOutputs
   ) {
     let previous = peers[position].next.previous
     guard let previousTerm = log.term(at: previous) else {
       preconditionFailure(
-        "append's previous index \(previous) is outside log \(log.baseIndex)...\(log.lastIndex)")
+        "cannot build an append request: previous index \(previous) is outside the log's index "
+          + "range \(log.baseIndex)...\(log.lastIndex)")
     }
     outputs.send(
       .append(
         .init(
-          previousIndex: previous, previousTerm: previousTerm, commit: heading.commit,
-          round: heading.round, entries: entries)),
-      term: heading.term, to: peers[position].replica)
+          previousIndex: previous, previousTerm: previousTerm, commit: header.commit,
+          round: header.round, entries: entries)),
+      term: header.term, to: peers[position].replica)
     peers[position].sent(upTo: previous + entries.count, bytes: bytes, at: now)
   }
 
@@ -282,7 +283,7 @@ struct Replication: Sendable {
   /// Handles a heartbeat response, which carries no information about the peer's log. If in-flight
   /// appends appear to be lost, sends an empty append to find out.
   mutating func receiveHeartbeatResponse(
-    fromPeerAt position: Int, log: RaftLog, _ heading: Header, now: Instant,
+    fromPeerAt position: Int, log: RaftLog, _ header: Header, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     guard peers[position].resume(at: now, after: settings.heartbeatInterval) else { return }
@@ -290,7 +291,7 @@ struct Replication: Sendable {
       // The entries that were in flight have been compacted.
       requestSnapshot(forPeerAt: position, now: now, into: &outputs)
     } else {
-      sendAppend([], bytes: 0, toPeerAt: position, of: log, heading, now: now, into: &outputs)
+      sendAppend([], bytes: 0, toPeerAt: position, of: log, header, now: now, into: &outputs)
     }
   }
 
@@ -304,7 +305,7 @@ struct Replication: Sendable {
   /// Sends entries that were read from the log store, starting at `from`, to the peers that need
   /// them. `entries` is `nil` if they have been compacted; those peers then need a snapshot.
   mutating func logRead(
-    from: LogIndex, entries: [LogEntry]?, log: RaftLog, _ heading: Header, now: Instant,
+    from: LogIndex, entries: [LogEntry]?, log: RaftLog, _ header: Header, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     guard let entries, let last = entries.last else {
@@ -325,7 +326,7 @@ struct Replication: Sendable {
       else { continue }
       if batch.entries[0].index != next { batch = EntryBatch(Array(entries[(next - from)...])) }
       sendAppend(
-        batch.entries, bytes: batch.bytes, toPeerAt: position, of: log, heading, now: now,
+        batch.entries, bytes: batch.bytes, toPeerAt: position, of: log, header, now: now,
         into: &outputs)
     }
   }
@@ -343,7 +344,7 @@ struct Replication: Sendable {
     for position in peers.indices {
       if let broken = peers[position].brokenInvariant(lastIndex: lastIndex) { return broken }
       if peers[position].confirmedRound > round {
-        return "\(peers[position].replica): confirmed heartbeat round "
+        return "peer \(peers[position].replica): confirmed heartbeat round "
           + "\(peers[position].confirmedRound) exceeds the current round \(round)"
       }
     }

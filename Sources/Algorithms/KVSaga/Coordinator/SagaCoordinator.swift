@@ -28,7 +28,8 @@ package struct SagaCoordinator: Sendable {
   package init(_ group: GroupID, liveLimit: Int, keptLimit: Int) {
     precondition(
       liveLimit > 0 && keptLimit >= 0,
-      "invalid saga limits: \(liveLimit) unfinished, \(keptLimit) retained")
+      "invalid saga limits: the limit on unfinished sagas (\(liveLimit)) must be positive, and the "
+        + "limit on retained sagas (\(keptLimit)) must not be negative")
     self.group = group
     self.liveLimit = liveLimit
     ended = EndedSagaIndex(limit: keptLimit)
@@ -38,7 +39,8 @@ package struct SagaCoordinator: Sendable {
 
   /// Records the index of the entry being applied, and checks that indexes never decrease.
   private mutating func advance(to index: LogIndex) {
-    precondition(index >= applied, "saga entry \(index) applied out of order, after \(applied)")
+    precondition(
+      index >= applied, "saga log entry applied out of order: index \(index) after \(applied)")
     applied = index
   }
 

@@ -58,7 +58,7 @@ extension SagaRecord {
     for _ in 0..<(try reader.read(UInt8.self)) { events.append(try SagaEvent(from: &reader)) }
     try reader.finish()
     guard reached <= operations.count else {
-      throw .invalid("saga record: more steps reached than the saga has")
+      throw .invalid("saga record: the count of started steps exceeds the number of steps")
     }
     guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index else {
       throw .invalid("saga record: the header is inconsistent with the body")
@@ -83,7 +83,9 @@ package struct EndedSaga: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(WireError) {
       let version = try reader.read(UInt8.self)
-      guard version == 1 else { throw .unknownValue(what: "saga version", value: UInt64(version)) }
+      guard version == 1 else {
+        throw .unknownValue(what: "saga record format version", value: UInt64(version))
+      }
       hasEnded = try reader.read(UInt8.self) > 0
       let milliseconds = try reader.read(UInt64.self)
       let first = LogIndex(try reader.read(UInt64.self))

@@ -12,18 +12,18 @@ extension SagaDefinition {
       throw SagaProblem(
         line: 1, path: "inputs", text: "missing input '\(missing)'; pass it as \(missing)=VALUE")
     }
-    if let strange = given.keys.sorted().first(where: { !inputs.contains($0) }) {
+    if let unknown = given.keys.sorted().first(where: { !inputs.contains($0) }) {
       throw SagaProblem(
         line: 1, path: "inputs",
-        text: "unknown input '\(strange)'"
-          + SagaProblem.suggestion(for: strange, among: inputs))
+        text: "unknown input '\(unknown)'"
+          + SagaProblem.suggestion(for: unknown, among: inputs))
     }
     let planner = SagaPlanner(definition: self, values: given)
     var operations: [SagaOperation] = []
     for (at, step) in steps.enumerated() {
       // A definition that was built in code instead of parsed has not been validated yet.
-      let reading = SagaStepParser(inputs: inputs, before: Array(steps[..<at]))
-      if let rule = reading.brokenRule(step) { throw planner.problem(at, rule) }
+      let parser = SagaStepParser(inputs: inputs, before: Array(steps[..<at]))
+      if let rule = parser.brokenRule(step) { throw planner.problem(at, rule) }
       guard let found = keyspace(step.mutation.keyspace) else {
         throw planner.problem(at, "unknown keyspace '\(step.mutation.keyspace)'")
       }
@@ -53,22 +53,23 @@ private struct SagaPlanner {
 
   /// Validates a step in an ap keyspace.
   func check(_ at: Int, in keyspace: KeyspaceDescriptor) throws(SagaProblem) {
-    let name = "'\(keyspace.name)' is an ap keyspace"
+    let name = keyspace.name
     guard let pivot = definition.pivot, pivot < at else {
       throw problem(
         at,
-        "\(name), so the step cannot be compensated; move it after the step with "
-          + "\"pivot\": true")
+        "'\(name)' is an ap keyspace, so the step cannot be compensated; move it after the step "
+          + "with \"pivot\": true")
     }
     guard keyspace.apSettings.conflict == .lastWriteWins else {
       throw problem(
         at,
-        "\(name) that keeps siblings; saga steps cannot overwrite siblings, so use a "
-          + "last-write-wins keyspace")
+        "'\(name)' is an ap keyspace that keeps siblings; saga steps cannot overwrite siblings, "
+          + "so use a last-write-wins keyspace")
     }
     switch definition.steps[at].mutation.action {
     case .put, .delete: break
-    case .cas, .add, .append: throw problem(at, "\(name), which supports only put and delete steps")
+    case .cas, .add, .append:
+      throw problem(at, "'\(name)' is an ap keyspace, which supports only put and delete steps")
     }
   }
 

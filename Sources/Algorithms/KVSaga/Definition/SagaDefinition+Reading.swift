@@ -89,7 +89,7 @@ struct SagaStepParser {
   ) throws(SagaProblem) -> SagaTemplate {
     let text = try fields.textOrNumber(name)
     guard let template = SagaTemplate(text) else {
-      throw fields.problem(name, "unterminated reference; write it as ${name}")
+      throw fields.problem(name, "unterminated reference: '${' has no closing '}'")
     }
     for part in template.parts {
       switch part {
@@ -165,7 +165,10 @@ struct SagaStepParser {
     let pivot = before.first(where: \.isPivot)
     if step.isPivot {
       if let pivot { return "a saga can have only one pivot, and '\(pivot.name)' is the pivot" }
-      if step.takesLock { return "the pivot cannot take a lock: it is the last step that can fail" }
+      if step.takesLock {
+        return "the pivot cannot take a lock: locks are allowed only on steps before the pivot; "
+          + "remove 'lock'"
+      }
       if step.compensation != nil { return "the pivot is never compensated; remove 'compensate'" }
       return nil
     }
@@ -182,7 +185,8 @@ struct SagaStepParser {
     }
     switch step.mutation.action {
     case .cas, .put(_, ifAbsent: true):
-      return "a step after the pivot '\(pivot.name)' must not fail, so it cannot be conditional"
+      return "a step after the pivot '\(pivot.name)' cannot use 'cas' or 'if_absent': the "
+        + "condition could fail, and steps after the pivot must succeed"
     case .put, .delete, .add, .append: return nil
     }
   }

@@ -120,10 +120,10 @@ struct SagaFields {
 
   /// Throws if the object has a field that was not consumed.
   func finish() throws(SagaProblem) {
-    guard let strange = members.first else { return }
+    guard let unknown = members.first else { return }
     throw problem(
-      strange.name,
-      "\(what) has an unknown field '\(strange.name)'"
-        + SagaProblem.suggestion(for: strange.name, among: requestedNames))
+      unknown.name,
+      "\(what) has an unknown field '\(unknown.name)'"
+        + SagaProblem.suggestion(for: unknown.name, among: requestedNames))
   }
 }

@@ -87,7 +87,7 @@ extension SagaID {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let created = try reader.read(UInt64.self)
-    let name = try reader.readShort(limit: Limits.sagaIDBytes, what: "saga")
+    let name = try reader.readShort(limit: Limits.sagaIDBytes, what: "saga ID")
     self.init(createdMilliseconds: created, name: name)
   }
 }

@@ -45,7 +45,7 @@ package enum SagaEntry: Hashable, Sendable {
   case reminder(GroupID)
   /// The response to a reminder. It tells a participant which of the coordinator's sagas have
   /// ended.
-  case ended(home: GroupID, SagaWatermark)
+  case ended(coordinator: GroupID, SagaWatermark)
 }
 
 extension SagaRecord {
@@ -116,7 +116,7 @@ extension SagaEntry {
     case 4: self = .reminder(GroupID(try reader.read(UInt32.self)))
     case 5:
       let coordinator = GroupID(try reader.read(UInt32.self))
-      self = .ended(home: coordinator, try SagaWatermark(from: &reader))
+      self = .ended(coordinator: coordinator, try SagaWatermark(from: &reader))
     default: throw .unknownValue(what: "saga entry", value: UInt64(kind))
     }
     try reader.finish()

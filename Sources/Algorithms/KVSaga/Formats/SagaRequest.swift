@@ -98,7 +98,7 @@ package struct SagaPlan: Hashable, Sendable {
   private func problem(with step: SagaOperation, _ at: Int, pivot: Int?) -> String? {
     if let problem = step.mutation.problem { return "is invalid: \(problem)" }
     if case .add(let add) = step.mutation, add.delta == .min {
-      return "adds a delta that cannot be negated for compensation: \(add.delta)"
+      return "has an out-of-range delta (\(add.delta)): a compensation could not negate it"
     }
     if let value = step.value {
       guard value.pieces.count <= SagaValue.maximumPieces else {
@@ -126,12 +126,12 @@ package struct SagaPlan: Hashable, Sendable {
       if let pivot, pivot < at { return "is marked as compensatable but comes after the pivot" }
       guard case .delete = step.mutation, !step.takesLock else { return nil }
       return "is a delete before the pivot and must take a lock"
-    case .pivot: return pivot == at ? nil : "is a second pivot"
+    case .pivot: return pivot == at ? nil : "is a second pivot; a saga can have only one"
     case .retriable:
-      guard let pivot, pivot < at else { return "cannot be compensated and has no earlier pivot" }
+      guard let pivot, pivot < at else { return "is marked as retriable but is not after a pivot" }
       guard !steps[..<pivot].contains(where: { $0.isSameKey(as: step) }) else { return nil }
-      return "comes after the pivot but changes a key that no step before the pivot changes, so "
-        + "another saga could block it"
+      return "is not allowed after the pivot: no step before the pivot changes its key, so another "
+        + "saga could hold that key and block the step"
     }
   }
 }

@@ -13,10 +13,10 @@ extension SagaKey {
     writer.append(origin.rawValue)
     writer.append(base.rawValue)
     writer.append(UInt32(intents.count))
-    for mark in intents {
-      mark.run.encode(into: &writer)
-      mark.saga.encode(into: &writer)
-      writer.append(UInt8((mark.isShared ? 1 : 0) | (mark.isLock ? 2 : 0)))
+    for intent in intents {
+      intent.run.encode(into: &writer)
+      intent.saga.encode(into: &writer)
+      writer.append(UInt8((intent.isShared ? 1 : 0) | (intent.isLock ? 2 : 0)))
     }
     writer.append(reservation != nil)
     if let reservation {
@@ -35,13 +35,13 @@ extension SagaKey {
     let base = LogIndex(try reader.read(UInt64.self))
     let count = try reader.readCount(
       limit: Int(UInt16.max), minimumSize: 23, what: "saga write intents")
-    var marks: [WriteIntent] = []
+    var intents: [WriteIntent] = []
     for _ in 0..<count {
       let run = try SagaRun(from: &reader)
       let saga = try SagaID(from: &reader)
       let flags = try reader.read(UInt8.self)
       guard flags < 4 else { throw .unknownValue(what: "write intent flags", value: UInt64(flags)) }
-      marks.append(
+      intents.append(
         WriteIntent(run: run, saga: saga, isShared: flags & 1 != 0, isLock: flags & 2 != 0))
     }
     var reservation: Reservation?
@@ -51,7 +51,7 @@ extension SagaKey {
     }
     let pending: Record?? =
       try reader.readBool() ? .some(try Record?(from: &reader)) : .none
-    self.init(marks, reservation, origin: origin, base: base, pending: pending)
+    self.init(intents, reservation, origin: origin, base: base, pending: pending)
   }
 }
 
@@ -122,7 +122,7 @@ extension SagaRow {
     case 3: state = .refused(try CommandResult(from: &reader))
     case 4: state = .died
     case 5: state = .cancelled
-    default: throw .unknownValue(what: "saga step row state", value: UInt64(kind))
+    default: throw .unknownValue(what: "saga step state", value: UInt64(kind))
     }
   }
 

@@ -49,10 +49,10 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Restores the stored state.
   init(
-    _ marks: [WriteIntent], _ reservation: Reservation?, origin: LogIndex, base: LogIndex,
+    _ intents: [WriteIntent], _ reservation: Reservation?, origin: LogIndex, base: LogIndex,
     pending: Record??
   ) {
-    self.intents = marks
+    self.intents = intents
     self.reservation = reservation
     self.origin = origin
     self.base = base

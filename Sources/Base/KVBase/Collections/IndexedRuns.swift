@@ -38,13 +38,16 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   /// Sets `value` for `index` and all later indexes.
   package mutating func append(_ value: Value, from index: LogIndex) {
     precondition(
-      index > last.firstIndex, "run at \(index) does not follow the run at \(last.firstIndex)")
+      index > last.firstIndex,
+      "appended index \(index) is not after the start of the last range, index \(last.firstIndex)")
     runs.append(Run(firstIndex: index, value: value))
   }
 
   /// Removes the index ranges that start after `index`.
   package mutating func truncate(after index: LogIndex) {
-    precondition(index >= first.firstIndex, "truncation to \(index) before \(first.firstIndex)")
+    precondition(
+      index >= first.firstIndex,
+      "truncation index \(index) is below the first stored index \(first.firstIndex)")
     while last.firstIndex > index { runs.removeLast() }
   }
 
@@ -59,18 +62,20 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   /// Removes everything before `index`. Unlike `compact`, this also shortens the range that
   /// contains `index` so that it starts there.
   package mutating func rebase(to index: LogIndex) {
-    precondition(index >= first.firstIndex, "rebased to \(index) before \(first.firstIndex)")
+    precondition(
+      index >= first.firstIndex,
+      "new start index \(index) is below the first stored index \(first.firstIndex)")
     compact(through: index)
     runs[0].firstIndex = index
   }
 
   /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
-    if runs.isEmpty { return "the list of runs is empty" }
+    if runs.isEmpty { return "invalid log metadata: the list of index ranges is empty" }
     for position in 1..<runs.count where runs[position].firstIndex <= runs[position - 1].firstIndex
     {
-      return "runs out of order: the run at index \(runs[position].firstIndex) follows the run at "
-        + "\(runs[position - 1].firstIndex)"
+      return "invalid log metadata: index ranges are out of order: start index "
+        + "\(runs[position].firstIndex) follows start index \(runs[position - 1].firstIndex)"
     }
     return nil
   }

@@ -11,7 +11,7 @@ package struct RingQueue<Element> {
   /// Creates an empty queue that holds at most `limit` elements.
   @inlinable
   package init(limit: Int) {
-    precondition(limit > 0, "limit \(limit)")
+    precondition(limit > 0, "the queue limit must be positive, but is \(limit)")
     slots = []
     head = 0
     count = 0
@@ -29,11 +29,11 @@ package struct RingQueue<Element> {
   @inlinable
   package subscript(position: Int) -> Element {
     get {
-      precondition(position >= 0 && position < count, "position \(position) of \(count)")
+      precondition(position >= 0 && position < count, "index \(position) is outside 0..<\(count)")
       return slots[(head + position) & (slots.count - 1)].unsafelyUnwrappedInRange
     }
     set {
-      precondition(position >= 0 && position < count, "position \(position) of \(count)")
+      precondition(position >= 0 && position < count, "index \(position) is outside 0..<\(count)")
       slots[(head + position) & (slots.count - 1)] = newValue
     }
   }
@@ -95,7 +95,7 @@ extension Optional {
   /// Unwraps a queue slot. Every slot within the queue's `count` holds an element.
   @inlinable
   var unsafelyUnwrappedInRange: Wrapped {
-    guard let value = self else { preconditionFailure("an empty slot within the queue's count") }
+    guard let value = self else { preconditionFailure("corrupt queue: an element is missing") }
     return value
   }
 }

@@ -46,14 +46,15 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   package var description: String {
     switch self {
     case .inUse:
-      "stop that process first; a node of another cluster needs its own --data-dir"
+      "stop the other process first; a node of another cluster needs its own --data-dir"
     case .otherNode: "choose another --data-dir or --id"
     case .otherSettings:
       "start the node with the original settings. If those were wrong, \(Self.startFresh)"
     case .notEmpty: "choose a new or empty directory with --data-dir"
     case .lostIdentity:
       "restore only the file 'identity', from a backup of any age. If the first start of this node "
-        + "was interrupted, \(Self.startFresh). Otherwise, " + Self.lostData.description
+        + "was interrupted, \(Self.startFresh). If the first start completed and there is no "
+        + "backup, " + Self.lostData.description
     case .mixed:
       "restore 'identity', 'log' and 'state' together, as they were when the node last stopped"
     case .newerFormat: "start the newer build again"
@@ -64,9 +65,10 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
         + "older build, start all nodes of the new build with empty data directories, and run "
         + "'kvctl import'"
     case .lostData:
-      "keep the directory; the other nodes continue without it as long as they are a majority. "
-        + "Never start the node on an older copy (an image of this disk taken after the node "
-        + "stopped is not an older copy). To restore full replication, \(Self.replace)"
+      "keep the data directory; the other nodes continue without this node as long as they are a "
+        + "majority. Never start the node on an older copy of the directory. A disk image taken "
+        + "after the node stopped does not count as older. To restore full replication, "
+        + "\(Self.replace)"
     case .lostDisk:
       "start the node with its previous --data-dir. If that disk is permanently lost, "
         + "\(Self.replace)"
@@ -81,14 +83,14 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "start the node with a new, empty --data-dir and --join HOST:PORT (the address of another "
         + "node)"
     case .replaced:
-      "start the node with the --data-dir that replaced this one; if there is none yet, "
+      "start the node with the --data-dir that replaced the lost directory; if there is none yet, "
         + Self.joins.description
     case .notAMember:
       "to run as an existing member, use that member's --id and --data-dir; to join the cluster, "
         + "use an empty --data-dir and --join HOST:PORT (the address of a member); to create a "
         + "cluster that includes this node, start every node with an empty --data-dir and the "
         + "same --peers"
-    case .otherCluster: "check --peers and --data-dir"
+    case .otherCluster: "check that --peers and --data-dir refer to the same cluster"
     case .clusterOfOne:
       "If you wanted a multi-node cluster, stop this node and move its data directory away. Then "
         + "start it with --join HOST:PORT if that cluster is already running; otherwise start "
@@ -98,15 +100,15 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
     case .lostVotes:
       "Start the nodes with their original data directories. If those are lost and this cluster "
         + "has never served requests, stop all nodes, move their data directories away, and start "
-        + "them again"
+        + "the nodes again"
     }
   }
 
   /// Advice to start with an empty directory. The old directory is kept, in case the operator is
   /// wrong in assuming that it holds no data.
   private static var startFresh: String {
-    "move the directory away and start again; keep it until you have verified that no data is "
-      + "missing, and put it back if the cluster rejects the node without it"
+    "move the directory away and start again. Keep the old directory until you have verified that "
+      + "no data is missing, and put it back if the cluster rejects the node"
   }
 
   private static var replace: String {

@@ -58,7 +58,7 @@ package struct ByteWriter: Sendable {
   /// Discards everything after the first `count` bytes.
   @inlinable
   package mutating func truncate(to count: Int) {
-    precondition(count >= 0 && count <= bytes.count, "\(count) of \(bytes.count)")
+    precondition(count >= 0 && count <= bytes.count, "size \(count) is outside 0...\(bytes.count)")
     bytes.removeLast(bytes.count - count)
   }
 
@@ -89,7 +89,9 @@ package struct ByteWriter: Sendable {
   @inlinable
   package mutating func overwrite<T: FixedWidthInteger>(_ value: T, at offset: Int) {
     let size = MemoryLayout<T>.size
-    precondition(offset >= 0 && offset + size <= bytes.count, "\(offset)+\(size) of \(bytes.count)")
+    precondition(
+      offset >= 0 && offset + size <= bytes.count,
+      "cannot write \(size) bytes at offset \(offset): the buffer has \(bytes.count) bytes")
     unsafe withUnsafeBytes(of: value.bigEndian) { source in
       for i in 0..<size { bytes[offset + i] = unsafe source[i] }
     }

@@ -36,7 +36,7 @@ package struct Bytes: Sendable {
   /// The byte at `offset` from the start of this slice.
   @inlinable
   package subscript(offset: Int) -> UInt8 {
-    precondition(offset >= 0 && offset < count, "byte \(offset) of \(count)")
+    precondition(offset >= 0 && offset < count, "byte offset \(offset) is outside 0..<\(count)")
     return storage[Int(start) + offset]
   }
 
@@ -44,7 +44,8 @@ package struct Bytes: Sendable {
   @inlinable
   package subscript(range: Range<Int>) -> Bytes {
     precondition(
-      range.lowerBound >= 0 && range.upperBound <= count, "bytes \(range) of \(count)")
+      range.lowerBound >= 0 && range.upperBound <= count,
+      "byte range \(range) is outside 0..<\(count)")
     return Bytes(
       storage: storage, start: start + UInt32(range.lowerBound),
       end: start + UInt32(range.upperBound))
@@ -74,7 +75,8 @@ package struct Bytes: Sendable {
   @inlinable
   package func load<T: FixedWidthInteger & BitwiseCopyable>(_ type: T.Type, at offset: Int) -> T {
     precondition(
-      offset >= 0 && offset + MemoryLayout<T>.size <= count, "\(type) at \(offset) of \(count)")
+      offset >= 0 && offset + MemoryLayout<T>.size <= count,
+      "cannot read a value of type \(type) at offset \(offset): the slice has \(count) bytes")
     return unsafe storage.withUnsafeBytes {
       T(bigEndian: unsafe $0.loadUnaligned(fromByteOffset: Int(start) + offset, as: T.self))
     }

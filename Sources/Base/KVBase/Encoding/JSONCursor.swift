@@ -32,7 +32,8 @@ package struct JSONCursor {
 
   package init(_ bytes: [UInt8], from start: Int, to end: Int, maximumDepth: Int) {
     precondition(
-      start >= 0 && start <= end && end <= bytes.count, "\(start)..<\(end) of \(bytes.count) bytes")
+      start >= 0 && start <= end && end <= bytes.count,
+      "byte range \(start)..<\(end) is invalid for an input of \(bytes.count) bytes")
     self.bytes = bytes
     self.at = start
     self.end = end

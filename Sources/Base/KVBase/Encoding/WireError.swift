@@ -19,7 +19,7 @@ package enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
     case .truncated(let needed, let available):
       "truncated: \(needed) bytes needed, \(available) available"
     case .tooLong(let what, let length, let limit):
-      "\(what) too long: \(length), the limit is \(limit)"
+      "\(what) too long: length \(length) exceeds the limit of \(limit)"
     case .unknownValue(let what, let value): "unknown \(what) \(value)"
     case .checksum(let expected, let found):
       "checksum mismatch: found \(String(found, radix: 16)), "

@@ -133,20 +133,28 @@ package struct LogOutline: Hashable, Sendable {
   /// Describes the first violated invariant, or `nil` if all invariants hold.
   package var brokenInvariant: String? {
     if let broken = terms.brokenInvariant ?? changes.brokenInvariant { return broken }
-    if lastIndex < baseIndex { return "last index \(lastIndex) is below base index \(baseIndex)" }
+    if lastIndex < baseIndex {
+      return "invalid log metadata: last index \(lastIndex) is below compacted index \(baseIndex)"
+    }
     if terms.first.firstIndex != baseIndex {
-      return "terms start at index \(terms.first.firstIndex) instead of base index \(baseIndex)"
+      return "invalid log metadata: the list of terms must start at the last compacted index "
+        + "\(baseIndex), but starts at index \(terms.first.firstIndex)"
     }
     for position in 1..<terms.runs.count
     where terms.runs[position].term <= terms.runs[position - 1].term {
-      return "term \(terms.runs[position].term) follows term \(terms.runs[position - 1].term)"
+      return "invalid log metadata: terms must increase, but term \(terms.runs[position].term) "
+        + "follows term \(terms.runs[position - 1].term)"
     }
     if terms.last.firstIndex > lastIndex {
-      return "a term starts at index \(terms.last.firstIndex), past the end of the log"
+      return "invalid log metadata: the last term starts past the end of the log, at index "
+        + "\(terms.last.firstIndex)"
     }
-    if changes.first.index > baseIndex { return "no configuration at base index \(baseIndex)" }
+    if changes.first.index > baseIndex {
+      return "invalid log metadata: no configuration is in effect at compacted index \(baseIndex)"
+    }
     if changes.last.index > lastIndex {
-      return "a configuration is at index \(changes.last.index), past the end of the log"
+      return "invalid log metadata: the last configuration is past the end of the log, at index "
+        + "\(changes.last.index)"
     }
     return nil
   }

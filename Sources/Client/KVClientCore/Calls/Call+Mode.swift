@@ -33,15 +33,16 @@ extension Call {
         + " FILE) or use another level"
     }
     if case .scan = work {
-      return "an ap keyspace does not support scans at level session, which tracks single keys;"
-        + " use quorum, one or all"
+      return "an ap keyspace does not support scans at level session, because a session token"
+        + " tracks individual keys; use quorum, one or all"
     }
     return nil
   }
 
   private var problemWithCPOptions: String? {
     if options.context != nil {
-      return "a cp keyspace does not support contexts; make the write conditional on the version"
+      return "a cp keyspace does not support read contexts; make the write conditional on the"
+        + " version of the record instead"
     }
     if options.timeToLive != nil {
       return "a cp keyspace does not support a time to live; delete the record yourself or use an"

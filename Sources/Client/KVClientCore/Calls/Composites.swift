@@ -149,7 +149,8 @@ struct Composites: Sendable {
     case .apScan(var merge):
       defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.nextRequest()
-    case .free, .gets, .apGets, .endSessions: preconditionFailure("composite \(slot) is not a scan")
+    case .free, .gets, .apGets, .endSessions:
+      preconditionFailure("cannot request a scan page: composite call \(slot) is not a scan")
     }
   }
 
@@ -165,7 +166,10 @@ struct Composites: Sendable {
     case (.apScan(var merge), .keys(let keys)):
       defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.receive(partition: partition, keys, more: more)
-    default: preconditionFailure("composite \(slot) is not a scan of this page's keyspace mode")
+    default:
+      preconditionFailure(
+        "unexpected scan page: composite call \(slot) is not a scan, or its keyspace mode (cp or"
+          + " ap) differs from the page's")
     }
   }
 }

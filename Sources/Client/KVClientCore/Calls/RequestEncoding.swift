@@ -49,24 +49,24 @@ extension Call {
       request.body = .health
       request.encode(into: &writer)
     case .multiGet, .scan, .endSessions:
-      preconditionFailure("\(work.name) is a composite call; only its parts can be sent")
+      preconditionFailure("cannot send the call '\(work.name)': only its sub-calls can be sent")
     }
   }
 
   private func apRequestOptions(clock: HybridTime) -> APRequestOptions {
     let latest = max(clock, options.session?.clock ?? .zero)
-    var terms = APRequestOptions(
+    var result = APRequestOptions(
       context: options.context, timeToLive: options.timeToLive,
       clock: latest == .zero ? nil : latest)
-    guard options.consistency == .session else { return terms }
+    guard options.consistency == .session else { return result }
     switch work {
-    case .get(let key): terms.seen = options.session?.version(of: key, in: options.keyspace)
+    case .get(let key): result.seen = options.session?.version(of: key, in: options.keyspace)
     case .gets(let keys, _):
       precondition(keys.count == 1, "an ap session read must have 1 key, not \(keys.count)")
-      terms.seen = options.session?.version(of: keys[0], in: options.keyspace)
+      result.seen = options.session?.version(of: keys[0], in: options.keyspace)
     default: break
     }
-    return terms
+    return result
   }
 
   private func encode(
@@ -91,7 +91,8 @@ extension Call {
     into writer: inout ByteWriter
   ) {
     guard let stamp else {
-      preconditionFailure("mutation has no session stamp (route \(route))")
+      preconditionFailure(
+        "cannot encode a mutation without a client ID and sequence number (route \(route))")
     }
     let command = Command(session: stamp, body: body)
     request.consistency = options.consistency

@@ -366,7 +366,7 @@ struct PeerTable: Sendable {
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     for index in peers.indices {
       if let broken = peers[index].link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
-        return "the link to \(address(of: index)): \(broken)"
+        return "invalid state of the connection to \(address(of: index)): \(broken)"
       }
     }
     return nil

@@ -71,7 +71,7 @@ struct RouteTable: Sendable {
   /// Returns the reason why `new` cannot be a map of this cluster, or `nil` if it is acceptable.
   func problem(with new: ClusterView) -> String? {
     if new.map.clusterID != 0, clusterID != 0, new.map.clusterID != clusterID {
-      return "the node belongs to a different cluster; check the endpoints"
+      return "the node belongs to a different cluster; check that all endpoints are in one cluster"
     }
     guard new.map.isBootstrapped else { return "the node's cluster has not been bootstrapped" }
     if let view, view.map.partitions != new.map.partitions {

@@ -56,10 +56,10 @@ package struct PageToken: Hashable, Sendable {
 
   /// Returns the reason why this token is not valid for the given scan, or `nil` if it is valid.
   func problem(keyspace: KeyspaceID, query: ScanQuery) -> String? {
-    if self.keyspace != keyspace { return "the keyspace differs" }
-    if descending != query.descending { return "the scan direction differs" }
-    if keysOnly != query.keysOnly { return "the keys-only setting differs" }
-    if boundsDigest != query.boundsDigest { return "the key range differs" }
+    if self.keyspace != keyspace { return "the token is for a different keyspace" }
+    if descending != query.descending { return "the token is for the opposite scan direction" }
+    if keysOnly != query.keysOnly { return "the token is for a different keys-only setting" }
+    if boundsDigest != query.boundsDigest { return "the token is for a different key range" }
     return nil
   }
 }

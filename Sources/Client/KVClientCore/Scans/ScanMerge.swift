@@ -104,7 +104,9 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   /// Merges a partition's response. Returns `false` if the node sent an invalid page, such as keys
   /// that are out of order or out of bounds.
   mutating func receive(partition: Int, _ page: [Element], more: Bool) -> Bool {
-    precondition(cursors[partition].isInFlight, "no request in flight to partition \(partition)")
+    precondition(
+      cursors[partition].isInFlight,
+      "unexpected scan response: no request to partition \(partition) is in flight")
     cursors[partition].isInFlight = false
     guard isInOrder(page, of: partition), !(page.isEmpty && more) else { return false }
     cursors[partition].buffer = page

@@ -47,7 +47,9 @@ struct SessionWindow: Sendable {
     isUsed = true
     let added = entries.append(Entry(sequence: sequence, isDone: false))
     precondition(
-      added, "session window full at sequence \(sequence): \(entries.count) of \(entries.limit)")
+      added,
+      "too many mutations in flight: cannot add sequence number \(sequence), because the session"
+        + " window holds \(entries.count) entries (limit \(entries.limit))")
     return firstOrdinal + UInt64(entries.count - 1)
   }
 
@@ -55,7 +57,8 @@ struct SessionWindow: Sendable {
   mutating func close(_ ordinal: UInt64) {
     precondition(
       ordinal >= firstOrdinal && ordinal < firstOrdinal + UInt64(entries.count),
-      "ordinal \(ordinal) is outside the window (first \(firstOrdinal), count \(entries.count))")
+      "finished mutation is not in the session window: its entry number is \(ordinal), but the"
+        + " window has \(entries.count) entries starting at number \(firstOrdinal)")
     entries[Int(ordinal - firstOrdinal)].isDone = true
     while let first = entries.first, first.isDone {
       _ = entries.popFirst()

@@ -52,7 +52,7 @@ struct APMonitor: Sendable {
   }
 
   mutating func observe(
-    _ report: APReport, _ standing: PartitionLag?, now: Instant, _ events: inout [NodeEvent]
+    _ report: APReport, _ lag: PartitionLag?, now: Instant, _ events: inout [NodeEvent]
   ) {
     for hints in report.hints where !nodesWithHints.contains(hints.node) {
       events.append(
@@ -65,7 +65,7 @@ struct APMonitor: Sendable {
       events.append(.note(.info, "no hints are pending for node \(node.rawValue) any more"))
     }
     nodesWithHints = report.hints.map(\.node)
-    observe(standing, now: now, &events)
+    observe(lag, now: now, &events)
     guard isQuarantined != !report.quarantine.isEmpty else { return }
     isQuarantined.toggle()
     events.append(
@@ -75,22 +75,22 @@ struct APMonitor: Sendable {
   }
 
   private mutating func observe(
-    _ standing: PartitionLag?, now: Instant, _ events: inout [NodeEvent]
+    _ lag: PartitionLag?, now: Instant, _ events: inout [NodeEvent]
   ) {
     // Do not warn just after startup. The lag may date from before the restart, and anti-entropy
     // needs time to catch up.
-    let isLate = standing.map { $0.milliseconds > Self.lagThreshold.milliseconds } ?? false
+    let isLate = lag.map { $0.milliseconds > Self.lagThreshold.milliseconds } ?? false
     let isNew = now - (startedAt ?? now) <= Self.lagThreshold
     guard isLate != isStalled, !isLate || !isNew else { return }
     isStalled = isLate
-    guard isLate, let standing else {
+    guard isLate, let lag else {
       return events.append(.note(.info, "tombstone purging in ap keyspaces has resumed"))
     }
     events.append(
       .note(
         .warning,
-        "tombstones in ap keyspaces have not been purged for \(standing.milliseconds / 1000) s; "
+        "tombstones in ap keyspaces have not been purged for \(lag.milliseconds / 1000) s; "
           + "purging requires all replicas to be reachable "
-          + "(partition \(standing.partition.rawValue): \(standing.reachability))"))
+          + "(partition \(lag.partition.rawValue): \(lag.reachability))"))
   }
 }

@@ -135,14 +135,14 @@ struct APPlane: Sendable {
     _ message: ClockMessage, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
-    let shown = now.wallMilliseconds
+    let uncorrectedWallClock = now.wallMilliseconds
     let now = node.corrected(now)
     let peer = message.from.node
     switch message.body {
     case .request(let round):
       let time = node.clock.current(physical: now.wallMilliseconds)
       send(
-        .response(round: round, time, physical: shown), to: peer, context, &outputs)
+        .response(round: round, time, physical: uncorrectedWallClock), to: peer, context, &outputs)
     case .response(let round, let time, let physical):
       if let start = node.clockRounds.start(of: round) {
         node.offsets.recordMeasurement(
@@ -244,7 +244,7 @@ struct APPlane: Sendable {
     guard let at = replicas.firstIndex(where: { $0?.hasLeakedSiblings ?? false }) else {
       return node.leakedResources
     }
-    return "siblings of partition \(at)"
+    return "pending sibling writes in partition \(at)"
   }
 
   func report(now: Now) -> APReport {

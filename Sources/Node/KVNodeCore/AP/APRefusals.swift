@@ -44,7 +44,7 @@ enum APRefusals {
   static func repairTimedOut(_ partition: PartitionID, _ silent: [ReplicaID]) -> Failure {
     Failure(
       .unavailable, .none, notStarted: true,
-      "repair of partition \(partition.rawValue) timed out waiting for "
+      "repair of partition \(partition.rawValue) timed out waiting for a response from nodes "
         + "\(silent.map { "\($0.node)" }.joined(separator: ", ")); retry",
       retryAfter: .milliseconds(200))
   }
@@ -63,10 +63,10 @@ enum APRefusals {
         + "retry", retryAfter: .milliseconds(50))
   }
 
-  static func quarantined(_ node: NodeID, _ sentence: String) -> Failure {
+  static func quarantined(_ node: NodeID, _ reason: String) -> Failure {
     Failure(
       .unavailable, .clock, notStarted: true,
-      "clock skew: node \(node.rawValue) refuses ap writes: \(sentence)", retryAfter: .seconds(1))
+      "clock skew: node \(node.rawValue) refuses ap writes: \(reason)", retryAfter: .seconds(1))
   }
 
   static let badContext = Failure(

@@ -166,8 +166,8 @@ struct APReplica: Sendable {
     now: Now, _ node: inout APSharedState, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) -> Failure? {
-    if let sentence = node.offsets.quarantineReason(now: node.rawNow) {
-      return APRefusals.quarantined(context.node, sentence)
+    if let reason = node.offsets.quarantineReason(now: node.rawNow) {
+      return APRefusals.quarantined(context.node, reason)
     }
     guard !writes.isFull, node.waitingBytes < Limits.waitingWriteBytes, !context.isUnderPressure,
       !context.isLogFull, !ReplicaIntake.isBacklogFull(log, node, context)
@@ -205,9 +205,9 @@ struct APReplica: Sendable {
         log.append(entry, then: deferredAction, isEarly: isEarly)
       case .query(let query, let purpose): node.submit(query, partition, for: purpose, &outputs)
       case .reply(let caller, let reply): outputs.reply(caller, reply)
-      case .alarm(let sentence):
+      case .alarm(let message):
         alarms += 1
-        outputs.events.append(.note(.error, sentence))
+        outputs.events.append(.note(.error, message))
       case .scrubEnded(let round, let isEqual):
         let actions = rounds.driver.scrubEnded(round, isEqual: isEqual, now: now.instant)
         execute(actions, now: now, &node, &context, &outputs)
@@ -544,10 +544,11 @@ struct APReplica: Sendable {
         if !isSubmitted { hints.endLookup(replica) }
       }
     }
-    let isWhole = set.reachable(context.peers).count == set.count
+    let areAllReachable = set.reachable(context.peers).count == set.count
     let isDue = isRoundDue(context.peers, now: now.instant)
     let isUrgent = set.stage == .joint
-    if rounds.shouldStartRound(isDue: isDue, isWhole: isWhole, isUrgent: isUrgent, now: now.instant)
+    if rounds.shouldStartRound(
+      isDue: isDue, areAllReachable: areAllReachable, isUrgent: isUrgent, now: now.instant)
     {
       let number = node.clock.read(physical: now.wallMilliseconds).rawValue
       execute(

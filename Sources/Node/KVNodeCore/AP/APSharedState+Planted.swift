@@ -128,8 +128,8 @@ extension APSharedState {
     _ actions: [AntiEntropyDriver.Action], through fence: HybridTime, _ set: QuorumSet
   ) -> [AntiEntropyDriver.Action] {
     #if PlantedFaults
-      let gives = actions.contains { if case .transfer = $0 { true } else { false } }
-      if plantedFault == .committedBeforeExchange, gives {
+      let hasTransfer = actions.contains { if case .transfer = $0 { true } else { false } }
+      if plantedFault == .committedBeforeExchange, hasTransfer {
         return [.request(.commit(through: fence), set.replicas)] + actions
       }
     #endif

@@ -136,9 +136,10 @@ struct APSharedState: Sendable {
   /// operation is in progress, a nonzero counter is a leak that would permanently lower a limit.
   var leakedResources: String? {
     let counts = [
-      ("waiting writes", waitingBytes), ("reads", reads.heldBytes),
-      ("unrequested multi-get keys", reads.unrequestedKeys), ("entries to apply", backlogBytes),
-      ("unacknowledged updates", outstanding.reduce(0) { $0 + $1.bytes }),
+      ("bytes of waiting writes", waitingBytes), ("bytes held by reads", reads.heldBytes),
+      ("unrequested multi-get keys", reads.unrequestedKeys),
+      ("bytes of unapplied entries", backlogBytes),
+      ("bytes of unacknowledged updates", outstanding.reduce(0) { $0 + $1.bytes }),
     ]
     let left = counts.filter { $0.1 != 0 }
     return left.isEmpty ? nil : left.map { "\($0.0): \($0.1)" }.joined(separator: ", ")

@@ -56,7 +56,9 @@ struct PendingTable<Element: Sendable>: Sendable {
     _modify {
       if let at = position(number) {
         yield &slots[at].element
-        precondition(slots[at].element != nil, "element \(number) was set to nil in place")
+        precondition(
+          slots[at].element != nil,
+          "pending table: element \(number) was set to nil; use remove(_:) to delete an element")
       } else {
         var nothing: Element?
         yield &nothing

@@ -75,8 +75,9 @@ enum ReplicaIntake {
     outputs.events.append(
       .note(
         .error,
-        "\(message.partition): ignoring a message from \(message.from): its stable time "
-          + "\(message.stable) is from an anti-entropy round that did not include this replica"))
+        "\(message.partition): ignoring a message from replica \(message.from): the sender has "
+          + "completed an anti-entropy round (up to time \(message.stable)) in which this replica "
+          + "did not take part"))
     return false
   }
 }

@@ -188,9 +188,9 @@ struct BootstrapProtocol: Sendable {
 
   private static func advice(undecided: [NodeID]) -> String {
     let names = undecided.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
-    return "bootstrap is stuck: a majority of the original data directories is missing, so the "
-      + "cluster can't elect a leader or admit this node. All nodes respond. Nodes that have "
-      + "already voted: \(names). \(DirectoryAdvice.lostVotes)"
+    return "bootstrap is stuck: all nodes respond, but a majority of the original data directories "
+      + "is missing, so the cluster can't elect a leader or admit this node. Nodes that have "
+      + "already taken part in an election: \(names). \(DirectoryAdvice.lostVotes)"
   }
 
   // MARK: Replicas

@@ -359,9 +359,9 @@ struct Host: Sendable {
           ?? checkForRollback(hello, now: now, &shardInputs, &outputs)
       }
     MutualRefusal.identifySender(of: &problem, membership, peers, participation)
-    let isLetIn = inbound.decide(
+    let isAccepted = inbound.decide(
       connection, hello, problem, own: membership.hello, now: now, &outputs)
-    if isLetIn, hello.role == .node {
+    if isAccepted, hello.role == .node {
       peers.appeared(hello, hello: membership.hello, now: now, &outputs)
     }
   }
@@ -501,11 +501,12 @@ struct Host: Sendable {
   /// fenced (banned from the cluster), or if it is shutting down and has either finished its work
   /// or exceeded `drainTimeout`.
   ///
-  /// - Parameter hasHandedOver: The node is shutting down and its replicas have no work left.
-  mutating func dismissClientsIfDue(hasHandedOver: Bool, now: Instant, _ outputs: inout NodeOutputs)
-  {
+  /// - Parameter areReplicasDrained: The node is shutting down and its replicas have no work left.
+  mutating func dismissClientsIfDue(
+    areReplicasDrained: Bool, now: Instant, _ outputs: inout NodeOutputs
+  ) {
     let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false
-    guard participation.isFenced || hasHandedOver || isOverdue else { return }
+    guard participation.isFenced || areReplicasDrained || isOverdue else { return }
     inbound.dismissClients(now: now, &outputs)
   }
 

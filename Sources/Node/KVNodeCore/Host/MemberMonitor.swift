@@ -88,8 +88,8 @@ struct MemberMonitor: Sendable {
       outputs.events.append(
         .note(
           .warning,
-          "UDP datagrams to or from node \(node.rawValue) are lost; it responds only over TCP: "
-            + "allow UDP on the same port (\(core.address(of: node) ?? "-"))"))
+          "UDP datagrams to or from node \(node.rawValue) are lost, so the node responds only over "
+            + "TCP: allow UDP traffic to and from the address \(core.address(of: node) ?? "-")"))
     }
     let news = GossipChanges(
       appeared: gossipOutputs.changes.filter { $0.liveness == .up }.map(\.node),

@@ -199,7 +199,7 @@ struct Membership: Sendable {
 
   func problem(withNode hello: Hello) -> Goaway? {
     guard hello.node != configuration.node else {
-      return Goaway(.wrongNode, "duplicate node ID: both sides are node \(hello.node.rawValue)")
+      return Goaway(.wrongNode, "duplicate node ID: two nodes have the ID \(hello.node.rawValue)")
     }
     // Check the cluster ID before the member list, because each cluster has its own list.
     guard !isOfAnotherCluster(hello) else {

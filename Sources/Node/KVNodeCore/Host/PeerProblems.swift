@@ -52,8 +52,8 @@ struct PeerProblems: Sendable {
       because ?? (end.wasReady ? "connection lost" : "\(address) closed the connection")
     case .connectTimeout: "connection to \(address) timed out"
     case .helloTimeout: "\(address) accepted the connection but sent no HELLO"
-    case .silence: "stopped responding"
-    case .goaway(let goaway): "rejected this node: \(goaway.message)"
+    case .silence: "the peer stopped responding"
+    case .goaway(let goaway): "the peer rejected this node: \(goaway.message)"
     case .rejected(let goaway): goaway.message
     case .version(let lowest, let highest):
       "protocol version mismatch: the peer supports versions \(lowest) to \(highest), this node "

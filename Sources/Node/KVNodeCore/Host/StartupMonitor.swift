@@ -39,18 +39,18 @@ struct StartupMonitor: Sendable {
   ) -> String {
     let reason: String
     if !isAdmitted {
-      reason =
-        "this node is new and must contact enough peers before it can participate; not connected"
+      reason = "this node is new and must contact enough peers before it can participate"
     } else if !isBootstrapped, unreachable.isEmpty {
       reason = "the cluster is bootstrapping"
     } else if !isBootstrapped {
-      reason = "waiting for a majority to bootstrap the cluster; unreachable"
+      reason = "waiting for a majority of the nodes to bootstrap the cluster"
     } else if unreachable.count * 2 >= others + 1 {
-      reason = "waiting for a majority of the nodes; unreachable"
+      reason = "waiting for a majority of the nodes to become reachable"
     } else {
       return ""
     }
-    return unreachable.isEmpty ? reason : "\(reason): \(problems.describe(unreachable))"
+    return unreachable.isEmpty
+      ? reason : "\(reason); no connection to these nodes: \(problems.describe(unreachable))"
   }
 
   /// Records why the link to `node` ended. Returns a warning to log, or `nil` for a network failure

@@ -24,7 +24,7 @@ struct GroupReads: Sendable {
   var nextDeadline: Instant { waiting.nextDeadline }
 
   mutating func request(
-    _ command: ReadCommand, _ terms: ReadConstraints, caller: Caller, _ own: LocalReplica,
+    _ command: ReadCommand, _ constraints: ReadConstraints, caller: Caller, _ own: LocalReplica,
     _ raft: inout RaftCore, applied: LogIndex, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
   ) {
@@ -33,11 +33,11 @@ struct GroupReads: Sendable {
       return outputs.fail(caller, context.overloaded("read queue"))
     }
     var read = PendingRead(
-      caller: caller, command: command, served: .readIndex, deadline: terms.deadline,
+      caller: caller, command: command, served: .readIndex, deadline: constraints.deadline,
       bytes: bytes)
-    switch terms.level {
+    switch constraints.level {
     case .linearizable, .quorum:
-      if terms.level == .linearizable, context.linearizableReads == .lease,
+      if constraints.level == .linearizable, context.linearizableReads == .lease,
         let index = raft.leaseRead(now: now)
       {
         read.served = .lease
@@ -56,7 +56,7 @@ struct GroupReads: Sendable {
           return serve(read, own, raft, at: .zero, applied: applied, &context, &outputs)
         }
       #endif
-      read.required = terms.after ?? .zero
+      read.required = constraints.after ?? .zero
       if raft.role == .leader, read.required > raft.lastIndex {
         waitForRound(read, own, &raft, now: now, &context, &outputs)
       } else {
@@ -64,13 +64,13 @@ struct GroupReads: Sendable {
       }
     case .stale:
       let age = raft.age(now: now)
-      if let limit = terms.maximumAge, age.map({ $0 > limit }) ?? true {
+      if let limit = constraints.maximumAge, age.map({ $0 > limit }) ?? true {
         let failure = Refusals.tooOld(age: age, limit: limit, node: context.node)
         return fail(read, failure, &context, &outputs)
       }
       read.served = .stale
       serve(read, own, raft, at: .zero, applied: applied, &context, &outputs)
-    case .one, .all: fail(read, Refusals.readLevel(terms.level), &context, &outputs)
+    case .one, .all: fail(read, Refusals.readLevel(constraints.level), &context, &outputs)
     }
   }
 

@@ -34,7 +34,8 @@ struct ProposalQueue: Sendable {
       guard let caller = first.caller else { continue }
       precondition(
         first.index >= firstIndex,
-        "pending proposal \(first.index) precedes the applied batch starting at \(firstIndex)")
+        "a pending proposal was skipped: its index \(first.index) is before the applied batch, "
+          + "which starts at index \(firstIndex)")
       receipt.index = first.index
       outputs.reply(caller, .applied(result.results[first.index - firstIndex], receipt))
     }

@@ -93,10 +93,12 @@ struct RaftGroup: Engine {
       applying.index <= raft.commitIndex || transfers.isResetting,
       "\(group): applied index \(applying.index) exceeds commit index \(raft.commitIndex)")
     precondition(
-      isLeader || proposals.isEmpty, "\(group): \(raft.role) has \(proposals.count) open proposals")
+      isLeader || proposals.isEmpty,
+      "\(group): a non-leader (role \(raft.role)) has \(proposals.count) pending proposals")
     precondition(
       isLeader || reads.waitingForRound == 0,
-      "\(group): \(reads.waitingForRound) reads wait for ReadIndex on a \(raft.role)")
+      "\(group): a non-leader (role \(raft.role)) has \(reads.waitingForRound) reads that wait "
+        + "for a ReadIndex round")
   }
 
   // MARK: Requests
@@ -110,9 +112,9 @@ struct RaftGroup: Engine {
       if let failure = propose(command, caller: caller, now: now, &context, &outputs) {
         outputs.fail(caller, failure)
       }
-    case .read(let command, let terms):
+    case .read(let command, let limits):
       reads.request(
-        command, terms, caller: caller, own, &raft, applied: applying.index, now: now.instant,
+        command, limits, caller: caller, own, &raft, applied: applying.index, now: now.instant,
         &context, &outputs)
     }
   }
@@ -189,7 +191,7 @@ struct RaftGroup: Engine {
     _ message: PeerMessage, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) throws(WireError) {
     guard raft.admits(message.term) else {
-      throw .invalid("peer message: term is too far above the group's current term")
+      throw .invalid("peer message: its Raft term is too far above the group's current term")
     }
     guard message.to == identity.id, !transfers.isResetting else { return }
     switch message.body {
@@ -314,9 +316,9 @@ struct RaftGroup: Engine {
       reads.advance(
         read, own, raft, applied: applying.index, now: now.instant, &context, &outputs)
     }
-    for order in requested.readLogs {
+    for read in requested.readLogs {
       _ = readLog(
-        from: order.from, through: order.through, maxBytes: order.maxBytes, for: .replicate,
+        from: read.from, through: read.through, maxBytes: read.maxBytes, for: .replicate,
         &context, &outputs)
     }
     for follower in requested.snapshotsNeeded {

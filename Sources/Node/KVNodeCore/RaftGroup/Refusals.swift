@@ -86,8 +86,8 @@ enum Refusals {
     #endif
     return Failure(
       .failedPrecondition, .createdAhead, notStarted: true,
-      "client clock is ahead: the client ID was created \(created - present) ms after the current "
-        + "time on node \(context.node.rawValue); correct the clock on the client's machine",
+      "client clock is ahead: the creation time in the client ID is \(created - present) ms ahead "
+        + "of the time on node \(context.node.rawValue); correct the clock on the client's machine",
       renewAt: present)
   }
 
@@ -103,14 +103,13 @@ enum Refusals {
   }
 
   static func tooOld(age: TimeAmount?, limit: TimeAmount, node: NodeID) -> Failure {
-    let what =
+    let reason =
       age.map {
-        "may be \($0) old, and the limit is \(limit); raise or omit --max-age"
-      } ?? "has an unknown age, because the node has not heard from a leader since it started; "
-      + "omit --max-age, or retry once there is a leader"
-    return Failure(
-      .unavailable, .tooOld, notStarted: true,
-      "replica is too stale: the data on node \(node.rawValue) \(what)")
+        "the data on node \(node.rawValue) may be \($0) old, but the maximum age is \(limit); "
+          + "raise or omit --max-age"
+      } ?? "the data on node \(node.rawValue) has an unknown age, because the node has not heard "
+      + "from a leader since it started; omit --max-age, or retry once there is a leader"
+    return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
   }
 
   /// Returns the error for a request that the keyspace's mode does not support. `problem` is a
@@ -143,9 +142,9 @@ enum Refusals {
   ) -> Failure {
     Failure(
       .outOfRange, .malformed, notStarted: true,
-      "entry \(required) of \(name(of: group)) does not exist: the log of the leader, "
-        + "node \(node.rawValue), ends at entry \(last); pass --after a value from a receipt of "
-        + "this cluster")
+      "entry \(required) of \(name(of: group)) does not exist: the leader's log on "
+        + "node \(node.rawValue) ends at entry \(last); set --after to an index from a receipt "
+        + "that this cluster issued")
   }
 
   static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {

@@ -19,8 +19,8 @@ struct SagaOutboxEntry: Sendable {
   }
 
   /// Creates an entry addressed to the coordinator partition of the response's saga.
-  init(to answer: SagaResponse) {
-    self.init(destination: .group(answer.run.coordinator), entry: .answer(answer))
+  init(to response: SagaResponse) {
+    self.init(destination: .group(response.run.coordinator), entry: .answer(response))
   }
 }
 
@@ -62,7 +62,7 @@ struct SagaDriver: Sendable {
     _ updates: SagaUpdates, of group: GroupID, through index: LogIndex, now: Instant,
     _ context: inout ShardContext
   ) {
-    for answer in updates.responses { context.sagaOutbox.append(SagaOutboxEntry(to: answer)) }
+    for response in updates.responses { context.sagaOutbox.append(SagaOutboxEntry(to: response)) }
     reminders.applied(updates, now: now)
     #if PlantedFaults
       if context.plantedFault == .sagasJudgedEarly, known == nil { known = [] }
@@ -80,7 +80,7 @@ struct SagaDriver: Sendable {
     let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
     for other in updates.reminders {
       context.sagaOutbox.append(
-        SagaOutboxEntry(destination: .group(other), entry: .ended(home: group, watermark)))
+        SagaOutboxEntry(destination: .group(other), entry: .ended(coordinator: group, watermark)))
     }
   }
 

@@ -36,8 +36,8 @@ struct SagaReminders: Sendable {
       }
     }
     // Postpone reminders to an active coordinator, whose messages already report the ended sagas.
-    for answer in updates.responses {
-      guard let at = coordinators.firstIndex(where: { $0.group == answer.run.coordinator }) else {
+    for reply in updates.responses {
+      guard let at = coordinators.firstIndex(where: { $0.group == reply.run.coordinator }) else {
         continue
       }
       coordinators[at].pause = Self.firstPause

@@ -112,11 +112,11 @@ struct WaitingReads: Sendable {
 
   /// Removes and returns the matching reads among those that wait for leadership to be confirmed.
   /// The others keep their order.
-  private mutating func takeTicketed(_ goes: (PendingRead) -> Bool) -> [PendingRead] {
+  private mutating func takeTicketed(_ matches: (PendingRead) -> Bool) -> [PendingRead] {
     var removed: [PendingRead] = []
     for _ in 0..<ticketed.count {
       guard let first = ticketed.popFirst() else { break }
-      if goes(first.read) { removed.append(first.read) } else { ticketed.append(first) }
+      if matches(first.read) { removed.append(first.read) } else { ticketed.append(first) }
     }
     attached = min(attached, ticketed.count)
     return removed

@@ -40,7 +40,8 @@ struct ReadBudget: Sendable {
     let left = connections[connection, default: 0] - cost
     precondition(
       left >= 0 && bytes >= 0,
-      "read budget underflow: released \(cost) bytes of \(connection), which holds \(left + cost)")
+      "read budget underflow: released \(cost) bytes for connection \(connection), which had "
+        + "reserved \(left + cost) bytes")
     connections[connection] = left == 0 ? nil : left
   }
 

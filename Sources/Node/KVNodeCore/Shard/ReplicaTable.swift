@@ -61,8 +61,8 @@ struct ReplicaTable: Sendable {
   mutating func add(_ group: RaftGroup) {
     precondition(
       group.handle == nextHandle && slot(of: group.group) == nil,
-      "cannot add \(group.group) with handle \(group.handle): the group already has a slot, or "
-        + "the handle is not the next free one (\(nextHandle))")
+      "cannot add a replica of group \(group.group): either the group already has a replica on "
+        + "this node, or handle \(group.handle) is not the next free handle (\(nextHandle))")
     if let slot = free.popLast() {
       groups[slot] = group
       isLive[slot] = true

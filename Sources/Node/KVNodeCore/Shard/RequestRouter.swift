@@ -144,7 +144,9 @@ struct RequestRouter: Sendable {
       if let failure = problem(withKeyspace: step.keyspace) { return failure }
       let keyspace = map.keyspace(step.keyspace)
       guard (keyspace?.mode == .ap) == step.isAP else {
-        return Refusals.wrongMode("a saga step was planned for the wrong keyspace mode (cp or ap)")
+        return Refusals.wrongMode(
+          "keyspace mode mismatch: a saga step is marked as cp but uses an ap keyspace, or "
+            + "vice versa")
       }
       if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
         return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
@@ -193,8 +195,8 @@ struct RequestRouter: Sendable {
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,
       // route the request as a plain read.
-      guard case .engine(let group, .read(_, let terms)) = route else { return route }
-      return .engine(group, .read(command, terms))
+      guard case .engine(let group, .read(_, let constraints)) = route else { return route }
+      return .engine(group, .read(command, constraints))
     }
     if let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap {
       guard let partition = group.partition else {
@@ -202,17 +204,17 @@ struct RequestRouter: Sendable {
       }
       return apRoute.read(keyspace, command, request, partition: partition, now: now)
     }
-    let terms = ReadConstraints(
+    let constraints = ReadConstraints(
       level: request.consistency ?? .linearizable,
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
-    return .engine(group, .read(command, terms))
+    return .engine(group, .read(command, constraints))
   }
 
   private func route(_ command: RepairCommand, _ request: Request, now: Instant) -> Route {
     if let failure = problem(withKeyspace: command.keyspace) { return .refused(failure) }
     guard let partition = request.group?.partition else {
-      return .refused(Self.malformed("a repair request must specify its partition's group"))
+      return .refused(Self.malformed("a repair request must specify the partition to repair"))
     }
     guard let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap else {
       return .refused(Refusals.wrongMode(RepairCommand.cpKeyspaceMessage))

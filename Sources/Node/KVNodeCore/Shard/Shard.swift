@@ -465,17 +465,17 @@ struct Shard: Sendable {
 
   /// Routes each entry in the saga outbox to the leader of its destination group.
   private mutating func deliverSagaOutbox(now: Now, _ outputs: inout NodeOutputs) {
-    let mail = context.sagaOutbox
+    let outbox = context.sagaOutbox
     context.sagaOutbox = []
-    for one in mail {
+    for item in outbox {
       let group =
-        switch one.destination {
+        switch item.destination {
         case .group(let group): group
         case .key(let key): router.group(of: key)
         }
-      let post = SagaEnvelope(
-        from: context.node, to: context.node, group: group, hops: 0, entry: one.entry.encoded)
-      deliver(post, one.entry, now: now, &outputs)
+      let envelope = SagaEnvelope(
+        from: context.node, to: context.node, group: group, hops: 0, entry: item.entry.encoded)
+      deliver(envelope, item.entry, now: now, &outputs)
     }
   }
 

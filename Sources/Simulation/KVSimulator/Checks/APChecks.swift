@@ -71,7 +71,8 @@ struct APChecks {
   func problem(withOnlyWrite name: KeyName, at time: HybridTime) -> String? {
     let versions = (updates[name] ?? []).map(\.version)
     guard versions.count == 1, versions[0].time == time else {
-      return "\(name.key) was written with versions \(versions); its saga recorded one at \(time)"
+      return "a saga must write key \(name.key) exactly once, with timestamp \(time), but the key "
+        + "was written with versions \(versions)"
     }
     return nil
   }
@@ -87,11 +88,10 @@ struct APChecks {
       var known = updates[keyed.name] ?? []
       if let same = known.first(where: { $0.version == version }) {
         if same.record != keyed.record {
-          findings.append(
-            (
-              .versions,
-              "version \(version) of \(keyed.name.key) reused for another write on n\(node + 1)"
-            ))
+          let what =
+            "n\(node + 1) logged a write to key \(keyed.name.key) with version \(version), but a "
+            + "different write already has that version"
+          findings.append((.versions, what))
         }
         continue
       }
@@ -162,12 +162,16 @@ struct APChecks {
     if status.stable < before.stable || status.fence < before.fence
       || status.ceiling < before.ceiling || status.latest < before.latest
     {
-      findings.append(
-        (.stableTime, "\(name), \(status.partition): status regressed from \(before) to \(status)"))
+      let what =
+        "a timestamp in the replica status of \(status.partition) on \(name) decreased: the status "
+        + "was \(before) and is now \(status)"
+      findings.append((.stableTime, what))
     }
     if status.stable > status.fence {
-      findings.append(
-        (.stableTime, "\(name), \(status.partition): stable time exceeds the fence: \(status)"))
+      let what =
+        "the replica of \(status.partition) on \(name) reports convergence up to a time for which "
+        + "it still accepts writes: \(status)"
+      findings.append((.stableTime, what))
     }
     if status.stable > highestStable(of: status.partition) {
       checkExchange(status.partition, through: status.stable, name)
@@ -186,12 +190,10 @@ struct APChecks {
     for key in names where Ring.partition(of: key.key, partitions: partitions) == partition {
       let merged = latest.map { $0[key] ?? .zero }
       guard merged.allSatisfy({ $0 <= stable }), Set(merged).count > 1 else { continue }
-      findings.append(
-        (
-          .stableTime,
-          "\(name) committed stable time \(stable) before the replicas of \(key.key) converged; "
-            + "latest merged timestamps by node: \(merged)"
-        ))
+      let what =
+        "\(name) recorded that all replicas agree up to time \(stable), but they differ on key "
+        + "\(key.key); the key's newest timestamps, by node, are \(merged)"
+      findings.append((.stableTime, what))
     }
   }
 
@@ -217,11 +219,10 @@ struct APChecks {
       guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
       let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
       if a != b {
-        findings.append(
-          (
-            .stableTime,
-            "\(key.key) diverges at stable time \(stable): \(first.node) has \(a), \(name) \(b)"
-          ))
+        let what =
+          "replicas that must agree up to time \(stable) differ on key \(key.key): \(first.node) "
+          + "has versions \(a), but \(name) has versions \(b)"
+        findings.append((.stableTime, what))
       }
     }
   }
@@ -272,11 +273,10 @@ struct APChecks {
     guard let known else { return }
     highest[key] = max(highest[key] ?? .zero, version)
     if version <= known.acknowledged {
-      findings.append(
-        (
-          .realTime,
-          "\(key.key): version \(version) is not above the acknowledged \(known.acknowledged)"
-        ))
+      let what =
+        "a write to key \(key.key) got version \(version), although an earlier write had already "
+        + "been acknowledged with the equal or higher version \(known.acknowledged)"
+      findings.append((.realTime, what))
     }
   }
 
@@ -295,12 +295,10 @@ struct APChecks {
       default: 1
       }
     guard !isPeriodic, holders < needed else { return }
-    findings.append(
-      (
-        .acknowledgedWrite,
-        "write \(receipt.version) of \(key.key) was acknowledged at level '\(receipt.level)', but "
-          + "only \(holders) replicas have it"
-      ))
+    let what =
+      "write \(receipt.version) of key \(key.key) was acknowledged at level '\(receipt.level)', "
+      + "but only \(holders) replicas have it"
+    findings.append((.acknowledgedWrite, what))
   }
 
   /// Checks a `quorum` read of a key that keeps siblings and is only written at `quorum` or `all`.
@@ -323,14 +321,14 @@ struct APChecks {
       }
       for node in statuses.indices where !holds(node, PartitionID(UInt16(partition))) {
         guard let left = statuses[node][partition], !left.isBlank else { continue }
-        unsettled.append("\(nodes[node]) still has state of a removed replica: \(left)")
+        unsettled.append("\(nodes[node]) still has state of a removed replica, with status \(left)")
       }
       let latest = max(latestApplied(partition), all.map(\.1.latest).max() ?? .zero)
       for (name, status) in all
       where status.stable < latest || !status.hints.isEmpty || all[0].1.stable != status.stable
         || status.tombstones > 0
       {
-        unsettled.append("\(name): \(status)")
+        unsettled.append("the replica on \(name) has status \(status)")
       }
     }
     return unsettled
@@ -370,17 +368,15 @@ struct APChecks {
         else {
           continue
         }
-        findings.append(
-          (
-            .acknowledgedWrite,
-            "acknowledged write \(update.version) of \(key.key) was lost: \(name) holds "
-              + "\(live), and no later write superseded it"
-          ))
+        let what =
+          "acknowledged write \(update.version) of key \(key.key) was lost: no later write "
+          + "superseded it, and \(name) holds only versions \(live)"
+        findings.append((.acknowledgedWrite, what))
       }
       for value in record?.live ?? []
       where !(updates[key] ?? []).contains(where: { $0.record.live == [value] }) {
-        findings.append(
-          (.acknowledgedWrite, "\(name) has \(value.version) of \(key.key), which no client wrote"))
+        let what = "\(name) holds version \(value.version) of key \(key.key), which no client wrote"
+        findings.append((.acknowledgedWrite, what))
       }
     }
   }

@@ -101,7 +101,7 @@ struct APDurabilityChecks {
   /// Records an outgoing request, or checks an outgoing response. If the response acknowledges an
   /// item that is not durable yet, returns a description of that item; otherwise returns `nil`.
   mutating func sends(_ message: APMessage, from node: Int) -> String? {
-    func ask(_ number: UInt64, _ claim: Claim) {
+    func trackRequest(_ number: UInt64, _ claim: Claim) {
       let request = RequestKey(
         partition: message.partition, from: message.from, to: message.to, number: number)
       requests[request] = claim
@@ -109,13 +109,15 @@ struct APDurabilityChecks {
     let answered: UInt64
     switch message.body {
     case .update(let operation, let keyed, _, isPeriodic: false):
-      if let version = keyed.record.assignedVersion { ask(operation, .update(keyed.name, version)) }
+      if let version = keyed.record.assignedVersion {
+        trackRequest(operation, .update(keyed.name, version))
+      }
       return nil
     case .merge(let transfer, let records):
-      ask(transfer, Claim(merging: records))
+      trackRequest(transfer, Claim(merging: records))
       return nil
     case .round(.fence(let round, let through)):
-      ask(round, .fence(message.partition, through))
+      trackRequest(round, .fence(message.partition, through))
       return nil
     case .updateAnswer(let operation, .stored): answered = operation
     case .mergeAnswer(let transfer): answered = transfer

@@ -163,8 +163,8 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) accepted update \(latest) of \(keyed.name.key) at or below its write fence "
-              + "\(replica.fence)"
+            "\(name) accepted a write to key \(keyed.name.key) with timestamp \(latest), although "
+              + "it had promised to reject timestamps up to \(replica.fence) (its write fence)"
           ))
       }
       check(latest, keyed.name, limit: limit, name)
@@ -174,8 +174,8 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) merged records from a replica with stable time \(floor), which is above its "
-              + "own stable time \(replica.stable)"
+            "\(name) merged records too early: the sender treats all replicas as converged up to "
+              + "time \(floor), but the receiver does so only up to time \(replica.stable)"
           ))
       }
       for keyed in records { check(keyed.record.latest, keyed.name, limit: limit, name) }
@@ -186,7 +186,8 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) committed stable time \(through) above its write fence \(replica.fence)"
+            "\(name) recorded that all replicas agree up to time \(through), but it still accepts "
+              + "writes with timestamps above \(replica.fence)"
           ))
       }
       nodes[node].replicas[at].stable = max(replica.stable, through)
@@ -206,8 +207,8 @@ struct APLogChecks {
     findings.append(
       (
         .versions,
-        "\(replica) accepted timestamp \(time) for \(name.key), which is too far ahead of its "
-          + "clock (limit: \(limit))"
+        "\(replica) accepted a timestamp too far ahead of its clock: key \(name.key) has timestamp "
+          + "\(time), and the limit is \(limit)"
       ))
   }
 
@@ -221,8 +222,9 @@ struct APLogChecks {
     findings.append(
       (
         .admission,
-        "\(name) accepted update \(version) of \(keyed.name.key) from a coordinator at epoch "
-          + "\(sent.epoch) after joining epoch \(replica.joined)"
+        "\(name) accepted a write from an outdated coordinator: version \(version) of key "
+          + "\(keyed.name.key) was sent in replica set epoch \(sent.epoch), after the receiver had "
+          + "joined epoch \(replica.joined)"
       ))
   }
 
@@ -232,7 +234,11 @@ struct APLogChecks {
     let replica = before.replicas[Int(partition.rawValue)]
     if time <= replica.lastAssigned {
       findings.append(
-        (.versions, "\(name) assigned timestamp \(time) after \(replica.lastAssigned)"))
+        (
+          .versions,
+          "\(name) assigned timestamp \(time), which is not above its previous timestamp "
+            + "\(replica.lastAssigned)"
+        ))
     }
     if time <= before.firstCeiling || time > before.ceiling {
       findings.append(
@@ -246,8 +252,8 @@ struct APLogChecks {
       findings.append(
         (
           .stableTime,
-          "\(name) assigned timestamp \(time) at or below the low-water mark \(replica.mark) "
-            + "that it had reported"
+          "\(name) assigned timestamp \(time), although it had promised other replicas to assign "
+            + "only timestamps above \(replica.mark)"
         ))
     }
     nodes[node].replicas[Int(partition.rawValue)].lastAssigned = max(replica.lastAssigned, time)
@@ -287,8 +293,8 @@ struct APLogChecks {
       findings.append(
         (
           .sentBeforeDurable,
-          "\(name(node, message.partition)) acknowledged \(claim) to \(message.to) before it "
-            + "was durable"
+          "\(name(node, message.partition)) sent an acknowledgement to replica \(message.to) "
+            + "before the acknowledged data was durable: \(claim)"
         ))
     }
     guard case .round(.mark(_, let mark)) = message.body else { return }
@@ -299,8 +305,8 @@ struct APLogChecks {
       findings.append(
         (
           .stableTime,
-          "\(name(node, message.partition)) reported low-water mark \(mark) although write "
-            + "\(open.time), at or below that mark, was still in flight"
+          "\(name(node, message.partition)) reported that all its writes up to time \(mark) were "
+            + "complete, but its write with timestamp \(open.time) was still in flight"
         ))
     }
   }

@@ -93,8 +93,8 @@ package struct EffectChecks: Sendable {
       if let earlier = effective[mutation] {
         report(
           .exactlyOnce,
-          "mutation \(mutation.sequence) of client \(mutation.client) took effect at entry "
-            + "\(earlier.index) of g\(earlier.group) and again at entry \(index) of \(group)")
+          "mutation \(mutation.sequence) of client \(mutation.client) took effect twice: at entry "
+            + "\(earlier.index) of g\(earlier.group) and at entry \(index) of \(group)")
       }
       effective[mutation] = (group.rawValue, index)
     }
@@ -106,8 +106,8 @@ package struct EffectChecks: Sendable {
     if effect.result != result {
       report(
         .stateMachineSafety,
-        "entry \(index) of \(group) (\(change.name) of \(key)) returned \(result); expected "
-          + "\(effect.result) from the key's earlier entries")
+        "wrong result: entry \(index) of \(group) (\(change.name) of key \(key)) returned "
+          + "\(result), but the earlier entries for that key imply \(effect.result)")
     }
     let value: Bytes? = if case .put(let value) = effect.change { value } else { nil }
     versions[recordKey, default: []].append(Version(index: index, value: value))
@@ -135,8 +135,8 @@ package struct EffectChecks: Sendable {
       let id = GroupKey(group: group.rawValue, keyspace: keyspace.rawValue, key: key)
       let version = versions[id]?.last { $0.index <= index.rawValue }
       if version?.index != record.version.rawValue || version?.value != record.value {
-        return "\(key) is \(record.value) at version \(record.version); expected from the log: "
-          + Self.text(version)
+        return "key \(key) has value \(record.value) at version \(record.version); expected from "
+          + "the log: \(Self.text(version))"
       }
     }
     let expected = versions.count { id, all in
@@ -156,8 +156,8 @@ package struct EffectChecks: Sendable {
     guard !overflows, client.createdMilliseconds > latest else { return }
     report(
       .creationTime,
-      "entry \(entry.index) of \(group) has log time \(entry.logTimeMilliseconds), but its "
-        + "client \(client) was created too far in the future")
+      "entry \(entry.index) of \(group) was committed although the creation time of its client "
+        + "\(client) is too far ahead of the entry's timestamp \(entry.logTimeMilliseconds)")
   }
 
   /// Checks that a sequence number is accepted only for the first command that used it.
@@ -180,9 +180,9 @@ package struct EffectChecks: Sendable {
     }
     report(
       .commandIdentity,
-      "entry \(entry.index) of \(group) reuses sequence number "
-        + "\(command.session.sequence) of client \(command.session.client) for a different "
-        + "command, but returned \(result)")
+      "a reused sequence number was not rejected: entry \(entry.index) of \(group) uses number "
+        + "\(command.session.sequence) of client \(command.session.client) for a second, different "
+        + "command and returned \(result)")
   }
 
   // MARK: Responses
@@ -227,8 +227,8 @@ package struct EffectChecks: Sendable {
       }
       report(
         .readContent,
-        "\(what()) returned \(record.value) at version \(record.version) as of entry \(index) of "
-          + "\(group); expected: \(Self.text(inForce))")
+        "\(what()) returned value \(record.value) at version \(record.version) as of entry "
+          + "\(index) of \(group); expected: \(Self.text(inForce))")
     } else if inForce?.value != nil {
       report(
         .readContent,
@@ -250,7 +250,8 @@ package struct EffectChecks: Sendable {
     if index < after {
       report(
         .sessionOrder,
-        "\(what()) was served at entry \(index) of \(group), but the session had seen \(after)")
+        "\(what()) was served at entry \(index) of \(group), but the client's session had already "
+          + "seen entry \(after)")
     }
   }
 }

@@ -45,7 +45,7 @@ struct JointQuorumChecks {
       }
       if unmet.isEmpty { return nil }
     }
-    return "write \(receipt.version) was acknowledged at level '\(receipt.level)' with copies on "
-      + "\(copies), which is too few of the replicas \(unmet)"
+    return "write \(receipt.version) was acknowledged at level '\(receipt.level)' with too few "
+      + "copies: it is on replicas \(copies), which is not enough for the replica sets \(unmet)"
   }
 }

@@ -17,31 +17,36 @@ enum MoveLeftovers {
     for (at, set) in map.replicaSets.enumerated() {
       let group = GroupID(UInt32(at))
       let view = raft.groups[at].replicas[node.index]
-      let isNamed = set.replica(on: node.id) != nil
+      let isAssigned = set.replica(on: node.id) != nil
       if let partition = group.partition {
-        allowed += apRanges(StateKey(partition), replicas: isNamed ? set.voters : [])
+        allowed += apRanges(StateKey(partition), replicas: isAssigned ? set.voters : [])
       }
-      guard isNamed, let generation = view.generation else {
-        if isNamed { found.append("no replica of \(group)") }
+      guard isAssigned, let generation = view.generation else {
+        if isAssigned { found.append("no replica of \(group), but the cluster map assigns it one") }
         if view.generation != nil { found.append("a replica of \(group) that has moved away") }
         continue
       }
       allowed.append(StateKey(group, generation).range)
       guard let present = raft.groups[at].configurations.inForce(at: view) else { continue }
-      let named = GroupConfiguration(voters: set.voters, learners: set.learners, move: present.move)
-      if present != named { found.append("\(present) in \(group), but the map has \(named)") }
+      let listed = GroupConfiguration(
+        voters: set.voters, learners: set.learners, move: present.move)
+      if present != listed {
+        found.append(
+          "the Raft configuration \(present) for group \(group), but the cluster map lists the "
+            + "configuration \(listed)")
+      }
     }
     do throws(StorageError) {
       let view = try node.state.machines.store.makeView()
       try view.scan(from: Bytes(), to: Bytes([0xFF]), descending: false) { key, _ in
         if allowed.contains(where: { $0.from <= key && key < $0.to }) { return true }
-        found.append("the stored key \(key.hexadecimal), which belongs to none of its replicas")
+        found.append("a leftover key \(key.hexadecimal) that belongs to none of its replicas")
         return false
       }
     } catch {
       found.append("an unreadable store: \(error)")
     }
-    return found.map { "after all replica moves finished, \(node.id) has \($0)" }
+    return found.map { "after all replica moves finished, node \(node.id) has \($0)" }
   }
 
   /// Returns the ranges of the node's store that may hold data of an ap partition. `replicas` lists

@@ -26,13 +26,14 @@ extension RaftChecks {
       if index != replica.appliedIndex + 1 {
         report(
           .applyOrder,
-          "\(name(at)) applied entry \(index) of g\(group) after \(replica.appliedIndex)")
+          "\(name(at)) applied entry \(index) of g\(group) out of order, after entry "
+            + "\(replica.appliedIndex)")
       }
       if index > replica.durableLast {
         report(
           .applyOrder,
           "\(name(at)) applied entry \(index) of g\(group), but its log is only durable up to "
-            + "\(replica.durableLast)")
+            + "entry \(replica.durableLast)")
       }
       groups[group].replicas[at].appliedIndex = index
       groups[group].replicas[at].backlog.applied(through: index)
@@ -129,8 +130,8 @@ extension RaftChecks {
     {
       report(
         .durability,
-        "\(name(at)) lost its durable term \(before.durableHardState.term) or its vote in "
-          + "g\(group) across a restart")
+        "\(name(at)) lost its durable term or vote in g\(group) across a restart; the durable "
+          + "term was \(before.durableHardState.term)")
     }
     if let generation = before.durableGeneration, log.generation < generation {
       report(

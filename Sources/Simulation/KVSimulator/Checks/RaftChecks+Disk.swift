@@ -59,8 +59,8 @@ extension RaftChecks {
       else { return }
       report(
         .sentBeforeDurable,
-        "\(name(node)) acknowledged entry \(match) in term \(message.term) of g\(group), but "
-          + "its disk only has entry \(disk.last) and term \(disk.hardState.term)")
+        "\(name(node)) acknowledged entry \(match) of g\(group) in term \(message.term) too early: "
+          + "its disk has entries up to \(disk.last) and term \(disk.hardState.term)")
     case .raft(.append(let append)): sends(append, from: node, of: group)
     case .raft, .snapshot: break
     }

@@ -125,8 +125,8 @@ package struct RaftChecks: Sendable {
       if start > replica.last + 1 || start <= replica.base {
         report(
           .logMatching,
-          "\(name(node)) wrote entry \(start) of g\(group), but its log spans entries "
-            + "\(replica.base + 1) to \(replica.last)")
+          "\(name(node)) wrote entry \(start) of g\(group), which neither continues nor overwrites "
+            + "its log of entries \(replica.base + 1) to \(replica.last)")
         return
       }
       if start <= replica.last {
@@ -165,7 +165,8 @@ package struct RaftChecks: Sendable {
     let old = groups[group].replicas[node].hardState
     if state.term < old.term {
       report(
-        .oneVote, "\(name(node)) went from term \(old.term) back to \(state.term) in g\(group)")
+        .oneVote,
+        "the term of \(name(node)) in g\(group) decreased from \(old.term) to \(state.term)")
     }
     if state.term == old.term, let vote = old.vote, state.vote != vote {
       let new = state.vote.map { "\($0)" } ?? "no candidate"
@@ -182,7 +183,9 @@ package struct RaftChecks: Sendable {
     let index = entry.index.rawValue
     let last = groups[group].replicas[node].last
     guard index == last + 1 else {
-      report(.logMatching, "\(name(node)) wrote entry \(index) after \(last) of g\(group)")
+      report(
+        .logMatching,
+        "\(name(node)) wrote entry \(index) of g\(group) out of order, after entry \(last)")
       return
     }
     entriesChecked += 1
@@ -191,8 +194,8 @@ package struct RaftChecks: Sendable {
     if mark.term < previousTerm {
       report(
         .logMatching,
-        "\(name(node)) wrote an entry of term \(mark.term) at \(index) of g\(group), after one of "
-          + "term \(previousTerm)")
+        "terms decrease in the log of g\(group) on \(name(node)): entry \(index) has term "
+          + "\(mark.term), but the preceding entry has term \(previousTerm)")
     }
     groups[group].replicas[node].append(mark)
     groups[group].configurations.wrote(entry, mark)
@@ -202,8 +205,9 @@ package struct RaftChecks: Sendable {
       if known.mark != mark || known.previousTerm != previousTerm {
         report(
           .logMatching,
-          "entry \(index) of term \(mark.term) in g\(group), or its predecessor's term, differs "
-            + "between \(name(node)) and another replica")
+          "two replicas of g\(group) disagree about entry \(index) of term \(mark.term): on "
+            + "\(name(node)), the entry has different contents or follows an entry of a different "
+            + "term")
       }
     } else {
       groups[group].seen[position].append((mark, previousTerm))
@@ -236,7 +240,7 @@ package struct RaftChecks: Sendable {
     else { return }
     report(
       .leaderCompleteness,
-      "\(name(node)) removed entry \(index) (term \(mark.term)) of g\(group), which is committed")
+      "\(name(node)) removed committed entry \(index) of term \(mark.term) in g\(group)")
   }
 
   /// Checks a log reset, which occurs when a replica is created or installs a snapshot.
@@ -253,14 +257,14 @@ package struct RaftChecks: Sendable {
     if index < replica.appliedIndex || index < replica.base || index == 0 && replica.last > 0 {
       report(
         .applyOrder,
-        "\(name(node)) reset its log of g\(group) back to entry \(index), but had applied "
-          + "\(replica.appliedIndex) of \(replica.last) entries")
+        "\(name(node)) reset its log of g\(group) back to entry \(index), although it had applied "
+          + "entries up to \(replica.appliedIndex) and logged entries up to \(replica.last)")
     }
     guard index > 0 else { return }
     guard index <= UInt64(groups[group].committed.count) else {
       report(
         .stateMachineSafety,
-        "\(name(node)) installed a snapshot of g\(group) up to \(index), but only "
+        "\(name(node)) installed a snapshot of g\(group) up to entry \(index), but only "
           + "\(groups[group].committed.count) entries are known to be committed")
       return
     }
@@ -268,8 +272,8 @@ package struct RaftChecks: Sendable {
     if committed.term != term {
       report(
         .stateMachineSafety,
-        "\(name(node)) installed a snapshot of g\(group) up to \(index) of term \(term), but the "
-          + "entry committed there has term \(committed.term)")
+        "\(name(node)) installed a snapshot of g\(group) that ends at entry \(index) with term "
+          + "\(term), but the committed entry at that index has term \(committed.term)")
     }
   }
 
@@ -286,8 +290,8 @@ package struct RaftChecks: Sendable {
     if own.contains(where: { known.adding(learner: $0) == configuration }) { return }
     report(
       .configuration,
-      "\(name(node)): \(who) has configuration \(configuration) for g\(group) at entry \(index); "
-        + "expected \(known) from the committed log")
+      "wrong Raft configuration for g\(group) at entry \(index) on \(name(node)): \(who) has "
+        + "\(configuration), but the committed log has \(known)")
   }
 
   // MARK: Events
@@ -370,7 +374,8 @@ package struct RaftChecks: Sendable {
     guard index == count + 1 else {
       report(
         .stateMachineSafety,
-        "\(name(node)) committed entry \(index) of g\(group) before entry \(count + 1)")
+        "\(name(node)) committed entry \(index) of g\(group) out of order, before entry "
+          + "\(count + 1)")
       return
     }
     groups[group].committed.append(

@@ -72,18 +72,22 @@ struct Recovery {
     if clients.openOperations > 0 || clients.unreadKeys > 0 {
       world.violate(
         .liveness,
-        "\(clients.openOperations) reads are still pending and \(clients.unreadKeys) not started "
-          + "\(Self.limit(world.options.profile) / 1_000_000_000) s after all faults were healed")
+        "the final reads did not finish within "
+          + "\(Self.limit(world.options.profile) / 1_000_000_000) s after all faults were healed: "
+          + "\(clients.openOperations) are pending and \(clients.unreadKeys) have not started")
     }
     for what in unconvergedReplicas(world) {
       world.violate(.convergence, "an ap replica has not converged: \(what)")
     }
     for node in nodes {
       guard let left = node.process.leftOver else { continue }
-      world.violate(.leftOver, "resource leak: \(node.id) is idle but still accounts for \(left)")
+      world.violate(
+        .leftOver, "resource leak: \(node.id) is idle, but these counters are not zero: \(left)")
     }
     for node in nodes {
-      if let saga = node.sagaInProgress { world.violate(.sagas, "\(node.id): \(saga)") }
+      if let saga = node.sagaInProgress {
+        world.violate(.sagas, "unfinished saga on \(node.id): \(saga)")
+      }
     }
     for what in moveLeftovers(world) { world.violate(.leftOver, what) }
     for what in members.undiscovered(at: world.time) { world.violate(.liveness, what) }

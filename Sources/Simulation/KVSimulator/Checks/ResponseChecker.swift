@@ -52,7 +52,7 @@ struct ResponseChecker {
         isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
       let holders = world.observer.ap.holders(of: receipt.version, KeyName(operation.key))
       if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
-        world.violate(.acknowledgedWrite, "\(operation.key): \(problem)")
+        world.violate(.acknowledgedWrite, "key \(operation.key): \(problem)")
       }
       operation.outcome = .ok
     case .values(let found, let receipt):

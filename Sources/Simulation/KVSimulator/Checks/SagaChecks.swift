@@ -46,7 +46,7 @@ struct SagaChecks {
     guard outcome == .completed else { return }
     for (operation, result) in zip(record.operations, record.results) where operation.isAP {
       guard case .written(let version)? = result else {
-        unfinished.append("saga \(record.id) completed without writing \(operation.key)")
+        unfinished.append("saga \(record.id) completed without writing key \(operation.key)")
         continue
       }
       apWrites.append((operation.key, HybridTime(version.rawValue)))
@@ -63,7 +63,7 @@ struct SagaChecks {
       + Set(balances.keys).union(expected.keys).sorted().compactMap { key in
         let (found, due) = (balances[key] ?? 0, expected[key] ?? 0)
         return found == due
-          ? nil : "\(key) has balance \(found); expected \(due) from the completed sagas"
+          ? nil : "\(key) has balance \(found), but the completed sagas add up to \(due)"
       }
   }
 }

@@ -51,8 +51,8 @@ struct SiblingChecks {
     let lost = known.acknowledged.subtracting(there).subtracting(maybeGone[key] ?? []).sorted()
     let back = live.filter { known.superseded[$0, default: 0] > 0 }
     return lost.map {
-      "acknowledged sibling \($0) of \(key.key) was lost; no later writer had read it"
+      "acknowledged sibling \($0) of key \(key.key) is missing, although no write superseded it"
     }
-      + back.map { "superseded sibling \($0) of \(key.key) has reappeared" }
+      + back.map { "superseded sibling \($0) of key \(key.key) has reappeared" }
   }
 }

@@ -71,7 +71,7 @@ struct StateChecks: Sendable {
     guard !isSame else { return }
     let holds = record.map { "\($0.value) at version \($0.version)" } ?? "nothing"
     report(
-      "\(who) holds \(holds) for \(expected.key), but entry \(expected.index) of \(group) "
+      "\(who) holds \(holds) for key \(expected.key), but entry \(expected.index) of \(group) "
         + (expected.value.map { "set it to \($0)" } ?? "deleted it"))
   }
 
@@ -84,7 +84,7 @@ struct StateChecks: Sendable {
     }
     if let difference = snapshot.difference(from: stored) {
       report(
-        "stored state of \(group) on \(who) differs from its live state at entry "
+        "live state of \(group) on \(who) differs from its stored state at entry "
           + "\(snapshot.index): \(difference)")
     }
   }

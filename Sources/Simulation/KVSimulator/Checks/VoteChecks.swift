@@ -37,8 +37,8 @@ struct VoteChecks {
     let votes = [leader] + granted[Candidacy(group: id, term: term, candidate: leader), default: []]
     for voters in [configuration.voters, configuration.outgoing]
     where !voters.isEmpty && voters.count(where: votes.contains) * 2 <= voters.count {
-      return "\(leader) became leader of \(id) in term \(term) with votes from \(votes), which "
-        + "are not a majority of \(voters)"
+      return "\(leader) became leader of \(id) in term \(term) without a majority: it got votes "
+        + "from \(votes), and the voters are \(voters)"
     }
     return nil
   }

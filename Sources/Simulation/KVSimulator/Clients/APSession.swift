@@ -63,6 +63,6 @@ struct APSession {
     // Sibling keyspaces are exempt: there, the sibling with the highest version may be superseded
     // by a write with a lower version.
     guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }
-    return "version \(receipt.version), but the client had already seen \(seen)"
+    return "version \(receipt.version), but the client had already seen the newer version \(seen)"
   }
 }

@@ -43,7 +43,8 @@ package struct EventQueue<Event> {
       siftDown(0)
     }
     guard let event = slots[first.slot].take() else {
-      preconditionFailure("event queue has no event at index \(first.slot) of \(slots.count)")
+      preconditionFailure(
+        "corrupt event queue: slot \(first.slot) of \(slots.count) is scheduled but holds no event")
     }
     freeSlots.append(first.slot)
     return (first.time, event)

@@ -128,7 +128,9 @@ struct SimulatedNetwork {
 
   mutating func unblock(from: Int, to: Int, time: UInt64) {
     links[at(from, to)].blocks -= 1
-    precondition(links[at(from, to)].blocks >= 0, "link \(from) to \(to) was not blocked")
+    precondition(
+      links[at(from, to)].blocks >= 0,
+      "cannot unblock the link from endpoint \(from) to endpoint \(to): it is not blocked")
     guard !isBlocked(from: from, to: to) else { return }
     for id in open {
       let connection = connections[id]

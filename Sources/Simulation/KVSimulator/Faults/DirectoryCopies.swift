@@ -93,7 +93,8 @@ extension SimulatedNode {
     for other in nodes {
       let history = other.process.core?.history ?? other.configuration.history
       guard history.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
-      world.violate(.admission, "\(other.id) accepted a rolled-back data directory of \(id)")
+      world.violate(
+        .admission, "\(other.id) accepted \(id), which was running on a rolled-back data directory")
     }
     stop(losesPower: false, &world)
     copies.restored = nil

@@ -95,9 +95,9 @@ package struct FaultPlan: Hashable, Sendable {
       // A node whose clock is far off refuses to coordinate ap writes. In ap runs, half of the
       // jumps are therefore limited to 240 ms, to test nodes that coordinate with a slightly wrong
       // clock.
-      let most: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
+      let limit: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
       return .wallJump(
-        node: node, milliseconds: Int64(random.below(UInt64(2 * most))) - most)
+        node: node, milliseconds: Int64(random.below(UInt64(2 * limit))) - limit)
     }
   }
 }

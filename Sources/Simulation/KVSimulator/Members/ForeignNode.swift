@@ -21,7 +21,7 @@ struct ForeignNode {
     node.stop(losesPower: false, &cluster.world)
     node.start(&cluster.world)
     guard let core = node.process.core else {
-      world.violate(.admission, "n\(index + 1) of another cluster did not start")
+      world.violate(.admission, "setup failed: node n\(index + 1) of another cluster did not start")
       return nil
     }
     self.index = index
@@ -35,7 +35,7 @@ struct ForeignNode {
 
   mutating func step(_ input: NodeInput, _ world: inout World) {
     if case .frame(_, let frame) = input, frame.type == .peer {
-      return report("received replica messages", &world)
+      return report("a node of another cluster received replica messages", &world)
     }
     let now = clock.now(at: startedAt + world.time - arrivedAt)
     var outputs = NodeOutputs()
@@ -45,10 +45,14 @@ struct ForeignNode {
     }
     if outputs.history != nil { core.step(.historySaved, now: now, into: &outputs) }
     core.finishTurn(now: now, into: &outputs)
-    if !outputs.peerFrames.isEmpty { report("sent replica messages", &world) }
-    if let reason = outputs.fatal { report("was forced to stop: \(reason)", &world) }
+    if !outputs.peerFrames.isEmpty {
+      report("a node of another cluster sent replica messages", &world)
+    }
+    if let reason = outputs.fatal {
+      report("a node of another cluster was forced to stop: \(reason)", &world)
+    }
     let up = core.members(thatAre: .up, now: now.instant)
-    if !up.isEmpty { report("treats \(up) as members of its own cluster", &world) }
+    if !up.isEmpty { report("a node of another cluster treats nodes \(up) as its peers", &world) }
     for frame in outputs.frames {
       world.transports.send(
         Frame(type: frame.type, stream: frame.stream, payload: frame.payload),
@@ -59,7 +63,7 @@ struct ForeignNode {
     world.drainNetwork()
   }
 
-  private func report(_ what: String, _ world: inout World) {
-    world.violate(.admission, "n\(index + 1) of another cluster \(what)")
+  private func report(_ problem: String, _ world: inout World) {
+    world.violate(.admission, "clusters are not isolated at node n\(index + 1): \(problem)")
   }
 }

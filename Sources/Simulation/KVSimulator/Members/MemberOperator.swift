@@ -44,9 +44,9 @@ struct MemberOperator {
     if options.profile.interferesWithMoves { interference = MoveInterference(seed: options.seed) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
-    let forming = options.profile.bootstrapNodes
-    subject = onlyChange?.addsNode ?? false ? forming : Int(options.seed % UInt64(forming))
-    states = nodes.indices.map { $0 < forming ? .member : .outside }
+    let initial = options.profile.bootstrapNodes
+    subject = onlyChange?.addsNode ?? false ? initial : Int(options.seed % UInt64(initial))
+    states = nodes.indices.map { $0 < initial ? .member : .outside }
   }
 
   /// Whether all membership changes are complete and no replica is moving.
@@ -69,10 +69,10 @@ struct MemberOperator {
   var pendingChanges: String {
     guard let map = nodes.newestMap else { return "no node has a cluster map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
-      set.move.map { "g\(at) from \(set.voters) to \($0.voters), \($0.stage)" }
+      set.move.map { "group g\(at): from voters \(set.voters) to \($0.voters), stage \($0.stage)" }
     }
     let others = states.indices.filter { states[$0] != .member }.map { "\(nodes[$0].id)" }
-    return "nodes that are not members: \(others), map epoch \(map.epoch), moves \(moves)"
+    return "non-member nodes: \(others); cluster map epoch: \(map.epoch); active moves: \(moves)"
   }
 
   mutating func act(_ world: inout World) {

@@ -18,7 +18,7 @@ extension SimulatedNode {
       hasInput = apply(carried.apApplies, now: now, &world)
     }
     for read in carried.apReads {
-      guard let answer = response(to: read, &world) else { continue }
+      guard let input = response(to: read, &world) else { continue }
       // Short reads complete inline. Long reads and simulated cache misses go to the read thread.
       let isShort =
         switch read.query {
@@ -27,11 +27,11 @@ extension SimulatedNode {
         default: false
         }
       if isShort {
-        process.step(answer, now: now, &outputs)
+        process.step(input, now: now, &outputs)
         hasInput = true
       } else {
         // The result reflects the state at this moment, even though it is delivered later.
-        world.schedule(.input(life, .core(answer)), at: machine.disk.readEnds(world.time))
+        world.schedule(.input(life, .core(input)), at: machine.disk.readEnds(world.time))
       }
     }
     return hasInput
@@ -57,7 +57,8 @@ extension SimulatedNode {
           at: machine.disk.readEnds(world.time))
       }
       for partition in outcome.backgroundTasks {
-        world.schedule(.input(life, .apStep(partition)), at: machine.disk.readEnds(world.time))
+        world.schedule(
+          .input(life, .apBackgroundTask(partition)), at: machine.disk.readEnds(world.time))
       }
       try check(outcome.results, &world)
       guard !outcome.results.isEmpty else { return false }
@@ -181,7 +182,9 @@ extension SimulatedNode {
           let left = try records(of: partition).count
           if left > 0 {
             world.violate(
-              .leftOver, "\(id) no longer replicates \(partition) but holds \(left) of its records")
+              .leftOver,
+              "leftover records: node \(id) no longer replicates partition \(partition) but still "
+                + "holds \(left) records of that partition")
           }
           continue
         }

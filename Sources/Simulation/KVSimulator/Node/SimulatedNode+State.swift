@@ -26,8 +26,8 @@ extension SimulatedNode {
 
   /// Examines the state of a group when its sender opens a snapshot and when the receiver has
   /// installed that snapshot. The two states must be identical.
-  func checkState(after order: NodeOutputs.Snapshot, _ world: inout World) throws(StorageError) {
-    switch order {
+  func checkState(after action: NodeOutputs.Snapshot, _ world: inout World) throws(StorageError) {
+    switch action {
     case .open(_, let group): try checkState(of: group, isRead: false, &world)
     case .activate(let group, _): try checkState(of: group, isRead: true, &world)
     default: break
@@ -65,7 +65,9 @@ extension SimulatedNode {
   /// a key. `nil` if there is neither.
   var sagaInProgress: String? {
     for (group, _) in state.machines.publishedIndexes() {
-      if let found = state.machines.sagaInProgress(of: group) { return "in \(group) \(found)" }
+      if let found = state.machines.sagaInProgress(of: group) {
+        return "leftover saga state in group \(group): \(found)"
+      }
     }
     return nil
   }

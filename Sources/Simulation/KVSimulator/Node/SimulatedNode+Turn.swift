@@ -148,7 +148,7 @@ extension SimulatedNode {
     case .tick: process.step(.tick(gauges()), now: now, &outputs)
     case .read(let read): serve(read, now: now, &world)
     case .apLookedUp(let request): apply([request], now: now, &world)
-    case .apStep(let partition): takeStep(partition, now: now, &world)
+    case .apBackgroundTask(let partition): takeStep(partition, now: now, &world)
     case .lookedUp(let request): resume(request, now: now, &world)
     case .core(let input):
       if case .persisted(let number, _) = input {
@@ -183,7 +183,7 @@ extension SimulatedNode {
       carried.removeAll()
     }
     world.violate(
-      .liveness, "\(id) did not finish an event loop iteration in \(Self.maximumRounds) passes")
+      .liveness, "livelock: node \(id) still has outputs after \(Self.maximumRounds) loop passes")
     stop(losesPower: false, &world)
   }
 
@@ -208,14 +208,14 @@ extension SimulatedNode {
       try executeStateCommands(carried, &world)
       let hasApplied = try apply(carried.applies, now: now, &world)
       let hasRead = try read(carried.reads, now: now, &world)
-      let hasQuorum = try executeAPOutputs(carried, now: now, &world)
+      let hasAPResult = try executeAPOutputs(carried, now: now, &world)
       for (group, through) in carried.compactions {
         try log.compact(group, through: through)
         world.observer.counts.compactions += 1
       }
       for group in carried.rewrites { log.append(.rewrite(group)) }
       executeRemainingOutputs(carried, &world)
-      return hasApplied || hasRead || hasQuorum
+      return hasApplied || hasRead || hasAPResult
     } catch {
       stop(because: error, &world)
       return false

@@ -96,9 +96,9 @@ struct StateThread {
   /// Executes a snapshot command. Returns `nil` if the command has no response, or if its group or
   /// transfer no longer exists.
   mutating func execute(
-    _ order: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
+    _ command: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
   ) throws(StorageError) -> Completion? {
-    switch order {
+    switch command {
     case .open(let transfer, let group):
       // If the group was removed in the meantime, its transfers were cancelled with it.
       guard let reader = try machines.beginSnapshot(group) else { return nil }

@@ -58,7 +58,7 @@ struct APRegister {
     }
     let count = effects[tag]?.count ?? 0
     if count > 1 + unclear[tag, default: 0] {
-      throw SagaViolation("\(tag) took effect with \(count) different versions")
+      throw SagaViolation("duplicate ap write: \(tag) took effect with \(count) different versions")
     }
     return .step(attempt: attempt, applied)
   }

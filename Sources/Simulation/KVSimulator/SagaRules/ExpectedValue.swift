@@ -15,7 +15,7 @@ struct ExpectedValue: CustomStringConvertible {
     var run: SagaRun
     var step: Int
 
-    var description: String { "step \(step) of attempt \(run)" }
+    var description: String { "step \(step) of saga attempt \(run)" }
   }
 
   /// A write that replaced the value, together with the additions made on top of it.
@@ -81,7 +81,7 @@ struct ExpectedValue: CustomStringConvertible {
   var description: String {
     let last = segments[segments.count - 1]
     let additions = last.additions.map { "\($0.delta)" }.joined(separator: ", ")
-    return "\(last.value.map { "\($0)" } ?? "nothing"), with \(additions) added"
+    return "base value \(last.value.map { "\($0)" } ?? "(absent)") plus additions [\(additions)]"
   }
 
   /// The saga steps whose effects are visible in the current value.

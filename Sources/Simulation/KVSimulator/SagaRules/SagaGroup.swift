@@ -46,7 +46,9 @@ struct SagaGroup {
   mutating func note(_ watermark: SagaWatermark, of coordinator: GroupID, live: [SagaRun]) throws {
     guard watermarks.note(watermark, of: coordinator) else { return }
     if let passed = live.first(where: { watermarks.hasEnded($0) }) {
-      throw SagaViolation("watermark \(watermark) covers the unfinished attempt \(passed)")
+      throw SagaViolation(
+        "saga attempt \(passed) is still running, but its coordinator reports it as finished "
+          + "(watermark \(watermark))")
     }
     for name in keys.keys.sorted() {
       for run in (keys[name]?.rows ?? [:]).keys.sorted() where watermarks.hasEnded(run) {
@@ -96,19 +98,23 @@ struct SagaGroup {
       return answer
     }
     let tag = ExpectedValue.Tag(run: step.run, step: step.number)
-    guard applied.insert(tag).inserted else { throw SagaViolation("\(tag) applied twice") }
-    if fenced.contains(tag) { throw SagaViolation("\(tag) applied after it was cancelled") }
-    if let lock, lock.run != step.run {
-      throw SagaViolation("\(tag) applied while saga \(lock.saga) held the lock")
+    guard applied.insert(tag).inserted else {
+      throw SagaViolation("a step was applied twice: \(tag)")
     }
-    if ended.contains(step.run) { throw SagaViolation("\(tag) applied after its attempt ended") }
+    if fenced.contains(tag) { throw SagaViolation("a cancelled step was applied: \(tag)") }
+    if let lock, lock.run != step.run {
+      throw SagaViolation("a step was applied to a key locked by saga \(lock.saga): \(tag)")
+    }
+    if ended.contains(step.run) {
+      throw SagaViolation("a step was applied after its saga attempt had ended: \(tag)")
+    }
     if case .add(let add) = step.operation.mutation {
       keys[name]?.expected.add(add.delta, by: tag)
     } else {
       let value = keys[name]?.value?.value
       keys[name]?.expected.replace(value, by: tag)
     }
-    try check(name, "after \(tag)")
+    try check(name, "after applying \(tag)")
     return answer
   }
 
@@ -124,7 +130,9 @@ struct SagaGroup {
     let tag = ExpectedValue.Tag(run: run, step: number)
     switch answer {
     case .undone where wasApplied:
-      if ended.contains(run) { throw SagaViolation("\(tag) compensated after its attempt ended") }
+      if ended.contains(run) {
+        throw SagaViolation("a step was compensated after its saga attempt had ended: \(tag)")
+      }
       compensated.insert(tag)
       if case .mutation = operation.compensation, case .add(let add) = operation.mutation {
         keys[operation.key]?.expected.compensateAddition(tag, add.delta)
@@ -132,7 +140,7 @@ struct SagaGroup {
         keys[operation.key]?.expected.undo(tag)
       }
       if operation.takesLock, keys[operation.key]?.seen.contains(tag) ?? false {
-        throw SagaViolation("dirty read of \(tag), which held a lock and was later compensated")
+        throw SagaViolation("dirty read: a client saw a locked write, later compensated: \(tag)")
       }
     case .never: fenced.insert(tag)
     default: break
@@ -192,7 +200,7 @@ struct SagaGroup {
     if let shown = key.shownUnderLock {
       // While the key is locked, readers must see the record from before the lock.
       guard shown == key.record else {
-        throw SagaViolation("dirty read: a change to \(name) is visible while the key is locked")
+        throw SagaViolation("dirty read: a change to key \(name) is visible while it is locked")
       }
       return
     }
@@ -210,6 +218,7 @@ struct SagaGroup {
       return
     }
     throw SagaViolation(
-      "\(name) is \(key.value.map { "\($0.value)" } ?? "absent") \(when); expected \(key.expected)")
+      "wrong value for key \(name) \(when): found \(key.value.map { "\($0.value)" } ?? "nothing"), "
+        + "expected \(key.expected)")
   }
 }

@@ -15,7 +15,7 @@ package struct SagaRulesRun {
   }
 
   private enum Message {
-    case toGroup(SagaMessage, watermark: SagaWatermark, home: Int)
+    case toGroup(SagaMessage, watermark: SagaWatermark, coordinator: Int)
     case toCoordinator(Int, Entry)
     case start(Int, SagaID, UInt64, [SagaOperation])
   }
@@ -114,7 +114,7 @@ package struct SagaRulesRun {
         continue
       }
       for message in record.messages {
-        send(.toGroup(message, watermark: watermark, home: coordinator))
+        send(.toGroup(message, watermark: watermark, coordinator: coordinator))
       }
     }
   }
@@ -178,7 +178,8 @@ package struct SagaRulesRun {
     case .end(let isFinal):
       groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
-    case .version, .write: throw SagaViolation("ap message \(message.body) sent to a cp group")
+    case .version, .write:
+      throw SagaViolation("a cp group received a message for an ap keyspace: \(message.body)")
     }
   }
 
@@ -216,7 +217,7 @@ package struct SagaRulesRun {
     // Starvation is a violation unless some saga had to wait for an operator, which may have
     // blocked the other sagas indefinitely.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
-      throw SagaViolation("saga \(id) starved: it lost key conflicts for \(after.runs) attempts")
+      throw SagaViolation("starvation: saga \(id) lost key conflicts for \(after.runs) attempts")
     }
     try check(before, after.outcome)
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
@@ -245,11 +246,11 @@ package struct SagaRulesRun {
         throw SagaViolation("saga \(record.id) ended but left a write intent on \(operation.key)")
       }
       if key?.isDropped ?? true { continue }
-      let stands = group.hasApplied(record.run, number)
-      if outcome == .completed, !stands {
-        throw SagaViolation("saga \(record.id) completed without the effect of step \(number)")
+      let isInEffect = group.hasApplied(record.run, number)
+      if outcome == .completed, !isInEffect {
+        throw SagaViolation("saga \(record.id) completed, but its step \(number) is not in effect")
       }
-      if outcome == .compensated || outcome == nil, stands {
+      if outcome == .compensated || outcome == nil, isInEffect {
         throw SagaViolation("step \(number) of compensated saga \(record.id) is still in effect")
       }
     }
@@ -357,7 +358,8 @@ package struct SagaRulesRun {
     }
     let record = coordinators.flatMap(\.sagas.live).first
     throw SagaViolation(
-      "\(record.map { "saga \($0.id) hangs in attempt \($0.runs): \($0.state)" } ?? "livelock")")
+      record.map { "saga \($0.id) never finishes: attempt \($0.runs) is in state \($0.state)" }
+        ?? "livelock: all sagas have finished, but their messages keep circulating")
   }
 
   private func checkNothingLeft() throws {

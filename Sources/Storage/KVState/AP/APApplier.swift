@@ -379,7 +379,7 @@ extension APRecord {
     do throws(WireError) {
       try self.init(decoding: stored)
     } catch {
-      throw .damaged("record \(name.key) of \(name.keyspace): \(error)")
+      throw .damaged("damaged record for key \(name.key) in keyspace \(name.keyspace): \(error)")
     }
   }
 
@@ -393,7 +393,8 @@ extension APRecord {
     }
     try self.init(stored: stored, name)
     guard self.policy == policy else {
-      throw .damaged("record \(name.key) of \(name.keyspace): policy is not '\(policy.name)'")
+      throw .damaged(
+        "damaged record \(name.key) in \(name.keyspace): expected conflict policy '\(policy.name)'")
     }
   }
 }

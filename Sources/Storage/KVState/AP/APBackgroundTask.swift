@@ -78,7 +78,9 @@ struct APBackgroundTask: Sendable {
         return false
       }
     }
-    if let problem { throw .damaged("purge index of \(requested.keyspace): \(problem)") }
+    if let problem {
+      throw .damaged("damaged purge index of keyspace \(requested.keyspace): \(problem)")
+    }
     if let next { self.next.append(next) }
     for at in found.indices {
       let name = found[at].name

@@ -74,7 +74,8 @@ package enum APRowFormat {
     progress.ceiling = HybridTime(try reader.read(UInt64.self))
     progress.latest = HybridTime(try reader.read(UInt64.self))
     progress.joined = Epoch(try reader.read(UInt64.self))
-    let count = try reader.readCount(limit: Int(UInt32.max), minimumSize: 12, what: "deletions")
+    let count = try reader.readCount(
+      limit: Int(UInt32.max), minimumSize: 12, what: "list of tombstone counts")
     for _ in 0..<count {
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       progress.tombstones.append(.init(keyspace: keyspace, count: try reader.read(UInt64.self)))
@@ -128,7 +129,7 @@ package enum APRowFormat {
   private static func checkVersion(_ reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
     guard format == formatVersion else {
-      throw .unknownValue(what: "ap row format", value: UInt64(format))
+      throw .unknownValue(what: "ap metadata format version", value: UInt64(format))
     }
   }
 }

@@ -147,7 +147,7 @@ struct APState {
       }
       return state
     } catch {
-      throw .damaged("state of \(partition) (ap): \(error)")
+      throw .damaged("damaged ap replica metadata in partition \(partition): \(error)")
     }
   }
 
@@ -174,7 +174,7 @@ struct APState {
         return false
       }
     }
-    if let problem { throw .damaged("hints of \(partition): \(problem)") }
+    if let problem { throw .damaged("damaged hint data in partition \(partition): \(problem)") }
     self.hints = hints
   }
 }

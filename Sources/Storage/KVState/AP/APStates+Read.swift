@@ -157,7 +157,7 @@ struct APView<View: StateView> {
         return false
       }
     }
-    if let problem { throw .damaged("hints for \(replica): \(problem)") }
+    if let problem { throw .damaged("damaged hint data for replica \(replica): \(problem)") }
     return .hints(names, more: more)
   }
 

@@ -139,7 +139,8 @@ package final class APStates<Store: StateStore> {
     for batch in batches where batch.sequence > state.progress.sequence {
       guard batch.sequence == state.progress.sequence + 1 else {
         throw .misuse(
-          "sequence gap in \(state.partition): \(batch.sequence) after \(state.progress.sequence)")
+          "gap in the ap log of partition \(state.partition): received sequence number "
+            + "\(batch.sequence), but the last applied one is \(state.progress.sequence)")
       }
       while Int(state.progress.entries) < batch.entries.count {
         let entry = batch.entries[Int(state.progress.entries)]

@@ -45,7 +45,7 @@ struct PurgeSchedule {
     }
     switch found {
     case .success(let next): return next
-    case .failure(let error): throw .damaged("purge index row: \(error)")
+    case .failure(let error): throw .damaged("damaged row in the purge index: \(error)")
     case nil: return nil
     }
   }

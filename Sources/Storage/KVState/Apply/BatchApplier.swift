@@ -92,8 +92,8 @@ struct BatchApplier<Store: StateStore> {
       let entry = requests[request].entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
         throw .misuse(
-          "\(state.group): cannot apply entry \(entry.index) of term \(entry.term) after entry "
-            + "\(state.progress.index) of term \(state.progress.term)")
+          "out-of-order log entry in \(state.group): cannot apply entry \(entry.index) of term "
+            + "\(entry.term) after entry \(state.progress.index) of term \(state.progress.term)")
       }
       let at = BatchWrites.Position(request: request, entry: position)
       let command = try decode(entry, of: state)
@@ -387,7 +387,8 @@ struct BatchApplier<Store: StateStore> {
     if let prefetchedRecord { return prefetchedRecord }
     switch try lookUp(keyspace, key, of: state, LookedUpRecords(), store, tier: .all) {
     case .found(let record): return record
-    case .inFiles: throw .io("the state store returned \"incomplete\" for a read from disk")
+    case .inFiles:
+      throw .io("state store read failed: the store reported a cache miss for a read from disk")
     }
   }
 
@@ -406,7 +407,9 @@ struct BatchApplier<Store: StateStore> {
         return .found(written)
       }
     } catch {
-      throw .damaged("cannot decode a previously decoded entry of \(state.group): \(error)")
+      throw .damaged(
+        "cannot decode a log entry of \(state.group) that was valid earlier in the same batch: "
+          + "\(error)")
     }
     scratch.key.removeAll()
     state.key.appendRecord(keyspace, key, to: &scratch.key)
@@ -468,7 +471,7 @@ extension RecordFormat {
     do throws(WireError) {
       return try decode(stored)
     } catch {
-      throw .damaged("record \(key) of \(group): \(error)")
+      throw .damaged("cannot decode the stored record \(key) of \(group): \(error)")
     }
   }
 }

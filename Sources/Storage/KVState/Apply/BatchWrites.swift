@@ -54,7 +54,10 @@ struct BatchWrites {
     let entry = request.entries[position]
     guard
       case .mutate(let keyspace, let key, let mutation) = try Command(decoding: entry.payload).body
-    else { preconditionFailure("entry \(entry.index) is noted as a write but is not a mutation") }
+    else {
+      preconditionFailure(
+        "invalid apply batch: log entry \(entry.index) is listed as a write but is not a mutation")
+    }
     switch mutation.effect(on: nil, at: entry.index).change {
     case .none: break
     case .put(let value):

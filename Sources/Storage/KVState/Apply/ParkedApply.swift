@@ -59,7 +59,8 @@ extension StateMachines {
         found.set(key, to: stored)
         bytes += stored.count
       case .absent: found.set(key, to: nil)
-      case .incomplete: throw .io("the state store returned \"incomplete\" for a read from disk")
+      case .incomplete:
+        throw .io("state store read failed: the store reported a cache miss for a read from disk")
       }
       if bytes >= Limits.applyLookupBytes { break }
     }

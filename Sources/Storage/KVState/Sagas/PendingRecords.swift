@@ -59,7 +59,7 @@ struct PendingRecords<View: StateView> {
       var reader = ByteReader(row.value)
       return try SagaKey(from: &reader).pending
     } catch {
-      throw .damaged("saga state for key \(key) of \(stateKey.group): \(error)")
+      throw .damaged("cannot decode the saga state for key \(key) of \(stateKey.group): \(error)")
     }
   }
 }

@@ -70,9 +70,9 @@ struct SagaTable {
   /// neither.
   var inProgress: String? {
     if let record = coordinator.live.first {
-      return "'\(record.id)' has not ended: attempt \(record.runs), \(record.state)"
+      return "saga '\(record.id)' has not ended: attempt \(record.runs), state \(record.state)"
     }
-    return keys.first.map { "\($0.key.key) has \($0.value)" }
+    return keys.first.map { "key \($0.key.key) still has saga state: \($0.value)" }
   }
 
   // MARK: Writes outside sagas
@@ -88,9 +88,9 @@ struct SagaTable {
   ) {
     guard !keys.isEmpty else { return }
     let target = Target(keyspace: keyspace, key: key)
-    guard var marked = keys[target] else { return }
-    marked.written(at: index, isAddition: isAddition)
-    set(marked, at: target)
+    guard var sagaKey = keys[target] else { return }
+    sagaKey.written(at: index, isAddition: isAddition)
+    set(sagaKey, at: target)
   }
 
   /// Removes the write intents on the keys of a dropped keyspace. The steps' state is kept.
@@ -275,9 +275,9 @@ struct SagaTable {
   }
 
   private mutating func purgeEnded(at milliseconds: UInt64) {
-    let forgotten = coordinator.purge(at: milliseconds)
-    guard !forgotten.isEmpty, let floor = coordinator.floorMilliseconds else { return }
-    for id in forgotten {
+    let purged = coordinator.purge(at: milliseconds)
+    guard !purged.isEmpty, let floor = coordinator.floorMilliseconds else { return }
+    for id in purged {
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
     }
     change(Bytes([SagaRowName.Kind.floor.rawValue])) { $0.append(floor) }
@@ -338,7 +338,7 @@ extension SagaTable {
           live.append(try SagaRecord(decoding: stored.value.detached()))
         }
       } catch {
-        throw .damaged("saga \(row.key) of \(key.group): \(error)")
+        throw .damaged("cannot decode the stored saga \(row.key) of \(key.group): \(error)")
       }
     }
     for row in try view.records(of: .sagaState, in: key) {
@@ -346,7 +346,7 @@ extension SagaTable {
         let stored = try RecordFormat.decode(row.value)
         try table.restore(row.key, stored.value.detached(), floor: &floor)
       } catch {
-        throw .damaged("saga state of \(key.group): \(error)")
+        throw .damaged("cannot decode the saga state of \(key.group): \(error)")
       }
     }
     // A saga's record is last written when the saga ends, so version order is completion order.
@@ -365,9 +365,9 @@ extension SagaTable {
     case .key:
       let keyspace = KeyspaceID(try name.read(UInt32.self))
       let key = name.readRest().detached()
-      let marked = try SagaKey(from: &reader)
-      keys[Target(keyspace: keyspace, key: key)] = marked
-      retainedValueBytes += marked.pendingBytes
+      let sagaKey = try SagaKey(from: &reader)
+      keys[Target(keyspace: keyspace, key: key)] = sagaKey
+      retainedValueBytes += sagaKey.pendingBytes
     case .step:
       let run = try SagaRun(from: &name)
       let row = try SagaRow(from: &reader)

@@ -56,8 +56,8 @@ package struct Session: Sendable {
   mutating func acknowledge(below watermark: UInt64) {
     guard watermark > lowestUnacknowledged else { return }
     lowestUnacknowledged = watermark
-    let forgotten = position(of: watermark)
-    if forgotten > 0 { results.removeFirst(forgotten) }
+    let acknowledged = position(of: watermark)
+    if acknowledged > 0 { results.removeFirst(acknowledged) }
   }
 
   func cachedResult(_ sequence: UInt64) -> CachedResult? {

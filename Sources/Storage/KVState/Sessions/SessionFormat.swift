@@ -100,7 +100,7 @@ package enum SessionFormat {
     for _ in 0..<count {
       let kept = try cachedResult(from: &reader)
       guard kept.sequence >= lowest else {
-        throw .invalid("session change: a result is below the lowest unacknowledged sequence")
+        throw .invalid("session change: it caches a result that the client already acknowledged")
       }
       results.append(kept)
     }

@@ -50,7 +50,9 @@ struct SessionJournal {
       into: &scratch.value)
     for client in changes {
       guard let position = sessions.index(of: client) else {
-        preconditionFailure("\(client) was evicted in a batch that is not a checkpoint")
+        preconditionFailure(
+          "missing session checkpoint: the batch evicted the session of \(client), and an "
+            + "eviction requires a checkpoint")
       }
       SessionFormat.encodeChange(sessions.sessions[position], into: &scratch.value)
     }
@@ -83,22 +85,24 @@ struct SessionJournal {
     _ rows: [(suffix: Bytes, value: Bytes)], _ sessions: inout SessionTable
   ) throws(WireError) -> GroupProgress {
     var journal: [ProgressRow] = []
-    var present = 0
+    var latest = 0
     for row in rows {
       journal.append(try GroupMetaFormat.progressRow(row.value))
-      guard row.suffix.count == 3 else { throw .invalid("progress row: its key has no slot") }
-      if journal[journal.count - 1].progress.index >= journal[present].progress.index {
-        present = journal.count - 1
+      guard row.suffix.count == 3 else {
+        throw .invalid("store key for the applied index: the slot number is missing")
+      }
+      if journal[journal.count - 1].progress.index >= journal[latest].progress.index {
+        latest = journal.count - 1
         slot = row.suffix[2]
       }
     }
-    let progress = journal[present].progress
-    sessionsThrough = journal[present].sessionsThrough
+    let progress = journal[latest].progress
+    sessionsThrough = journal[latest].sessionsThrough
     sessions.floorMilliseconds = progress.sessionFloorMilliseconds
     journal.removeAll { $0.progress.index <= sessionsThrough }
     journal.sort { $0.progress.index < $1.progress.index }
     guard slot < Self.slots, journal.count == Int(slot) else {
-      throw .invalid("session journal: rows are missing")
+      throw .invalid("session journal: some changes since the last checkpoint are missing")
     }
     for change in journal.flatMap(\.changes) {
       let position = try sessions.replay(change)

@@ -70,15 +70,16 @@ package struct StateSnapshot: Hashable, Sendable {
     let theirs = at < other.rows.count ? other.rows[at] : nil
     switch (mine, theirs) {
     case (nil, nil): return nil
-    case (let mine?, nil): return "\(Self.name(mine)) is missing from the other state"
-    case (nil, let theirs?): return "\(Self.name(theirs)) exists only in the other state"
+    case (let mine?, nil): return "\(Self.name(mine)) is missing from the reference state"
+    case (nil, let theirs?): return "\(Self.name(theirs)) exists only in the reference state"
     case (let mine?, let theirs?):
       if mine.suffix == theirs.suffix {
-        return "\(Self.name(mine)) is \(mine.value), but \(theirs.value) in the other state"
+        return "\(Self.name(mine)) has the value \(mine.value), but the reference state has the "
+          + "value \(theirs.value)"
       }
       return mine.suffix < theirs.suffix
-        ? "\(Self.name(mine)) is missing from the other state"
-        : "\(Self.name(theirs)) exists only in the other state"
+        ? "\(Self.name(mine)) is missing from the reference state"
+        : "\(Self.name(theirs)) exists only in the reference state"
     }
   }
 

@@ -257,7 +257,7 @@ package struct StateKey: Hashable, Sendable {
     var reader = ByteReader(suffix)
     let kind = try reader.read(UInt8.self)
     guard kind == Kind.due.rawValue else {
-      throw .unknownValue(what: "due key", value: UInt64(kind))
+      throw .unknownValue(what: "kind in a scheduled purge's key", value: UInt64(kind))
     }
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     let time = HybridTime(try reader.read(UInt64.self))

@@ -9,15 +9,15 @@ package enum APFlags {
   /// Returns the ap keyspace settings. The command must declare `--level` and `--durability`;
   /// `--conflict` is optional.
   package static func settings(_ settings: Settings) throws(UsageError) -> APSettings {
-    var quorum = APSettings()
+    var result = APSettings()
     if settings.all.contains(where: { $0.name == "conflict" }) {
       let policies = ConflictPolicy.allCases.map { (name: $0.name, value: $0) }
-      quorum.conflict = try settings.choice("conflict", policies) ?? quorum.conflict
+      result.conflict = try settings.choice("conflict", policies) ?? result.conflict
     }
-    quorum.level = try settings.choice("level", levels) ?? quorum.level
-    quorum.isPeriodic =
+    result.level = try settings.choice("level", levels) ?? result.level
+    result.isPeriodic =
       try settings.choice("durability", [("synced", false), ("periodic", true)]) ?? false
-    if let problem = quorum.problem { throw UsageError(problem) }
-    return quorum
+    if let problem = result.problem { throw UsageError(problem) }
+    return result
   }
 }

@@ -1,3 +1,4 @@
+internal import KVBase
 package import KVCommand
 package import KVWire
 
@@ -22,7 +23,7 @@ package enum Levels {
     }
     let rows = [
       ("reads", text.reads), ("writes", text.writes), ("needs", text.needs),
-      ("costs", text.costs), ("for", text.use),
+      ("costs", text.costs), ("use", text.use),
     ]
     return ["\(name):"]
       + rows.map { "  \($0.0)" + String(repeating: " ", count: 8 - $0.0.count) + $0.1 }
@@ -44,26 +45,26 @@ package enum Levels {
         writes: "are acknowledged once a majority has them on disk",
         needs: "a majority of the key's replicas",
         costs: "a round trip to a majority (not for lease reads); writes add an fsync",
-        use: "general use; this is the default")
+        use: "choose this level for most requests; it is the default")
     case .quorum:
       Text(
         reads: "are linearizable; they always contact a majority and use no lease",
-        writes: "are the same as at linearizable", needs: "a majority of the key's replicas",
+        writes: "work exactly as at level linearizable", needs: "a majority of the key's replicas",
         costs: "one round trip to a majority, shared by concurrent reads",
-        use: "reads that must not rely on clocks, as leader leases do")
+        use: "choose this level if reads must be correct despite clock errors")
     case .session:
       Text(
         reads: "are at least as new as the session's earlier writes and reads",
         writes: "not supported; use linearizable",
         needs: "one replica that has caught up with the session",
         costs: "no extra round trip, but a wait if the replica lags",
-        use: "users who must see their own changes")
+        use: "choose this level if a client must read its own earlier writes")
     case .stale:
       Text(
         reads: "return any replica's value; --max-age limits how old it may be",
         writes: "not supported; use linearizable", needs: "one replica",
         costs: "no extra round trip",
-        use: "reads that tolerate old values, even while a majority is down")
+        use: "choose this level if old values are acceptable; it needs no majority")
     case .one, .all: nil
     }
   }
@@ -73,30 +74,31 @@ package enum Levels {
     case .one:
       Text(
         reads: "return one replica's value, which may be old",
-        writes: "are acknowledged once one replica has them on disk; the rest follow",
+        writes: "go to all replicas, but are acknowledged once one has them on disk",
         needs: "one replica of the key", costs: "no extra round trip; writes need an fsync",
-        use: "maximum availability; with --conflict lww, the later write wins")
+        use: "choose this level for maximum availability; writes may conflict")
     case .quorum:
       Text(
-        reads: "see all writes made at quorum or all; linearizable if --conflict lww",
+        reads: "see all writes made at quorum or all; linearizable in lww keyspaces",
         writes: "are on disk on a majority, and ordered after all earlier writes",
-        needs: "a majority of the key's replicas; otherwise nothing is changed",
-        costs: "one round trip to a majority; writes need a second one and an fsync",
-        use: "general use; this is the default")
+        needs: "a majority of the key's replicas, or the call fails with no effect",
+        costs: "reads: one round trip to a majority; writes: two, and an fsync",
+        use: "choose this level for most requests; it is the default")
     case .all:
       Text(
         reads: "return the newest value that any replica has",
         writes: "are acknowledged once all replicas have them on disk",
         needs: "every replica of the key; fails if one is down",
         costs: "the same as quorum, but at the speed of the slowest replica",
-        use: "writes that will be read at level one, or verifying data")
+        use: "choose this level to verify data, or for writes read at level one")
     case .session:
       Text(
-        reads: "are at least as new as the session's writes and reads of the key",
+        reads: "see the session's writes and reads of its \(Limits.sessionKeys) most recently used"
+          + " keys",
         writes: "not supported; write at level one, quorum or all, and pass --session",
         needs: "one reachable replica that has caught up with the session",
-        costs: "no extra round trip, unless the first replica lags and asks others",
-        use: "users who must see their own changes")
+        costs: "no extra round trip, unless the coordinating replica lags behind",
+        use: "choose this level if a client must read its own earlier writes")
     case .linearizable, .stale: nil
     }
   }

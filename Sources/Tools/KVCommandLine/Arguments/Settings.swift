@@ -63,8 +63,8 @@ package struct Settings: Sendable {
       } else if flag.isSetting, let (value, line) = file[flag.name] {
         setting.values = flag.repeats ? Self.list(value) : [value]
         setting.origin = .file(path: path, line: line)
-      } else if let standard = flag.defaultValue {
-        setting.values = [standard]
+      } else if let defaultValue = flag.defaultValue {
+        setting.values = [defaultValue]
         setting.origin = .defaultValue
       }
       if flag.value == nil, let value = setting.values.first, Self.boolean(value) == nil {

@@ -13,8 +13,8 @@ extension APReport {
     let lag = Measure.show(milliseconds: stableLagMilliseconds)
     var parts = [
       stableLagMilliseconds == 0
-        ? "the stable time is up to date (the replicas agree)"
-        : "the stable time is \(lag) behind (replicas may differ on newer writes)",
+        ? "anti-entropy is up to date (the replicas agree)"
+        : "anti-entropy is \(lag) behind (replicas may differ on newer writes)",
       "\(Measure.grouped(tombstones)) tombstone\(tombstones == 1 ? "" : "s")",
     ]
     for hint in hints {

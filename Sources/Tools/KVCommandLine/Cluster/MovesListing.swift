@@ -88,14 +88,15 @@ package struct MovesListing: ClusterListing {
         ? ["-", "-"] : [Measure.short(bytes: row.bytes), Progress.bar(row.fraction)]
       table.add([row.group.label, row.from.listed, row.to.listed, row.stage] + size)
     }
-    let time = "; about \(Measure.show(milliseconds: plan.milliseconds)) at the current rate"
+    let time =
+      "; the moves take about \(Measure.show(milliseconds: plan.milliseconds)) at the current rate"
     let sentences = [
       isSettled
         ? "Nothing is moving: every node has its share of the partitions."
         : rows.isEmpty && queued == 0
           ? "No replica is moving, but the membership change is not complete yet."
-          : "\(rows.count) moving and \(queued) queued, \(Measure.show(bytes: plan.totalBytes)) in "
-            + "total\(obstacles.isEmpty ? time : "").",
+          : "Partitions: \(rows.count) moving and \(queued) queued, "
+            + "\(Measure.show(bytes: plan.totalBytes)) in total\(obstacles.isEmpty ? time : "").",
       Self.limits(map),
     ]
     return (rows.isEmpty ? "" : table.text() + "\n")

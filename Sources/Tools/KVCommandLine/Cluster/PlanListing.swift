@@ -111,10 +111,11 @@ package struct PlanListing: ClusterListing {
       let id = node.rawValue
       let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
       return member.isExpected
-        ? "\(head). Start it with an empty --data-dir and --join, or run "
-          + "\(cancelJoinCommands(node))."
-        : "\(head), which is not responding. Start it. If its disk is lost, run 'kvctl members "
-          + "replace \(id)', or 'kvctl members remove \(id) --lost' to continue without the node."
+        ? "\(head), which is expected to join. Start the node with an empty --data-dir and --join, "
+          + "or remove it with \(cancelJoinCommands(node))."
+        : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
+          + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
+          + "remove \(id) --lost' to continue without the node."
     }
   }
 
@@ -160,7 +161,8 @@ package struct PlanListing: ClusterListing {
     let unzoned = map.members.filter(\.zone.isEmpty).map(\.node)
     if !unzoned.isEmpty, unzoned.count < map.members.count {
       warnings.append(
-        "Warning: \(unzoned.listed) would count as a separate zone, because --zone is not set.")
+        "Warning: --zone is not set on \(unzoned.listed). All nodes without a zone are treated as "
+          + "one additional zone.")
     }
     if let objection { warnings.append("Warning: \(objection).") }
     if map.movePolicy.isPaused { warnings.append("Moves are paused; run 'kvctl moves resume'.") }
@@ -178,8 +180,8 @@ package struct PlanListing: ClusterListing {
       let count = partitions.count { $0 == failures }
       let subject = "During the change, \(Measure.counted(count, "partition")) can survive"
       return failures == 0
-        ? "\(subject) no further failure. A failure would block cp keyspaces, and ap requests at "
-          + "level quorum."
+        ? "\(subject) no further failure. Another failure could block cp requests, as well as ap "
+          + "requests at level quorum."
         : "\(subject) \(Measure.counted(failures, "further failure"))."
     }
   }

@@ -56,8 +56,8 @@ package struct RepairSummary: Sendable {
     if total.undecided > 0 {
       lines.append(
         "\(Measure.grouped(total.undecided)) of the differing records cannot be repaired"
-          + " automatically. Either some replicas lost them, or they were deleted and survived on"
-          + " other replicas. To keep them, run 'kvctl repair --restore'. Otherwise delete them.")
+          + " automatically. Some replicas either lost these records or missed their deletion. To"
+          + " keep the records, run 'kvctl repair --restore'. Otherwise delete them.")
     }
     return lines.flatMap { TextLayout.wrapped($0, width: 80) }.joined(separator: "\n")
   }

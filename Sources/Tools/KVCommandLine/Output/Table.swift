@@ -25,7 +25,9 @@ package struct Table: Sendable {
   package init(_ columns: [Column]) { self.columns = columns }
 
   package mutating func add(_ cells: [String]) {
-    precondition(cells.count == columns.count, "\(cells.count) cells for \(columns.count) columns")
+    precondition(
+      cells.count == columns.count,
+      "invalid table row: it has \(cells.count) cells, but the table has \(columns.count) columns")
     rows.append(cells.map { cell in String(cell.map { $0.isNewline || $0 == "\t" ? " " : $0 }) })
   }
 

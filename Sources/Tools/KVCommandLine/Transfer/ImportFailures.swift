@@ -46,7 +46,8 @@ package struct ImportFailures: Sendable {
     let at = position(of: number)
     precondition(
       at < entries.count && entries[at].number == number,
-      "line \(number) was never started (\(entries.count - first) lines are pending)")
+      "a result was reported for input line \(number), but the import of that line was never "
+        + "started (\(entries.count - first) lines are pending)")
     entries[at].end = (problem == nil ? nil : line, problem)
     var output: [String] = []
     while first < entries.count, let end = entries[first].end {
@@ -89,12 +90,13 @@ package struct ImportFailures: Sendable {
     guard !lines.isEmpty else { return failed }
     guard let path else { return failed + "; use --failures FILE to save failed lines" }
     switch permanentCount {
-    case 0: return failed + "; retry them with '\(command)'"
-    case count: return failed + "; correct them in \(path), then retry with '\(command)'"
+    case 0: return failed + "; retry the failed lines with '\(command)'"
+    case count:
+      return failed + "; correct the failed lines in \(path), then retry with '\(command)'"
     default:
       return failed
-        + "; \(permanentCount) of them must be corrected in \(path); then retry all with"
-        + " '\(command)'"
+        + "; \(permanentCount) of the failed lines must be corrected in \(path); then retry all"
+        + " with '\(command)'"
     }
   }
 

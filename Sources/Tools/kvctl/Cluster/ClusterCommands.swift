@@ -31,12 +31,12 @@ enum ClusterCommands {
       "LEADS is the number of Raft groups that the node leads. LAG is the number of entries that"
         + " its slowest group has not applied yet. LOG and DATA are sizes on disk.",
       "STATE is 'waits' if some of the node's groups have no leader, 'starting' if the node is not"
-        + " serving requests yet, and 'refused' if it started without its registered data"
-        + " directory. The lines below the table give the cause and the remedy.",
-      "For ap keyspaces, an extra line appears for each node that needs attention. It shows how far"
-        + " the stable time lags; all replicas agree on the writes before that time. It also shows"
-        + " the number of tombstones (markers of deleted keys) and the pending hints (see 'kvctl"
-        + " hints').",
+        + " serving requests yet, and 'refused' if the other nodes reject it because it has the"
+        + " wrong data directory. The lines below the table give the cause and the remedy.",
+      "For ap keyspaces, an extra line appears for each node that needs attention. The line shows"
+        + " how far anti-entropy is behind, which is the age of the oldest write that is not yet"
+        + " confirmed on all replicas. It also shows the number of tombstones (markers of deleted"
+        + " keys) and the pending hints (see 'kvctl hints').",
       "Exits with 5 if no node returns a cluster map, and otherwise with 0, even if nodes are down."
         + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]
@@ -125,8 +125,8 @@ enum ClusterCommands {
   static let health = Kvctl.command(
     "health", "check whether every node is ready",
     examples: [
-      ("kvctl health", "exit with 0 only if all are ready"),
-      ("kvctl health --wait 30s", "wait up to 30 s until all are ready"),
+      ("kvctl health", "exit with 0 if all nodes are ready"),
+      ("kvctl health --wait 30s", "wait up to 30 s for all nodes"),
     ],
     flags: [
       Flag("wait", value: "TIME", isSetting: false, "poll for up to TIME until all nodes are ready")

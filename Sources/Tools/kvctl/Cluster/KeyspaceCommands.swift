@@ -30,13 +30,13 @@ enum KeyspaceCommands {
           + " siblings (keep all values until a write supersedes them)"),
       Flag(
         "level", value: "LEVEL", isSetting: false,
-        "with --mode ap, the default consistency level of requests: one, quorum (if omitted) or all"
-      ),
+        "with --mode ap, the consistency level of requests that do not specify a level: one, quorum"
+          + " (the default) or all"),
       Flag(
         "durability", value: "WHEN", isSetting: false,
         "with --mode ap, when writes are acknowledged: synced (after fsync, the default) or"
-          + " periodic (before fsync). With periodic, a power failure can lose the last 10 ms of"
-          + " writes. periodic requires --conflict lww"),
+          + " periodic (before fsync). Periodic durability requires --conflict lww, and a power"
+          + " failure can lose the last 10 ms of writes"),
     ],
     notes: ["These settings cannot be changed after the keyspace is created."]
   ) { context in
@@ -49,16 +49,16 @@ enum KeyspaceCommands {
     let outcome = await context.client.perform(
       .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings)),
       try context.options())
-    guard case .applied(.keyspace(let made), _) = outcome else { throw KVError(outcome) }
-    Console.out(context.form == .json ? json(made).line + "\n" : "OK\n")
+    guard case .applied(.keyspace(let created), _) = outcome else { throw KVError(outcome) }
+    Console.out(context.form == .json ? json(created).line + "\n" : "OK\n")
     return .ok
   }
 
   static let drop = Kvctl.command(
     "keyspace drop", "drop a keyspace and all its records",
     examples: [
-      ("kvctl keyspace drop accounts", "drop it; this cannot be undone"),
-      ("kvctl keyspace drop accounts --yes", "drop it without confirmation"),
+      ("kvctl keyspace drop accounts", "drop the keyspace permanently"),
+      ("kvctl keyspace drop accounts --yes", "skip the confirmation prompt"),
     ],
     positionals: [Positional("NAME", "keyspace to drop")],
     flags: [
@@ -71,8 +71,8 @@ enum KeyspaceCommands {
     if !context.settings.isOn("yes") {
       guard Console.isInputTerminal else {
         throw UsageError(
-          "dropping '\(name)' deletes all its records on all nodes; pass --yes to confirm, because"
-            + " standard input is not a terminal")
+          "cannot ask for confirmation because standard input is not a terminal; pass --yes to drop"
+            + " keyspace '\(name)' and delete all its records on all nodes")
       }
       Console.err("this deletes all records of '\(name)' on all nodes; type its name to confirm:")
       var input = try LineReader(path: "-")

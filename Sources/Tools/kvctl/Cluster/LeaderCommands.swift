@@ -48,7 +48,8 @@ enum LeaderCommands {
     }
     if let state = map.member(node)?.state, state != .active || status.unresponsive.contains(node) {
       let why = state == .active ? "is not responding" : "is \(state)"
-      throw KVError(.rejected, .conditionFailed, "node \(node.rawValue) \(why), so it cannot lead")
+      throw KVError(
+        .rejected, .conditionFailed, "cannot transfer leadership: node \(node.rawValue) \(why)")
     }
     try await cluster.change(.preferLeaders([LeaderChoice(GroupID(UInt32(at)), node)]))
     guard try await cluster.wait(wait, until: { $0.leaders[at] == node }) else {
@@ -71,8 +72,8 @@ enum LeaderCommands {
     }
     try await cluster.change(.preferLeaders(choices))
     return cluster.done(
-      "Changed the preferred leader of \(Measure.counted(choices.count, "partition")). Leadership"
-        + " transfers within a few seconds.")
+      "Changed the preferred leader of \(Measure.counted(choices.count, "partition")). The"
+        + " preferred leaders should take over within a few seconds.")
   }
 
   /// Reports that the cluster map was changed but leadership did not transfer in time, and returns

@@ -22,8 +22,8 @@ enum MemberChanges {
     ],
     flags: [Administration.zoneFlag],
     notes: [
-      "This step is optional, because 'kvnode --join' adds the node itself. No replicas move until"
-        + " the node has joined."
+      "This command is optional, because a node started with 'kvnode --join' registers itself. No"
+        + " replicas move until the node has joined."
     ]
   ) { context in
     let cluster = Administration(context)
@@ -106,8 +106,8 @@ enum MemberChanges {
     notes: [
       "The node keeps its replicas and continues to vote. It stays drained across restarts until"
         + " you run 'kvctl members undrain'.",
-      "The command fails with exit code 4 if a group would lack a majority without this node and"
-        + " the nodes that are already down or drained.",
+      "The command fails with exit code 4 if stopping the node would leave a Raft group without a"
+        + " majority. This check treats nodes that are already drained as stopped.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -148,8 +148,8 @@ enum MemberChanges {
     else { return status }
     throw KVError(
       .rejected, .unavailable,
-      "the meta group has no majority without \(status.unresponsive.listed); start enough nodes to"
-        + " restore the majority")
+      "cannot change the membership: the meta group has no majority (unreachable nodes:"
+        + " \(status.unresponsive.listed)); start enough nodes to restore the majority")
   }
 
   private static func objectionIfRunning(_ node: NodeID, _ status: ClusterStatus) -> String? {

@@ -17,14 +17,16 @@ enum MembersCommand {
     ],
     notes: [
       "STATE, SINCE, CLOCK and PING are measured by another node, which is named below the table."
-        + " SINCE is the time since the node's liveness last changed. LOAD is the utilization of"
-        + " its event loop, CLOCK is how far its clock is ahead, and PING is the round-trip time.",
+        + " SINCE is the time since the listed node's liveness last changed. CLOCK is how far the"
+        + " listed node's clock is ahead of the measuring node's clock. PING is the round-trip"
+        + " time, and LOAD is the listed node's event loop utilization.",
       "The states are: 'up'; 'suspect' (the node missed a ping); 'down' (it stayed suspect for too"
         + " long); 'stopped' (it announced its shutdown); 'leaving' (after 'kvctl members remove');"
         + " 'drained' (after 'kvctl members drain'); 'not met yet' (it has never joined); 'not"
         + " heard yet' (the measuring node has just started); 'no answer' (it did not respond, and"
         + " no other node reports on it).",
-      "Liveness does not determine which nodes vote or hold data; see 'kvctl status' for that.",
+      "A node that is suspect or down keeps its replicas and remains a voter. See 'kvctl status'"
+        + " for the state of the Raft groups.",
     ]
   ) { context in
     let status = try await Administration(context).status()
@@ -48,8 +50,8 @@ enum MembersCommand {
     // all other nodes. The next responding node reports on that first node.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
-      let itself = first == second ? "" : " (\(first) as seen by \(second))"
-      lines.append("States as seen by \(first)\(itself).")
+      let exception = first == second ? "" : ", except that \(first) is shown as seen by \(second)"
+      lines.append("States as seen by \(first)\(exception).")
     }
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
@@ -64,7 +66,8 @@ enum MembersCommand {
     for member in members {
       for (by, report) in member.observations where report.losesDatagrams {
         lines.append(
-          "\(member.node.node) responds to \(by) over TCP only; allow UDP on the same port.")
+          "UDP datagrams are being lost: \(member.node.node) responds to \(by) over TCP only. Allow"
+            + " UDP traffic on the same port as TCP.")
       }
     }
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))

@@ -44,10 +44,12 @@ enum PlanCommands {
       notes: [
         note,
         "NOW and AFTER are the numbers of partitions that the node holds before and after the"
-          + " change. GETS and DROPS are the numbers of replicas that it would receive and delete;"
-          + " each is followed by their size in BYTES. FREE is its free disk space.",
-        "Sizes are those of the compressed files and exclude the last few megabytes written. Data"
-          + " that compresses well takes longer to move than estimated.",
+          + " change. GETS and DROPS are the numbers of replicas that it would receive and delete."
+          + " The BYTES columns give the total size of those replicas. FREE is the node's free disk"
+          + " space.",
+        "Sizes are measured on the compressed files and exclude the last few megabytes written. The"
+          + " duration is estimated from these sizes, so it is too low for data that compresses"
+          + " well.",
       ]
     ) { context in
       let cluster = Administration(context)

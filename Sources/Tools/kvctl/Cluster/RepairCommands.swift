@@ -52,10 +52,10 @@ enum RepairCommands {
       "Replicas converge automatically, but anti-entropy does not compare old records. This command"
         + " compares all records, so it also finds those lost to disk damage or manual changes. It"
         + " never deletes data.",
-      "If an old record is missing on a replica, the command lists it and leaves it unchanged,"
-        + " because the cause is ambiguous. The replica may have lost the record, or the record may"
-        + " have been deleted and survived on the other replicas. Use --restore to keep such"
-        + " records, or delete them.",
+      "If an old record is missing on a replica, the command lists the record but does not repair"
+        + " it, because there are two possible causes. Either this replica lost the record, or the"
+        + " other replicas missed its deletion. Use --restore to keep such records, or delete them"
+        + " yourself.",
       "Exits with 5 if a node was unreachable and was not compared. Otherwise exits with 1 if any"
         + " records were listed and left unchanged.",
     ]

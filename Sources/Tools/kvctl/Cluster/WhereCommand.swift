@@ -11,7 +11,7 @@ internal import KVWire
 enum WhereCommand {
   static let command = Kvctl.command(
     "where", "show the partition and replicas of a key",
-    examples: [("kvctl where greeting", "show its partition, replicas and leader")],
+    examples: [("kvctl where greeting", "show partition, replicas and leader")],
     positionals: [Positional("KEY", "key to locate")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
       "A key maps to the same nodes in every keyspace. The 'cp' and 'ap' lines show which nodes"
@@ -62,6 +62,7 @@ enum WhereCommand {
     let current = "quorums of \(set.nodes.listed)"
     guard let move = set.move, !set.isMovingBack else { return current }
     let next = move.voters.map(\.node).listed
-    return move.stage.isJoint ? "\(current) and of \(next)" : "\(current); copying for \(next)"
+    return move.stage.isJoint
+      ? "\(current) and of \(next)" : "\(current); copying data for the new replica set \(next)"
   }
 }

@@ -42,8 +42,8 @@ enum ReadCommands {
     case .record(let record, let receipt):
       if context.settings.isOn("context") {
         throw UsageError(
-          "--context is not supported in cp keyspace '\(options.keyspace)'; use --meta to get the"
-            + " version for 'put --if-version'")
+          "--context is not supported in cp keyspace '\(options.keyspace)'; for a conditional"
+            + " write, get the version with --meta and pass it to 'put --if-version'")
       }
       context.printReceipt(receipt, version: record?.version)
       try context.remember(receipt)

@@ -28,7 +28,7 @@ enum RecordCommands {
     examples: [
       ("kvctl put greeting hello", "set a key"),
       ("kvctl put picture < cat.png", "read the value from standard input"),
-      ("kvctl put lock me --if-absent", "set it only if it does not exist"),
+      ("kvctl put lock me --if-absent", "write only if the key does not exist"),
       ("kvctl put code 1234 --ttl 10m -k codes", "expire after 10 minutes (ap only)"),
     ],
     positionals: [
@@ -97,9 +97,9 @@ enum RecordCommands {
   static let compareAndSet = Kvctl.command(
     "cas", "set a key if it has the expected value (compare-and-set)",
     examples: [
-      ("kvctl cas state open closed", "set it only if its value is 'open'"),
-      ("kvctl cas state closed --if-version 7", "set it only if it has version 7"),
-      ("kvctl cas state open --if-absent", "set it only if it does not exist"),
+      ("kvctl cas state open closed", "write only if the value is 'open'"),
+      ("kvctl cas state closed --if-version 7", "write only if the version is 7"),
+      ("kvctl cas state open --if-absent", "write only if the key does not exist"),
     ],
     positionals: [
       Positional("KEY", "key, 1 to 4,096 bytes"),

@@ -37,15 +37,15 @@ enum TransferCommands {
       Flag("parallel", value: "N", default: "128", "number of requests in flight, 1 to 1000"),
       Flag(
         "failures", value: "FILE", isSetting: false,
-        "save the failed lines to FILE for a retry, overwriting it. By default they are saved to"
-          + " the input file's name plus .failed (or .failed-2 and so on, if that file exists)"),
+        "save the failed lines to FILE for a retry, overwriting FILE. The default for an input file"
+          + " named INPUT is INPUT.failed, or INPUT.failed-2 and so on if that name is taken"),
       Kvctl.keyspaceFlag, Kvctl.writeLevelFlag,
     ],
     notes: [
-      "Each line has the form {\"key\":\"…\",\"value\":\"…\"}. Add \"key_base64\":true or"
-        + " \"value_base64\":true if that field is base64. For an ap keyspace, \"expires_at_ms\""
-        + " sets the expiry time in milliseconds since 1970. Values that have already expired are"
-        + " skipped and counted.",
+      "Each line has the form {\"key\":\"…\",\"value\":\"…\"}. Add \"key_base64\":true if the key"
+        + " is base64-encoded, and \"value_base64\":true if the value is. For an ap keyspace,"
+        + " \"expires_at_ms\" sets the expiry time in milliseconds since 1970. Values that have"
+        + " already expired are skipped and counted.",
       "Exits with 1 if any line failed.",
     ]
   ) { context in
@@ -104,16 +104,16 @@ enum TransferCommands {
   private static func saveFailedLines(
     _ lines: [[UInt8]], of path: String, _ settings: Settings
   ) throws(FileError) -> String? {
-    let standard = path == "-" ? nil : "\(path).failed"
+    let defaultPath = path == "-" ? nil : "\(path).failed"
     let given = settings.text("failures")
     guard !lines.isEmpty else {
-      if let name = given ?? standard, Console.isFile(name) {
+      if let name = given ?? defaultPath, Console.isFile(name) {
         Console.err("\(name) is left over from an earlier import; remove it if it is not needed")
       }
       return nil
     }
-    let free = standard.map { ImportFailures.unusedPath($0, exists: Console.isFile) }
-    guard let name = given ?? free else { return nil }
+    let unused = defaultPath.map { ImportFailures.unusedPath($0, exists: Console.isFile) }
+    guard let name = given ?? unused else { return nil }
     var output = try FileWriter(path: name)
     for line in lines { try output.write(line: line) }
     try output.commit()

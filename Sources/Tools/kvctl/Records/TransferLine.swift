@@ -14,8 +14,9 @@ struct ImportedSiblings: Hashable, Sendable {
 
   /// Returns the warning to print if the target keyspace does not keep siblings.
   func warning(in keyspace: String) -> String {
-    "\(Measure.grouped(count)) line\(count == 1 ? " repeats" : "s repeat") the previous line's key;"
-      + " keyspace '\(keyspace)' does not keep siblings, so only one value per key was kept"
+    "duplicate keys: \(Measure.grouped(count)) line\(count == 1 ? " repeats" : "s repeat") the"
+      + " previous line's key; keyspace '\(keyspace)' does not keep siblings, so only one value per"
+      + " key was kept"
   }
 }
 

@@ -10,7 +10,7 @@ internal import KVWire
 enum SagaCommands {
   static let all: [Subcommand] = [
     run, start, get, history, watch, list, validate, plan,
-    operatorCommand("abort", "abort a saga before its pivot step and compensate its steps"),
+    operatorCommand("abort", "abort and compensate a saga (only before its pivot step)"),
     operatorCommand("retry", "retry the failed step or compensation of a stuck saga"),
     operatorCommand("skip", "skip the failed step or compensation of a stuck saga"),
     operatorCommand("resolve", "end a stuck saga and keep its effects so far"),
@@ -48,7 +48,7 @@ enum SagaCommands {
   static let start = Kvctl.command(
     "saga start", "start a saga and print its ID",
     examples: [
-      ("kvctl saga start transfer.json from=alice to=bob amount=30", "start it without waiting")
+      ("kvctl saga start transfer.json from=alice to=bob amount=30", "return without waiting")
     ],
     positionals: inputs, flags: [idFlag]
   ) { context in
@@ -61,7 +61,7 @@ enum SagaCommands {
 
   static let get = Kvctl.command(
     "saga get", "show the state of a saga",
-    examples: [("kvctl saga get transfer-1a2b-3c4d", "show its steps and any failure reason")],
+    examples: [("kvctl saga get transfer-1a2b-3c4d", "show the steps and any failure reason")],
     positionals: [id]
   ) { context in
     let saga = try await find(context.positional(0) ?? "", context)
@@ -144,14 +144,14 @@ enum SagaCommands {
 
   static let validate = Kvctl.command(
     "saga validate", "check a saga definition for errors",
-    examples: [("kvctl saga validate transfer.json", "check it without contacting a cluster")],
+    examples: [("kvctl saga validate transfer.json", "check the file; needs no cluster")],
     positionals: [Positional("FILE", "saga definition in JSON, or - for standard input")]
   ) { context in
     let text = try Console.readText(context.positional(0) ?? "-")
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
       Console.out("OK: '\(saga.name)' has \(saga.steps.count) steps\n")
-      Console.err("Run 'kvctl saga plan' to check that its keyspaces exist and are suitable.")
+      Console.err("Run 'kvctl saga plan' to check that the keyspaces exist and support the steps.")
       return .ok
     } catch {
       throw UsageError("\(error)")
@@ -277,7 +277,7 @@ enum SagaCommands {
     guard saga.state == .stuck else { return }
     Console.err("The saga needs an operator. Run one of:")
     Console.err("  kvctl saga retry \(saga.id)    retry after fixing the cause")
-    Console.err("  kvctl saga skip \(saga.id)     skip the step or its compensation")
+    Console.err("  kvctl saga skip \(saga.id)     skip the failed step or compensation")
     Console.err("  kvctl saga resolve \(saga.id)  end the saga and keep its effects")
   }
 

@@ -29,7 +29,7 @@ import Testing
     var driver = AntiEntropyDriver()
     scrubs(&driver, 1)
     // A replica is away for a moment.
-    driver.tick(isWhole: false, now: now)
+    driver.tick(areAllReachable: false, now: now)
     #expect(driver.isIdle)
     scrubs(&driver, 2)
     #expect(driver.scrubEnded(1, isEqual: true, now: now).isEmpty)
@@ -60,7 +60,7 @@ import Testing
       return prepare.round
     }
     let first = round(through: 8, answeredBy: replicas.prefix(2))
-    driver.tick(isWhole: false, now: now)
+    driver.tick(areAllReachable: false, now: now)
     let second = round(through: 9, answeredBy: replicas.prefix(2))
     for (number, isCommitted) in [(first, false), (second, true)] {
       let orders = driver.receive(

@@ -106,11 +106,11 @@ struct AntiEntropyDriver: Sendable {
   mutating func abandon() { phase = .idle }
 
   /// Abandons the current round if it has timed out or a replica is unreachable.
-  mutating func tick(isWhole: Bool, now: Instant) {
+  mutating func tick(areAllReachable: Bool, now: Instant) {
     // The round does not time out while it waits for a full comparison (a scrub). The scrub reports
     // its own failure, and may have to wait for the scrubs of other partitions.
     let isLate = roundAwaitingScrub == nil && now - progressedAt > Self.timeout
-    guard !isIdle, !isWhole || isLate else { return }
+    guard !isIdle, !areAllReachable || isLate else { return }
     phase = .idle
   }
 

@@ -91,14 +91,18 @@ struct AntiEntropyMember: Sendable {
   ///
   /// - Parameter isDue: A round is needed, for example because there are writes that no round has
   ///   covered.
-  /// - Parameter isWhole: All replicas are reachable.
+  /// - Parameter areAllReachable: All replicas are reachable.
   /// - Parameter isUrgent: A replica move is waiting for the round.
-  mutating func shouldStartRound(isDue: Bool, isWhole: Bool, isUrgent: Bool = false, now: Instant)
+  mutating func shouldStartRound(
+    isDue: Bool, areAllReachable: Bool, isUrgent: Bool = false, now: Instant
+  )
     -> Bool
   {
-    defer { wereAllReachable = isWhole }
-    driver.tick(isWhole: isWhole, now: now)
-    guard isDue, isWhole, driver.isIdle, now >= nextAt || !wereAllReachable else { return false }
+    defer { wereAllReachable = areAllReachable }
+    driver.tick(areAllReachable: areAllReachable, now: now)
+    guard isDue, areAllReachable, driver.isIdle, now >= nextAt || !wereAllReachable else {
+      return false
+    }
     nextAt = now + (isUrgent ? Self.urgentInterval : Self.interval)
     return true
   }

@@ -28,9 +28,9 @@ struct OversizedRecords: Sendable {
     events.append(
       .note(
         .error,
-        "\(partition): cannot replicate \(key): its siblings exceed the message size limit; read "
-          + "the key at level one and write it with the returned context, and repeat until reads "
-          + "return only one value"))
+        "\(partition): cannot replicate \(key): its siblings exceed the message size limit. To "
+          + "merge the siblings, read the key at level one and write it with the returned context. "
+          + "Repeat until reads return only one value"))
     return 1
   }
 }

@@ -188,9 +188,9 @@ struct ScrubDriver: Sendable {
     progressedAt = now
     let isOver = now - startedAt > Self.stepLength
     if !names.isEmpty {
-      if isOver, let listed, let settled = listed.finishedThrough {
-        step.next = settled
-        step.compared += UInt64(listed.keys.count { $0 <= settled })
+      if isOver, let listed, let lastFinished = listed.finishedThrough {
+        step.next = lastFinished
+        step.compared += UInt64(listed.keys.count { $0 <= lastFinished })
         return end()
       }
       number += 1
@@ -278,9 +278,9 @@ struct ScrubDriver: Sendable {
       merged.append(record.record)
       if !isUndecidable { repaired += 1 }
     }
-    let settled = max(1, page.count)
-    listed?.finishedThrough = names[settled - 1].key
-    names.removeFirst(settled)
+    let finishedCount = max(1, page.count)
+    listed?.finishedThrough = names[finishedCount - 1].key
+    names.removeFirst(finishedCount)
     guard !command.isDryRun else { return proceed(now: now) }
     step.repaired += repaired
     return sendMerged(merged, answers, stable, now: now)

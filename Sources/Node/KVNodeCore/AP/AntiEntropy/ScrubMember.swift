@@ -51,7 +51,7 @@ struct ScrubMember: Sendable {
       return actions.append(.reply(caller, .failed(failure)))
     }
     guard isIdle, node.beginScrub(of: partition, now: now.instant) else {
-      let failure = context.overloaded("the replica repair")
+      let failure = context.overloaded("another repair or scrub is running")
       return actions.append(.reply(caller, .failed(failure)))
     }
     let absent = set.replicas.filter { !reached.contains($0) }.map(\.node)
@@ -144,7 +144,7 @@ struct ScrubMember: Sendable {
   ) {
     defer { purpose = nil }
     node.endScrub(of: partition)
-    if let sentence = alarm(step, now: now.instant) { actions.append(.alarm(sentence)) }
+    if let message = alarm(step, now: now.instant) { actions.append(.alarm(message)) }
     if case .client(let caller, let absent)? = purpose {
       var step = step
       step.absent = absent
@@ -192,9 +192,9 @@ struct ScrubMember: Sendable {
     alarmedAt = now
     func list(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
     return "\(partition): possible data loss on \(list(nodes)): records that should be on all "
-      + "replicas are missing, but other replicas have them (\(step.undecided) in the last batch "
-      + "compared; the first is on \(list(first.holders))). They were left unchanged; run "
-      + "'kvctl repair --dry-run' to list them"
+      + "replicas are missing, but other replicas have them. The last compared batch has "
+      + "\(step.undecided) such records, and the first is stored on \(list(first.holders)). The "
+      + "records were left unchanged. Run 'kvctl repair --dry-run' to list them"
   }
 }
 

@@ -232,11 +232,11 @@ struct ReadOperation: Sendable {
     let all = ReadResponse.merged(answers)
     behind = answers.filter { $0.isBehind(all) }.map(\.replica)
     // Use the remaining responses if they suffice, so that a lagging replica does not block reads.
-    let fit = answers.filter { !behind.contains($0.replica) }
-    guard isMet(by: fit.map(\.replica), set), isAsNewAsSeen(fit) else { return [] }
-    merged = behind.isEmpty ? all : ReadResponse.merged(fit)
+    let usable = answers.filter { !behind.contains($0.replica) }
+    guard isMet(by: usable.map(\.replica), set), isAsNewAsSeen(usable) else { return [] }
+    merged = behind.isEmpty ? all : ReadResponse.merged(usable)
     behind = []
-    return findRepairTargets(fit)
+    return findRepairTargets(usable)
   }
 
   private func isMet(by replicas: [ReplicaID], _ set: QuorumSet) -> Bool {
@@ -301,8 +301,8 @@ struct ReadOperation: Sendable {
     let end = merged.record.live.map(\.expiry).filter { $0 > .zero && $0 <= time }.max()
     guard let end, needed > 1 else { return merged }
     behind = answers.dropFirst().filter { $0.clock < end }.map(\.replica)
-    let fit = answers.map(\.replica).filter { !behind.contains($0) }
-    guard isMet(by: fit, set) else { return nil }
+    let usable = answers.map(\.replica).filter { !behind.contains($0) }
+    guard isMet(by: usable, set) else { return nil }
     behind = []
     return merged
   }

@@ -99,8 +99,8 @@ struct APWrites: Sendable {
     let limit = Limits.siblingBytes(ofReplicas: set.count)
     // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
     // part of such a record at a time.
-    let isRemedy = record.encodedSize > Limits.recordBytes && bytes < record.valueBytes
-    guard isRemedy || count < Limits.siblings && bytes <= limit else {
+    let shrinksRecord = record.encodedSize > Limits.recordBytes && bytes < record.valueBytes
+    guard shrinksRecord || count < Limits.siblings && bytes <= limit else {
       remove(waiting: number, &node)
       siblings.cancel(number, operation.name)
       return actions.append(.reply(caller, .failed(APRefusals.tooManySiblings(count, limit))))
@@ -371,10 +371,10 @@ struct APWrites: Sendable {
     let reached = set.reachable(peers)
     for number in open.numbers {
       guard let operation = open[number] else { continue }
-      let isInVain =
+      let failsEarly =
         !operation.wasSent && !set.isMet(operation.request.level, by: reached)
         || operation.awaitsClocks && now.instant - operation.startedAt > Self.clockQueryTimeout
-      if let caller = operation.caller, isInVain || now.instant >= operation.request.deadline {
+      if let caller = operation.caller, failsEarly || now.instant >= operation.request.deadline {
         let failure =
           operation.wasSent
           ? APRefusals.levelNotMet(partition, operation.stored.count, operation.needed)

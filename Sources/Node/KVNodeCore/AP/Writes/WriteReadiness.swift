@@ -31,9 +31,9 @@ enum WriteReadiness {
   static func availableReplicas(
     in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
   ) -> [ReplicaID] {
-    var takers = [set.own]
-    for replica in set.others where isAvailable(replica, peers, node) { takers.append(replica) }
-    return takers
+    var replicas = [set.own]
+    for replica in set.others where isAvailable(replica, peers, node) { replicas.append(replica) }
+    return replicas
   }
 
   static func isAvailable(
