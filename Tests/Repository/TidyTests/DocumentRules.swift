@@ -73,6 +73,8 @@ enum Documents {
 /// Suites, tests and faults that docs/testing/track-record.md names, held against the code.
 enum TrackRecord {
   static func findings(_ document: SourceFile, _ index: CodeIndex) -> [Finding] {
+    guard document.proseLines.contains(where: { $0.text.hasPrefix("| ") && $0.text.contains("`") })
+    else { return [document.finding(0, "no table row names a test")] }
     let known = Known(index)
     var findings: [Finding] = []
     for number in 0..<document.lineCount {

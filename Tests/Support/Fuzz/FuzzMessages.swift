@@ -23,7 +23,12 @@ extension FuzzTarget {
       decode: { bytes throws(WireError) in try Hello(decoding: bytes) },
       encode: { $0.encode(into: &$1) }),
     lenient(
-      "goaway", samples: { [Goaway(.shuttingDown, "shutting down")] },
+      "goaway",
+      samples: {
+        var refusal = Goaway(.rolledBack, "older copy")
+        refusal.unconfirmedSender = helloSamples().last
+        return [Goaway(.shuttingDown, "shutting down"), refusal]
+      },
       decode: { bytes throws(WireError) in try Goaway(decoding: bytes) },
       encode: { $0.encode(into: &$1) }),
     value(

@@ -73,6 +73,7 @@ struct Host: Sendable {
   var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
   mutating func update(_ bootstrapState: Hello.BootstrapState) { membership.update(bootstrapState) }
   var map: ClusterMap { membership.map }
+  private var hasMajority: Bool { MutualRefusal.hasMajority(membership, peers, participation) }
   var clusterID: UInt64 { membership.clusterID }
   var clientCount: Int { inbound.clientCount }
   /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
@@ -358,7 +359,9 @@ struct Host: Sendable {
         membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
           ?? checkForRollback(hello, now: now, &shardInputs, &outputs)
       }
-    MutualRefusal.identifySender(of: &problem, membership, peers, participation)
+    if problem?.reason.isFinal == true, !hasMajority {
+      problem?.unconfirmedSender = membership.hello
+    }
     let isAccepted = inbound.decide(
       connection, hello, problem, own: membership.hello, now: now, &outputs)
     if isAccepted, hello.role == .node {

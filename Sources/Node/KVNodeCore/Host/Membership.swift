@@ -197,7 +197,7 @@ struct Membership: Sendable {
     return now
   }
 
-  func problem(withNode hello: Hello) -> Goaway? {
+  private func problem(withNode hello: Hello) -> Goaway? {
     guard hello.node != configuration.node else {
       return Goaway(.wrongNode, "duplicate node ID: two nodes have the ID \(hello.node.rawValue)")
     }

@@ -15,27 +15,30 @@ internal import KVWire
 /// - A refusal that is not mutual is final even without a majority, because a single peer may be
 ///   the only one that knows of the writes that a copy has lost.
 enum MutualRefusal {
-  /// Attaches this node's HELLO to a final refusal, unless a majority has accepted this node.
-  static func identifySender(
-    of refusal: inout Goaway?, _ membership: borrowing Membership, _ peers: borrowing PeerDirectory,
+  /// Whether this node is serving and a majority of the members, itself included, has accepted it.
+  static func hasMajority(
+    _ membership: borrowing Membership, _ peers: borrowing PeerDirectory,
     _ participation: borrowing Participation
-  ) {
-    guard refusal?.reason.isFinal == true else { return }
+  ) -> Bool {
     let members = membership.map.members.map(\.node)
     // An outbound link is ready only after the peer has accepted this node.
     let accepting = 1 + members.count { peers.connection(to: $0) != nil }
-    let isServing = participation.runsReplicas && !participation.isFenced
-    guard !isServing || accepting * 2 <= members.count else { return }
-    refusal?.unconfirmedSender = membership.hello
+    return membership.map.isBootstrapped && participation.runsReplicas && !participation.isFenced
+      && accepting * 2 > members.count
   }
 
   /// Replaces a final refusal by one that can be retried if this node would refuse its sender too.
+  ///
+  /// A sender that was admitted as an unverified peer counts as accepted, so its refusal stays
+  /// final. It may have joined after this node's directory was copied, and a copy cannot rely on
+  /// its own cluster map to say otherwise.
   static func resolve(
     _ end: LinkEnd, from node: NodeID, _ membership: borrowing Membership,
     _ detector: borrowing RollbackDetector
   ) -> LinkEnd {
     guard case .goaway(let refusal) = end.cause, let sender = refusal.unconfirmedSender,
-      membership.problem(withNode: sender)?.reason.isFinal == true || detector.isRolledBack(sender)
+      membership.problem(withDialed: sender, expected: node)?.reason.isFinal == true
+        || detector.isRolledBack(sender)
     else { return end }
     var end = end
     end.cause = .goaway(

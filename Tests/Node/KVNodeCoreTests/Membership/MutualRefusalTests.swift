@@ -4,6 +4,7 @@ import KVLog
 import KVWire
 import Testing
 
+@testable import KVLink
 @testable import KVNodeCore
 
 /// The whole cluster was restored from copies, and node 3 then starts on the directory that it had
@@ -82,17 +83,54 @@ import Testing
     #expect(fenced == [false, false, true])
   }
 
-  @Test func aNodeOfAnEarlierReleaseReadsTheSameRefusal() throws {
-    var plain = ByteWriter()
-    var extended = ByteWriter()
+  private func hello(of node: UInt32, directoryID: UInt64) -> Hello {
+    Hello(
+      role: .node, clusterID: cluster.nodes[0].core.map.clusterID, creationDigest: 0,
+      node: NodeID(node), directoryID: directoryID, isEmptyNode: false, software: "")
+  }
+
+  private func stops(
+    _ membership: Membership, for reason: Goaway.Reason, from sender: Hello
+  ) -> Bool {
+    var refusal = Goaway(reason, "")
+    refusal.unconfirmedSender = sender
+    let end = LinkEnd(cause: .goaway(refusal), transport: .close, wasReady: false, reopens: false)
+    return end
+      == MutualRefusal.resolve(
+        end, from: sender.node, membership,
+        RollbackDetector(DirectoryHistory()))
+  }
+
+  @Test(arguments: [Goaway.Reason.rolledBack, .notAMember, .wipedDisk])
+  func aDirectoryThatWasDeclaredLostStopsNoMember(_ reason: Goaway.Reason) {
+    var map = cluster.nodes[0].core.map
+    map.members[2].directoryID = 77
+    map.members[2].declareDiskLost(firstMove: 1)
+    map.members[2].directoryID = 3000
+    let membership = Membership(cluster.nodes[0].configuration, isBlank: false, map: map)
+    let (lost, current) = (hello(of: 3, directoryID: 77), hello(of: 3, directoryID: 3000))
+    #expect(!stops(membership, for: reason, from: lost))
+    #expect(stops(membership, for: reason, from: current))
+  }
+
+  /// The cluster map of a copy does not list a node that joined after the copy was taken.
+  @Test func aNodeThatJoinedAfterTheCopyStopsIt() {
+    let node = cluster.nodes[0]
+    var membership = Membership(node.configuration, isBlank: false, map: node.core.map)
+    let joined = hello(of: 4, directoryID: 4000)
+    #expect(membership.problem(withDialing: joined, mapAsOf: nil, now: .zero) == nil)
+    #expect(
+      stops(membership, for: .rolledBack, from: joined))
+  }
+
+  /// Earlier releases ignore the bytes after the message.
+  @Test func theSenderFollowsAnUnchangedRefusal() throws {
     var refusal = Goaway(.rolledBack, "x")
-    refusal.encode(into: &plain)
-    refusal.unconfirmedSender = Hello(
-      role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), directoryID: 4,
-      isEmptyNode: false, software: "s")
-    refusal.encode(into: &extended)
-    refusal.unconfirmedSender?.encode(into: &plain)
-    #expect(extended.bytes == plain.bytes)
-    #expect(try Goaway(decoding: extended.take()) == refusal)
+    refusal.unconfirmedSender = hello(of: 3, directoryID: 3000)
+    var (whole, sender) = (ByteWriter(), ByteWriter())
+    refusal.encode(into: &whole)
+    refusal.unconfirmedSender?.encode(into: &sender)
+    #expect(whole.bytes == [9, 12, 0, 1, UInt8(ascii: "x")] + sender.bytes)
+    #expect(try Goaway(decoding: whole.take()) == refusal)
   }
 }
