@@ -78,7 +78,8 @@ import Testing
     #expect(throws: Never.self) { try decoded([set, set, set]) }
     for count in [0, 1, 4] {
       #expect(
-        throws: WireError.invalid("cluster map: the number of groups does not match its epoch")
+        throws: WireError.invalid(
+          "cluster map: the partition count must be a power of two (0 before bootstrap)")
       ) {
         try decoded(Array(repeating: set, count: count))
       }

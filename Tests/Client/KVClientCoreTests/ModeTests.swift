@@ -27,10 +27,10 @@ import Testing
     Case(
       keyspace: "carts",
       operation: .mutate(key: "k", .put(value: "v", condition: .ifAbsent)),
-      advice: "do not support conditional put: pass the context from a read"),
+      advice: "do not support conditional put: read the key and put with the context"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .delete(condition: .ifVersion(LogIndex(3)))),
-      advice: "do not support conditional delete: delete with the context"),
+      advice: "do not support conditional delete: read the key and delete with the context"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .add(delta: 1)),
       advice:

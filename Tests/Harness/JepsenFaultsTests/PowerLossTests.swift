@@ -190,7 +190,7 @@ import Testing
       "child 1 y 3", "map 1")
     let report = try rig.powerLoss()
     #expect(!report.tookEffect)
-    #expect(report.caveats == ["1 writable shared mappings"])
+    #expect(report.caveats == ["1 writable shared mappings bypassed the undo journal"])
   }
 
   @Test func aFullJournalIsSaid() throws {
@@ -198,6 +198,6 @@ import Testing
     let probe = try rig.start()
     try probe.does(
       "open 1 \(rig.path("a")) c", "write 1 x 200000", "sync 1", "pwrite 1 0 y 100000")
-    #expect(try rig.powerLoss().caveats == ["the journal was full 1 times"])
+    #expect(try rig.powerLoss().caveats == ["the undo journal was full 1 times"])
   }
 }

@@ -102,7 +102,7 @@ import Testing
   func aFieldUnderAnotherNameIsMissed(_ fields: String, _ missing: String) {
     #expect(
       problem(#"{"process":1,"key":"a","start_ns":0,"end_ns":1,"# + fields + "}")
-        == "line 1: \(missing) is missing; write null for an absent value")
+        == "line 1: field \"\(missing)\" is missing; write null for an absent value")
   }
 
   @Test func aReadOfAKeyAndNothingIsOfManyKeys() throws {

@@ -211,8 +211,8 @@ private struct IdleControl: MemberControl {
       let found = stage.unexpectedExits()
       #expect(
         found.map(\.isViolation) == [true] && stage.node(2).allowedExitStatus == nil, "\(found)")
-      #expect(found.first?.text.contains("in an unexpected way (") == true)
-      #expect(found.first?.text.contains(") after its disk was full") == true)
+      #expect(found.first?.text.contains("but with an unexpected status or message (") == true)
+      #expect(found.first?.text.contains("exited after its disk was full") == true)
     }
   }
 
@@ -231,8 +231,9 @@ private struct IdleControl: MemberControl {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let killed = await inject(stage, .kill(.leader), milliseconds: 100)
       #expect(
-        killed.nodes == [2] && killed.reason.hasPrefix("n2 led the group of key k, as reported"))
-      #expect(killed.jsonLine.contains("\"reason\":\"n2 led"))
+        killed.nodes == [2]
+          && killed.reason.hasPrefix("n2 was the leader for key k, according to a status"))
+      #expect(killed.jsonLine.contains("\"reason\":\"n2 was the leader"))
       let paused = await inject(stage, .pause(.explicit([1])), milliseconds: 100)
       #expect(paused.reason == "chosen at random")
     }

@@ -29,7 +29,7 @@ import Testing
   @Test func aDifferentCopyIsFound() {
     let verdict = judge(["a": ["1", "1", "1"], "b": ["2", "2", "3"]])
     #expect(verdict.status == .violated)
-    #expect(verdict.text == "b is '2' on n1 and '3' on n3")
+    #expect(verdict.text == "replicas differ: key b is '2' on n1 and '3' on n3")
     #expect(judge(["a": ["1", nil, "1"]]).status == .violated)
     // Equal to a reader's eye, and not in bytes.
     #expect(judge(["a": ["\u{E9}", "e\u{301}", "\u{E9}"]]).status == .violated)

@@ -167,7 +167,7 @@ import Testing
   @Test func soundRunsAreTests() {
     #expect(validity { _ in }.status == .passed)
     #expect(validity { $0.wasFull = true }.status == .passed)
-    #expect(validity { $0.wasFull = true }.text.contains("history was full"))
+    #expect(validity { $0.wasFull = true }.text.contains("history reached its size limit"))
     #expect(validity { $0.nemeses = ["mix"] }.status == .passed)
   }
 

@@ -85,7 +85,7 @@ import Testing
   @Test func whatChildrenSayIsUnderstood() {
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let seed = """
-      100 of 400 runs, 0 violated
+      progress: 100 of 400 runs finished, 0 with a violation
       seed 10 at 14.866353: real-time order: c5's read of r2-0: was old
         replay: jepsen-lite sim
       caught by an expected check: real-time order
@@ -112,11 +112,11 @@ import Testing
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let other = """
       seed 10 at 14.866353: node stopped: n1 stopped
-      not caught by an expected check (real-time order), but by node stopped
+      the planted fault failed the wrong check: node stopped (expected: real-time order)
       VIOLATED by 1 of 11 seeds
       """
     let found = SelfTestOutput(text: other, backend: simulation).finding(.code(1))
-    #expect(found.outcome == .inconclusive("unexpected check: seed 10: node stopped"))
+    #expect(found.outcome == .inconclusive("wrong check failed: seed 10: node stopped"))
     let control = SelfTestOutput(text: other, backend: simulation, isPlanted: false)
     #expect(control.finding(.code(1)).outcome == .violated)
     let run = SelfTestBackend.run(workload: "counter", nemesis: "none")
@@ -131,7 +131,7 @@ import Testing
     report.violations = [Violation(timeNanoseconds: 1, check: .liveness, what: "late")]
     #expect(
       SimulationCommand.plantedFaultVerdict(of: "nonsense", report).hasPrefix(
-        "not caught by an expected check"))
+        "the planted fault failed the wrong check"))
     #if PlantedFaults
       report.violations[0].check = .sentBeforeDurable
       #expect(

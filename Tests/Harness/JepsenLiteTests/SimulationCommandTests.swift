@@ -97,10 +97,10 @@ import Testing
     #expect(refused.problems == ["only 0 of 100 add operations succeeded"])
     var hoarding = SimulationSummary()
     hoarding.add(try report(definite: 10_000, unknown: 20, injected: 9, bit: 1))
-    #expect(hoarding.problems == ["no log was compacted in 10000 operations"])
+    #expect(hoarding.problems == ["compaction is untested: none occurred in 10000 operations"])
     // Nobody lags where there are no faults.
     for (injected, problems) in [
-      (9, ["no snapshot was installed in 10000 operations"]), (0, []),
+      (9, ["snapshots are untested: none was installed in 10000 operations"]), (0, []),
     ] as [(UInt64, [String])] {
       var compacted = try report(definite: 10_000, unknown: 20)
       compacted.faults = FaultKind.allCases.map { _ in FaultCount() }

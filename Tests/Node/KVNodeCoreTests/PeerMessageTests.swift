@@ -137,7 +137,7 @@ import Testing
             .init(
               previousIndex: LogIndex(4), previousTerm: Term(2), commit: LogIndex(3), round: 9,
               entries: [Self.entry(5), Self.entry(7)])))))
-    #expect(throws: WireError.invalid("append: gap in the entry indexes")) {
+    #expect(throws: WireError.invalid("append message: the entry indexes are not consecutive")) {
       try Self.decoded(bytes)
     }
   }

@@ -110,11 +110,17 @@ final class TemporaryDirectory {
     var quorums = Self.configuration(path)
     quorums.node.defaultMode = .ap
     for (other, said) in [
-      (Self.configuration(path, nodes: 3), "the --peers ids 1, but the current ids are 1, 2, 3,"),
-      (Self.configuration(path, partitions: 8), "--partitions 4, but the current value is 8,"),
-      (copies, "--replication 3, but the current value is 2,"),
-      (zoned, "no --zones, but zones are now specified,"),
-      (quorums, "--mode cp, but the current value is ap,"),
+      (
+        Self.configuration(path, nodes: 3),
+        "the --peers ids 1, but this node now has the --peers ids 1, 2, 3,"
+      ),
+      (
+        Self.configuration(path, partitions: 8),
+        "--partitions 4, but this node now has --partitions 8,"
+      ),
+      (copies, "--replication 3, but this node now has --replication 2,"),
+      (zoned, "no --zones, but this node now has --zones,"),
+      (quorums, "--mode cp, but this node now has --mode ap,"),
       (Self.configuration(path, nodes: 3, partitions: 8), "different --peers IDs, --partitions,"),
     ] {
       var other = other

@@ -118,7 +118,8 @@ import Testing
       configuration.givenMode = given
       let said = StartNotices(configuration, map: map, clusterID: 7).all
       #expect(said.count == (isSaid ? 1 : 0), "\(said)")
-      #expect(said.allSatisfy { $0.hasSuffix("--mode ap ('default' is cp)") }, "\(said)")
+      #expect(
+        said.allSatisfy { $0.hasSuffix("--mode ap (keyspace 'default' has mode cp)") }, "\(said)")
     }
   }
 

@@ -86,7 +86,9 @@ import Testing
     let text = status.text().replacing("\n", with: " ")
     #expect(text.contains("n3  127.0.0.1:7401  refused      -"))
     #expect(
-      text.contains("n3 was refused by n2 because its data directory is not the one registered"),
+      text.contains(
+        "wrong data directory: n3 was refused by n2 because it is not using the data directory "
+          + "that it registered"),
       "\(text)")
     #expect(text.contains("\(DirectoryAdvice.lostDisk)") && !text.contains("start it (n1"))
     guard case .array(let nodes) = try JSON(parsing: status.json().line.utf8)["nodes"] else {
@@ -166,7 +168,7 @@ import Testing
       text.contains(
         """
 
-        n1: ap: the stable time is 2 m 5 s behind (replicas may differ on newer writes);
+        n1: ap: anti-entropy is 2 m 5 s behind (replicas may differ on newer writes);
         1,200 tombstones; hints for n3: 4,321 records (3.0 MiB); 1 alarm (see the node's
         log); not coordinating writes: this node's clock is 300 ms ahead of the clocks
         of the other nodes

@@ -64,8 +64,8 @@ import Testing
     #expect(failures.end(5, [5], nil).isEmpty)
     #expect(failures.count == 2 && failures.lines == [[2], [4]])
     #expect(
-      failures.summary(path: "f", command: "again") == ", 2 failed; 1 of them must be corrected in "
-        + "f; then retry all with 'again'")
+      failures.summary(path: "f", command: "again") == ", 2 failed; 1 of the failed lines must "
+        + "be corrected in f; then retry all with 'again'")
   }
 
   @Test func manyFailuresAreKeptAndTenAreShown() {
@@ -78,7 +78,8 @@ import Testing
     #expect(said.count == 11 && said.first == "line 1: down")
     #expect(failures.lines.count == 1000)
     #expect(
-      failures.summary(path: "f", command: "again") == ", 1,000 failed; retry them with 'again'")
+      failures.summary(path: "f", command: "again")
+        == ", 1,000 failed; retry the failed lines with 'again'")
     #expect(
       failures.summary(path: nil, command: "again").contains("use --failures FILE"))
   }
@@ -89,7 +90,7 @@ import Testing
     _ = failures.end(1, [1], .init("not a JSON object", isPermanent: true))
     #expect(
       failures.summary(path: "f", command: "again")
-        == ", 1 failed; correct them in f, then retry with 'again'")
+        == ", 1 failed; correct the failed lines in f, then retry with 'again'")
   }
 
   @Test func whatAnEarlierImportLeftIsNotReplaced() {

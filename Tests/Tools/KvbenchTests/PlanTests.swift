@@ -51,7 +51,8 @@ import Testing
       )
     }
     #expect(problem(.ap, APSettings()) == nil)
-    #expect(problem(.ap, APSettings(conflict: .siblings))?.contains("keeps siblings") == true)
+    #expect(
+      problem(.ap, APSettings(conflict: .siblings))?.contains("uses --conflict siblings") == true)
     #expect(problem(.ap, APSettings(isPeriodic: true))?.contains("durability") == true)
     #expect(problem(.cp, APSettings())?.contains("with a different mode") == true)
   }

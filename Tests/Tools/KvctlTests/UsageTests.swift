@@ -47,7 +47,7 @@ import Testing
   @Test func aReadAtLevelSessionNeedsWhatTheSessionHasSeen() throws {
     let get = try context("get", ["a", "--consistency", "session"])
     let error = #expect(throws: UsageError.self) { try get.options() }
-    #expect(error?.description.contains("pass --session FILE, or --after INDEX") == true)
+    #expect(error?.description.contains("requires --session FILE or --after INDEX") == true)
   }
 
   @Test func aLevelUnderTheNameOfAnotherCommandsFlagIsGuessed() throws {

@@ -30,9 +30,9 @@ private func op(
     #expect(verdict.witness?.operations == history)
     #expect(
       verdict.witness?.explanation == [
-        "operation 3 (read -> a) returned the value from operation 1 (write a).",
-        "operation 2 (write b) started after that value was written, and was acknowledged"
-          + " before the read started.",
+        "Stale read: operation 3 (read -> a) returned the value from operation 1 (write a).",
+        "The value had been overwritten: operation 2 (write b) started after the value was"
+          + " written, and was acknowledged before the read started.",
       ])
   }
 

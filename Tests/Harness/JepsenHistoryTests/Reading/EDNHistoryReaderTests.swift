@@ -136,15 +136,15 @@ import Testing
     ("[] {:type :ok}", "line 1, column 4: unexpected data after the end of the history"),
     (
       "{:type :invoke, :f :enqueue, :value 1, :process 0}",
-      "line 1, column 1: unsupported :f :enqueue; supported are :read, :write, :cas,"
-        + " :delete, :add, :append, :transfer, :generate, :acquire, :release and :txn with one"
-        + " operation"
+      "line 1, column 1: unsupported operation :enqueue in field :f; expected :read, :write,"
+        + " :cas, :delete, :add, :append, :transfer, :generate, :acquire, :release, or a :txn"
+        + " with one operation"
     ),
     (
       "\n {:type :invoke, :f :cas, :value 1, :process 0}",
       "line 2, column 2: expected the two values of a cas, [old new], found 1"
     ),
-    ("{:type :invoke, :f :read}", "line 1, column 1: :process is missing"),
+    ("{:type :invoke, :f :read}", "line 1, column 1: field :process is missing"),
     (
       "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:r 2 nil]]}",
       "line 1, column 1: unsupported :txn [[:r 1 nil] [:r 2 nil]]: a transaction must be a single"
@@ -156,7 +156,7 @@ import Testing
     ),
     (
       "{:type :invoke, :f :read, :process 0, :time 5} {:type :ok, :f :read, :process 0}",
-      "line 1, column 48: :time is missing, though earlier operations have it"
+      "line 1, column 48: field :time is missing, though earlier operations have it"
     ),
     ("{:a \"\\q\"}", "line 1, column 6: invalid escape sequence in an EDN string"),
     (":a", "line 1, column 1: expected an operation map, found :a"),

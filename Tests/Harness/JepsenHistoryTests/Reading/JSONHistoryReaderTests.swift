@@ -123,20 +123,20 @@ enum RandomHistory {
       "line 1, column 19: unknown op; expected one of read, write, cas, delete, add, append,"
         + " transfer, scan, generate, acquire, release"
     ),
-    (start + #""end_ns":5,"ok":true}"#, "line 1: start_ns is missing"),
+    (start + #""end_ns":5,"ok":true}"#, #"line 1: field "start_ns" is missing"#),
     (start + #""start_ns":9,"end_ns":5,"ok":true}"#, "line 1: end_ns 5 is before start_ns 9"),
     (
       start + #""start_ns":4,"end_ns":5,"ok":"maybe"}"#,
-      #"line 1, column 75: ok must be true, false or "unknown""#
+      #"line 1, column 75: field "ok" must be true, false or "unknown""#
     ),
     (
       start + #""start_ns":4,"end_ns":5,"ok":1}"#,
       #"line 1, column 75: expected true, false or "unknown" for ok, found 1"#
     ),
-    (start + #""start_ns":4,"end_ns":5}"#, "line 1: ok is missing"),
+    (start + #""start_ns":4,"end_ns":5}"#, #"line 1: field "ok" is missing"#),
     (
       start + #""start_ns":4,"ok":true}"#,
-      "line 1: end_ns is missing, but ok indicates that the operation completed"
+      #"line 1: field "end_ns" is missing, but field "ok" shows that the operation completed"#
     ),
     (
       whole + "\n\n" + start,

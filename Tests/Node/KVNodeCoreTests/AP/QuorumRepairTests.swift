@@ -203,7 +203,8 @@ import Testing
     let errors = asked.events.compactMap { event in
       if case .note(.error, let text) = event { text } else { nil }
     }
-    #expect(errors.count == 1 && errors.allSatisfy { $0.contains("did not include this replica") })
+    #expect(
+      errors.count == 1 && errors.allSatisfy { $0.contains("this replica did not take part") })
     #expect(batch == nil, "\(String(describing: batch))")
   }
 

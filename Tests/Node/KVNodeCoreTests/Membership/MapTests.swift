@@ -68,7 +68,7 @@ import Testing
       #expect(refusal.reason == .starting && refusal.notStarted)
       #expect(refusal.retryAfter > .zero)
       let missing =
-        "not connected: n2 (connection refused at 127.0.0.1:7402), "
+        "no connection to these nodes: n2 (connection refused at 127.0.0.1:7402), "
         + "n3 (connection refused at 127.0.0.1:7403)"
       #expect(refusal.message.contains(isAlone ? missing : "is bootstrapping"))
     }

@@ -78,7 +78,7 @@ import Testing
     let alone = try waiting(cluster, 0)
     #expect(
       alone.hasSuffix(
-        "not connected: n2 (connection refused at 127.0.0.1:7402), "
+        "no connection to these nodes: n2 (connection refused at 127.0.0.1:7402), "
           + "n3 (connection refused at 127.0.0.1:7403)"),
       "\(alone)")
     // Whoever is turned away hears the same, and the log once.
@@ -101,8 +101,12 @@ import Testing
     }
     try cluster.run(milliseconds: 3_000)
     let refused = try waiting(cluster, 1)
-    #expect(refused.contains("n1 (rejected this node: nodes 2 and 1 were started with different"))
-    #expect(refused.contains("n3 (rejected this node: nodes 2 and 3 were started with different"))
+    #expect(
+      refused.contains("n1 (the peer rejected this node: nodes 2 and 1 were started with different")
+    )
+    #expect(
+      refused.contains("n3 (the peer rejected this node: nodes 2 and 3 were started with different")
+    )
   }
 
   @Test func anInterpretersReasonIsSaid() throws {
@@ -123,7 +127,7 @@ import Testing
     try cluster.setDown(2)
     try cluster.run(milliseconds: 2_000)
     let text =
-      "waiting for a majority of the nodes; unreachable: "
+      "waiting for a majority of the nodes to become reachable; no connection to these nodes: "
       + "n2 (connection refused at 127.0.0.1:7402), n3 (connection refused at 127.0.0.1:7403)"
     #expect(try waiting(cluster, 0) == text)
     try cluster.restart(0)
@@ -140,7 +144,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 3_000)
     for node in cluster.nodes {
-      #expect(node.notes.allSatisfy { !$0.contains("not connected") && !$0.contains("waiting") })
+      #expect(node.notes.allSatisfy { !$0.contains("no connection to") && !$0.contains("waiting") })
     }
   }
 
