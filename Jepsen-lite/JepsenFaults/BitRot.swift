@@ -36,7 +36,9 @@ package struct BitRot: Sendable {
     var copies: [(file: String, copy: String)] = []
     let positions = try files.map { (path) throws(FaultError) in try WrittenPositions(path) }
     let total = positions.reduce(0) { $0 + $1.count }
-    guard total > 0 else { throw FaultError("can't flip bits: \(files.count) files hold no data") }
+    guard total > 0 else {
+      throw FaultError("can't flip bits: none of the \(files.count) target files contains data")
+    }
     for _ in 0..<bits {
       var position = Int(random.below(UInt64(total)))
       var index = 0

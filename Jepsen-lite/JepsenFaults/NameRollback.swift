@@ -30,7 +30,7 @@ struct NameRollback {
 
   private func restore(_ path: String, _ report: inout PowerLossReport) throws(FaultError) {
     guard !change.kept.isEmpty else {
-      report.caveats.append("\(path) was removed and could not be saved for rollback")
+      report.caveats.append("the removal of \(path) could not be undone (no copy was saved)")
       return
     }
     guard unsafe rename("\(kept)/\(change.kept)", path) == 0 else {

@@ -19,7 +19,8 @@ final class Socket {
 
   func open(_ descriptor: Int32) {
     precondition(
-      !isOpen, "can't assign descriptor \(descriptor): socket is already open (\(self.descriptor))")
+      !isOpen,
+      "can't assign descriptor \(descriptor): the socket already has descriptor \(self.descriptor)")
     self.descriptor = descriptor
   }
 

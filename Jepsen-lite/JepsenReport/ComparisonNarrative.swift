@@ -48,8 +48,11 @@ struct ComparisonNarrative {
     let additions = record.keyspaces[at].additions
     guard additions.acknowledged > 0 else { return nil }
     let all = Numbers.grouped(additions.acknowledged)
-    guard !additions.lost.isEmpty else { return "None of \(all) acknowledged additions was lost." }
-    let lost = "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged additions were lost"
+    guard !additions.lost.isEmpty else {
+      return "None of \(all) acknowledged set additions was lost."
+    }
+    let lost =
+      "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged set additions were lost"
     return record.keyspaces[at].lastWriteWins
       ? lost + ": two clients changed the same record, and the last write won."
       : lost + ", which violates this keyspace's guarantee."

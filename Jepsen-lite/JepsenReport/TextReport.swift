@@ -17,8 +17,9 @@ struct TextReport {
     out += Self.wrapped(
       "\(Numbers.grouped(total.ok)) operations completed in "
         + "\(Numbers.decimal(analysis.seconds, 0)) s (\(Numbers.decimal(analysis.rate, 0))/s), "
-        + "\(Numbers.grouped(total.unknown)) unknown, \(Numbers.grouped(total.refused)) refused; "
-        + "median \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
+        + "\(Numbers.grouped(total.unknown)) with unknown outcome, "
+        + "\(Numbers.grouped(total.refused)) refused; "
+        + "median latency \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
     for verdict in run.verdicts {
       out += "\n\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))\n"

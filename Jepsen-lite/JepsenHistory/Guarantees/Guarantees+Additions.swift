@@ -78,8 +78,8 @@ extension Guarantees {
   ) -> Witness {
     witness(key.key, [addition, read]) { names in
       [
-        "process \(history[read].process) missed its own write: the result of \(names[read] ?? "")"
-          + " \(what) the acknowledged \(names[addition] ?? "")."
+        "process \(history[read].process) missed its own write: \(names[addition] ?? "") was"
+          + " acknowledged, but the result of \(names[read] ?? "") \(what) it."
       ]
     }
   }

@@ -15,7 +15,7 @@ extension Guarantees {
           if let older = newerOperation(read, than: seen, key) {
             findings.violated(
               sessionWitness(
-                key, read, after: older, "had already read a newer value"))
+                key, read, after: older, "read an older value than it had read before"))
           }
           seen.note(read, history[read], start: key.firstStart(of: history[read].value))
         }
@@ -70,7 +70,8 @@ extension Guarantees {
             if index < highest.index {
               findings.violated(
                 sessionWitness(
-                  key, source, after: highest.source, "had already seen a higher index"))
+                  key, source, after: highest.source,
+                  "wrote a lower version than it had already seen"))
             }
           }
           if highest.map({ $0.index < index }) ?? true { highest = (index, source) }
@@ -140,12 +141,12 @@ extension Guarantees {
       ]
       if let index = operation.index, let before = history[earlier].index, index < before {
         sentences.append(
-          "The later operation has index \(index), but the earlier one has the higher index"
-            + " \(before).")
+          "The version (field \"index\") went backward: the earlier operation returned \(before),"
+            + " and the later one returned \(index).")
       } else if let shown {
         sentences.append(
-          "The stale value comes from \(names[shown.source] ?? ""), which precedes the write of the"
-            + " newer value.")
+          "The stale value comes from \(names[shown.source] ?? ""). The newer value was written"
+            + " after that.")
       }
       return sentences
     }

@@ -78,8 +78,8 @@ extension Guarantees {
           witness(key.key, [read]) { names in
             [
               "\(names[read] ?? "") returned \(sum), but the counter must be between \(low) and"
-                + " \(high): \(done.count) acknowledged additions total \(sure), and \(open.count)"
-                + " more may have taken effect."
+                + " \(high). The \(done.count) adds acknowledged before the read sum to \(sure),"
+                + " and \(open.count) other adds may have taken effect."
             ]
           })
       }
@@ -98,8 +98,8 @@ extension Guarantees {
       witness(key.key, [first, read]) { names in
         [
           "Lost element: \(names[first] ?? "") was acknowledged before \(names[read] ?? "")"
-            + " started, but the read lacks the added element. Total number of acknowledged"
-            + " elements missing from the read: \(lost.count)."
+            + " started, but the read lacks the added element. In total, the read lacks"
+            + " \(lost.count) of the acknowledged elements."
         ]
       })
   }

@@ -80,7 +80,7 @@ final class BankModel: SearchModel {
     } else {
       return .undecided(
         "cannot infer the initial balances, because the first read overlaps too many transfers; "
-          + "specify the initial balances")
+          + "specify them with jepsen-lite check --initial")
     }
     return SearchedOutcome.decide(input, self, initial: starts, checker.bounds, deadline) {
       finding(history, positions, input, starts, stuckAt: $0, checker.bounds)

@@ -49,7 +49,7 @@ enum ListModel {
       switch history[position].kind {
       case .append:
         guard let element = history[position].value else {
-          return .invalid("an append without an element: \(history[position].jsonLine)")
+          return .invalid("an append has no value: \(history[position].jsonLine)")
         }
         if !history[position].mayHaveHappened {
           refused[element] = position
@@ -76,8 +76,8 @@ enum ListModel {
         method: method,
         [
           "Process \(pair.0.process) and process \(pair.1.process) read "
-            + "\(difference(shorter.elements, longer.elements)): "
-            + "an append-only list cannot have both as prefixes."
+            + "\(difference(shorter.elements, longer.elements)). "
+            + "The list is append-only, so one result must be a prefix of the other."
         ])
     }
     if repeats {
@@ -158,7 +158,7 @@ enum ListModel {
     return switch (ended.kind, began.kind) {
     case (.append, .append):
       "the append of \(element(ended)) ended before the append of \(element(began)) started, but "
-        + "the list contains \(element(began)) without \(element(ended)) before it"
+        + "\(element(ended)) is missing from the list or comes after \(element(began))"
     case (.append, _):
       "a read missed element \(element(ended)), although its append ended before the read started"
     case (_, .append):

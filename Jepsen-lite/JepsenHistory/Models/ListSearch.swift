@@ -114,8 +114,8 @@ struct ListSearch: SearchModel {
         isFromAnyState: false)
     return SearchedOutcome.finding(
       found, of: sources, in: history, stuckAt: stuckAt,
-      because: "The reads show the order of the elements, but no linearization of these operations "
-        + "appends them in that order.", isReduced: true)
+      because: "No linearization of these operations appends the elements in the order that "
+        + "the reads returned.", isReduced: true)
   }
 
   private func count(_ input: SearchSpace.Input) -> Int? {

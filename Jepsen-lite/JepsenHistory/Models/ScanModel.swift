@@ -14,7 +14,7 @@
 /// Any other key may or may not be returned: a scan is not required to be an atomic snapshot.
 enum ScanModel {
   static let name = "scans"
-  private static let method = "definitely present or absent keys"
+  private static let method = "comparison with the writes and deletes"
 
   /// The writes or the deletes of one key, indexed for queries by time.
   private struct Times {

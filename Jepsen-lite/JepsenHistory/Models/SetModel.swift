@@ -56,7 +56,7 @@ enum SetModel {
       switch history[position].kind {
       case .add:
         guard let value = history[position].value else {
-          return .invalid("an add without an element: \(history[position].jsonLine)")
+          return .invalid("an add has no value: \(history[position].jsonLine)")
         }
         if history[position].mayHaveHappened {
           adds.append((position, number(value)))
@@ -97,8 +97,9 @@ enum SetModel {
       if position == 0 || reads[position - 1].elements.count < read.elements.count { sets += 1 }
       if position > 0, let missing = missing(reads[position - 1].elements, in: read.elements) {
         return .violated(
-          "two reads returned sets where neither contains the other: "
-            + "element \(values[Int(missing)].json) is only in the smaller set",
+          "two reads returned sets where neither contains the other: element "
+            + "\(values[Int(missing)].json) is in one set but not in the other, which is at "
+            + "least as large",
           [reads[position - 1].source, read.source], method: method)
       }
       for element in read.elements where firstSet[Int(element)] < 0 {

@@ -86,8 +86,8 @@ struct EDNPairing {
     }
     if let function = event.function, function != begun.function {
       throw Problem(
-        text: "process \(process) completes :\(function), but line \(begun.line) invoked"
-          + " :\(begun.function)")
+        text: "process \(process) completes :\(function), but it invoked :\(begun.function)"
+          + " on line \(begun.line)")
     }
     let started = operations[begun.operation].startNanoseconds
     guard time >= started else {

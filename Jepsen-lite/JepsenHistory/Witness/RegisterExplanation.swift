@@ -27,7 +27,7 @@ struct RegisterExplanation {
     sentences.append(
       dropped == .anyTime
         ? "The violation holds no matter when any other writes took effect."
-        : "No other write in the history is timed so that it could explain these results.")
+        : "No other write in the history ran at a time that could explain these results.")
     sentences.append(SearchExplanation.necessity(kept.count, isIrreducible))
     return sentences
   }
@@ -62,12 +62,13 @@ struct RegisterExplanation {
     if valueAfter(late) == valueAfter(early) {
       return [
         fact(late),
-        "\(before(late, early)), so the former saw a value that had not been written yet.",
+        "\(before(late, early)), so \(valueAfter(late)) was seen before it was written.",
       ]
     }
     return links(sources, but: [early, late]) + [
       fact(late),
-      "\(before(late, early)), so the latter must see \(valueAfter(late)) or a newer value.",
+      "\(before(late, early)), so the later operation must see \(valueAfter(late)) or a "
+        + "newer value.",
       "But \(fact(early, isLower: true)) By then \(valueRequired(early)) had been replaced.",
     ]
   }
@@ -80,22 +81,22 @@ struct RegisterExplanation {
     if let ended {
       result.append(
         "\(before(ended, other)), so the register held \(valueAfter(ended)) before "
-          + "\(valueAfter(other)).")
+          + "it held \(valueAfter(other)).")
     } else {
-      result.append("\(text(number: initial)) is the initial value, so it precedes all others.")
+      result.append("\(text(number: initial)) is the initial value, so the register held it first.")
     }
     if otherEnded != other { result.append(fact(otherEnded)) }
     if isRead {
       result.append(
-        "\(before(otherEnded, own)), so the latter must see \(valueAfter(otherEnded)) or a "
-          + "newer value.")
+        "\(before(otherEnded, own)), so the later operation must see \(valueAfter(otherEnded)) "
+          + "or a newer value.")
       result.append(
         "But that read returned the older value \(valueAfter(own)), which had already been "
           + "replaced by \(valueAfter(otherEnded)). Each value was written at most once.")
     } else {
       result.append(
         "\(before(otherEnded, own)), so the register held \(valueAfter(otherEnded)) before "
-          + "\(valueAfter(own)).")
+          + "it held \(valueAfter(own)).")
       result.append(
         "Each value was written at most once, so the register cannot return to an earlier value. "
           + "These two orderings therefore contradict each other.")
@@ -110,12 +111,15 @@ struct RegisterExplanation {
     var result = links(sources, but: [position, after, before].compactMap { $0 })
     if let after {
       result.append(fact(after))
-      result.append("\(self.before(after, position)), so \(value) had been written by then.")
+      result.append(
+        "\(self.before(after, position)), so \(value) was written before the failed cas.")
     } else {
       result.append("\(value) is the initial value of the register.")
     }
     result.append(fact(before))
-    result.append("\(self.before(position, before)), so \(value) had not been replaced yet.")
+    result.append(
+      "\(self.before(position, before)), so \(value) had not been replaced when the failed "
+        + "cas ended.")
     result.append("But \(fact(position, isLower: true))")
     return result
   }

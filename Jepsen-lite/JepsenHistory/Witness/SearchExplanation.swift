@@ -23,7 +23,7 @@ enum SearchExplanation {
 
   static func necessity(_ count: Int, _ isIrreducible: Bool) -> String {
     if !isIrreducible {
-      return "This witness may not be minimal: not every operation could be tested for removal."
+      return "This witness may not be minimal: some of its operations may be unnecessary."
     }
     return count == 1
       ? "This operation alone is a violation."

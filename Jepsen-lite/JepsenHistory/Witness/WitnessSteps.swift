@@ -166,10 +166,10 @@ struct StepWitnessBuilder {
     let amount = low == high ? "\(low)" : "at least \(low) and at most \(high)"
     return [
       early == nil
-        ? "The counter started at \(from) and the adds before this operation total \(amount), "
+        ? "The counter started at \(from) and the adds before this operation sum to \(amount), "
           + "but the operation saw \(to)."
-        : "The adds between these two operations total \(amount), but the first left the "
-          + "counter at \(from) and the second saw \(to)."
+        : "The counter was \(from) after the first operation, and the adds between the two "
+          + "operations sum to \(amount). But the second operation saw \(to)."
     ]
   }
 

@@ -21,7 +21,8 @@ package struct CheckArguments: Sendable {
       FILE               a recorded history; - reads standard input
       --model MODEL      register, list, set, counter, bank, scan, ids or locks
                          (default: inferred from the operations)
-      --initial VALUE    initial value of every register, counter or bank
+      --initial VALUE    initial value of every register or counter, or a JSON
+                         map of a bank's initial account balances
                          (default: absent; 0 for a counter)
       --failed-cas HOW   observed: a failed cas saw a different value;
                          ignored: a failed cas carries no information

@@ -31,7 +31,7 @@ package enum CheckCommand {
       do throws(CheckInput.Failure) {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
         SimulationCommand.printError(
-          "wrote the witness to \(file); jepsen-lite check can read this file")
+          "wrote the witness to \(file); to check it again, pass it to jepsen-lite check")
       } catch {
         // The exit code reports the verdict, so a failure to write the witness file does not change
         // it.

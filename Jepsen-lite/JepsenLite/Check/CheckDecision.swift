@@ -47,8 +47,8 @@ enum CheckDecision {
     }
     guard history.contains(where: { $0.isObserved(by: model) }) else {
       return
-        "The history contains no observations, so it proves nothing. It needs at least"
-        + " \(observations(of: model))."
+        "No operation in the history observed the state, so it proves nothing. The check needs at"
+        + " least \(observations(of: model))."
     }
     return nil
   }
@@ -56,7 +56,7 @@ enum CheckDecision {
   private static func observations(of model: LinearizabilityChecker.Model) -> String {
     switch model {
     case .register: "one completed read or cas"
-    case .counter: "one completed read, or one add that returned the sum"
+    case .counter: "one completed read, or one add that returned the new counter value"
     case .list, .set, .bank: "one completed read"
     case .scan: "one completed scan"
     case .ids: "one generated ID"

@@ -33,14 +33,14 @@ struct ComparisonArguments {
     same load and the same faults to all. Each client belongs to one node and is on
     that node's side of a network partition. Reports the availability and
     consistency of each keyspace.
-      --partition G    network partition to inject: n3 isolates node 3, n1,n2/n3
-                       lists both sides (default: isolate the last node)
+      --partition G    network partition to inject: one side ('n3') or both sides
+                       ('n1,n2/n3'); the default isolates the last node
       --seconds S      duration of the network partition or of the nemeses (60)
       --schedule FILE  read faults from a file instead: 'at 10 s: cut n3 for 5 s'
                        (syntax: docs/testing/schedules.md)
       --nemesis N,…    use these nemeses instead: see jepsen-lite run --help
       --levels L,…     ap keyspaces to compare with cp: quorum, one, siblings, all
-                       (default: the first three); 'cp' tests only the cp keyspace
+                       (default: quorum,one,siblings); --levels cp runs cp alone
       --rate N         operations per second in each keyspace; 0: no limit (150)
       --clients N      clients per keyspace, spread over the nodes (two per node)
       --nodes N        number of nodes, at most 7 (3)
@@ -91,8 +91,8 @@ struct ComparisonArguments {
     }
     guard load.nodes <= Self.maximumNodes else {
       throw .init(
-        text: "compare supports at most \(Self.maximumNodes) nodes, because every node must "
-          + "store every record")
+        text: "compare supports at most \(Self.maximumNodes) nodes, because it stores a replica "
+          + "of every key on every node")
     }
     let ways = [
       partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,

@@ -123,7 +123,9 @@ struct ComparisonPlan {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
         guard Interrupt.isRequested, !stop.isSet else { continue }
-        log("interrupted: healing, then checking the history so far (interrupt again to exit now)")
+        log(
+          "interrupted: ending the faults, then checking the history so far "
+            + "(interrupt again to exit now)")
         stop.set()
         faults.cancel()
       }

@@ -57,7 +57,9 @@ struct BadBytes: Sendable {
     let types = Self.frames(answer)
     if types.contains(.goaway) || types.contains(.response) { tallies[at].explained += 1 }
     if staysOpen, ending == .closed {
-      problems.append("\(kind.rawValue): the node closed the connection after one bad request")
+      problems.append(
+        "\(kind.rawValue): the node closed the connection after one bad request; "
+          + "it should have kept it open")
     } else if !staysOpen, ending == .stillOpen {
       problems.append("\(kind.rawValue): the node did not close the bad connection within 3 s")
     }

@@ -70,16 +70,17 @@ enum BadInput {
     let caughtUp = (SystemClock.instant() - restartedAt).nanoseconds
     let flood = await held
     report.addLine(
-      "\(flood.opened) \(kind.rawValue) connections (open file limit \(fileLimit)): the node "
-        + "closed \(flood.closed) of them, the first after \(flood.firstClosed) ms")
+      "\(kind.rawValue) flood: opened \(flood.opened) idle connections to a node limited to "
+        + "\(fileLimit) open files; it closed \(flood.closed) of them, "
+        + "the first after \(flood.firstClosed) ms")
     report.fact("\(kind.rawValue)_opened", .integer(flood.opened))
     report.fact("\(kind.rawValue)_closed", .integer(flood.closed))
     if flood.opened < idleConnections {
       report.proves(
-        nothing: "only \(flood.opened) of \(idleConnections) \(kind.rawValue) connections could "
-          + "be opened")
+        nothing: "\(kind.rawValue) flood: only \(flood.opened) of \(idleConnections) idle "
+          + "connections could be opened")
     }
-    report.times("peer restart to caught up", "\(kind.rawValue)_peer", [caughtUp])
+    report.times("catch-up time of restarted peer", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
       report.violated(
         "a restarted peer took \(DurationSummary.text(caughtUp)) ms to catch up during the "
@@ -89,7 +90,7 @@ enum BadInput {
     report.add(lap, "\(kind.rawValue) flood", servesNew: kind == .silent)
     if kind == .greeting {
       let refusal = lap.failures.first { $0.contains("limit of open files") }
-      report.addLine("error for a client over the connection limit: \(refusal ?? "none")")
+      report.addLine("error returned to a client at the connection limit: \(refusal ?? "none")")
       if refusal == nil {
         report.violated(
           "no client error during the connection flood mentions the node's open file limit; "
@@ -106,8 +107,8 @@ enum BadInput {
   private static func check(_ attack: BadBytes, _ report: inout CrashReport) {
     for (kind, tally) in zip(BadBytes.Kind.allCases, attack.tallies) {
       report.addLine(
-        "\(kind.rawValue): \(tally.made) connections; the node closed \(tally.closed) and sent "
-          + "an error on \(tally.explained)"
+        "\(kind.rawValue): \(tally.made) connections; the node closed \(tally.closed) of them "
+          + "and sent an error on \(tally.explained) of them"
       )
       report.fact(kind.rawValue, .integer(tally.made))
     }
@@ -121,11 +122,13 @@ enum BadInput {
   private static func check(_ half: HalfOpen, _ report: inout CrashReport) {
     report.times("half-open, until closed", "half_open_closed", half.closedAfter)
     if half.stillOpen > 0 {
-      report.violated("\(half.stillOpen) half-open connections were still open after 13 s")
+      report.violated(
+        "\(half.stillOpen) connections with an incomplete handshake were still open after 13 s")
     }
     if let early = half.closedAfter.min(), early < 9_500_000_000 {
       report.violated(
-        "a half-open connection was closed too early, after \(DurationSummary.text(early)) ms")
+        "a connection with an incomplete handshake was closed too early: after "
+          + "\(DurationSummary.text(early)) ms, expected about 10 s")
     }
   }
 

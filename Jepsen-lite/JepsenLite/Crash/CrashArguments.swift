@@ -45,8 +45,8 @@ package struct CrashArguments: Sendable {
     failures, and checks the results that the clients observed.
       --scenario S    \(CrashScenario.allCases.map(\.rawValue).joined(separator: ", ")),
                       or all (the default); separate several with commas
-      --rounds N      number of kills in leader-kill (50); term and kill-all run
-                      N/5 rounds, or N rounds if no other scenario is selected
+      --rounds N      number of rounds of the leader-kill scenario (50); the term
+                      and kill-all scenarios run N/5 rounds, or N if run alone
       --bin DIR       directory that contains kvnode (default: next to jepsen-lite)
       --dir DIR       directory for the nodes' data and logs (default: temporary)
       --clients N     number of background writers (8)
@@ -56,8 +56,8 @@ package struct CrashArguments: Sendable {
       --down MS       how long a killed node stays down (2000)
       --limit MS      longest acceptable outage (1000)
       --seed N        random seed for keys, values and malformed input (1)
-      --log-keep B    passed to the nodes, for example 1MiB
-      --linearizable-reads K  passed to the nodes: read-index or lease
+      --log-keep B    log size that nodes retain for lagging followers, such as 1MiB
+      --linearizable-reads K  how nodes serve these reads: read-index or lease
       --plant rollback  self-test for kill-all: restore old data directories after
                       each kill; the run must then report a violation
       -o simple|json  output format: a text summary or one JSON object (simple)

@@ -40,13 +40,13 @@ enum KillAll {
       }
       SimulationCommand.printError(
         "kill-all \(round)/\(rounds): recovered \(DurationSummary.text(toServe.last ?? 0)) ms "
-          + "after the restart; \(written) writes acknowledged in this round, \(crew.unknown) "
-          + "with unknown outcome in all rounds")
+          + "after the restart; \(written) writes acknowledged in this round; "
+          + "\(crew.unknown) unknown outcomes since round 1")
     }
     await crew.close()
     report.addLine(
       "killed all three nodes at once (kill -9) under load \(rounds) times and read back every key")
-    report.times("restart to all leaders elected", "to_serve", toServe)
+    report.times("time to elect all leaders", "to_serve", toServe)
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }
   }

@@ -61,7 +61,9 @@ enum LeaderFault {
     let victim = CrashCluster.nodes[round % CrashCluster.nodes.count]
     let led = await cluster.leaders().dropFirst().enumerated().filter { $0.element == victim }
       .map(\.offset)
-    guard !led.isEmpty else { throw CrashFailure("node \(victim) leads no partition to probe") }
+    guard !led.isEmpty else {
+      throw CrashFailure("node \(victim) leads no partition, so there is no failover to measure")
+    }
     let plan = Probe.Plan(round: round, partitions: led, of: cluster.placement.count)
     let process = try cluster.process(victim)
     let eventsAt = Scratch.size(cluster.events(of: victim))
@@ -95,10 +97,10 @@ enum LeaderFault {
     for problem in violations { report.violated("round \(round): \(problem)") }
     for problem in undecided { report.proves(nothing: "round \(round): \(problem)") }
     SimulationCommand.printError(
-      "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim) led \(led.count) partitions, "
-        + "which were unavailable for \(DurationSummary.text(outage.overall)) ms (slowest "
-        + "partition \(DurationSummary.text(outage.worstPartition)) ms; longest gap before the "
-        + "fault \(DurationSummary.text(outage.before)) ms); the node caught up from "
+      "\(report.scenario.rawValue) \(round)/\(rounds): n\(victim) led \(led.count) partitions; "
+        + "all were unavailable for \(DurationSummary.text(outage.overall)) ms, the slowest for "
+        + "\(DurationSummary.text(outage.worstPartition)) ms (baseline without a fault: "
+        + "\(DurationSummary.text(outage.before)) ms); n\(victim) restarted and caught up from "
         + "\(snapshots > 0 ? "\(snapshots) snapshots" : "the log") in "
         + "\(DurationSummary.text(caughtUp)) ms")
   }
@@ -145,16 +147,17 @@ enum LeaderFault {
   private static func check(_ outage: Outage, _ round: Int, _ report: inout CrashReport) {
     if outage.successesBefore < minimumSuccesses {
       report.proves(
-        nothing: "round \(round): only \(outage.successesBefore) probes succeeded before the "
-          + "fault; at least \(minimumSuccesses) are required")
+        nothing: "round \(round): only \(outage.successesBefore) probe requests succeeded "
+          + "before the fault; at least \(minimumSuccesses) are required")
     }
     if outage.servedByVictim * 10 < outage.successesBefore * 9 {
       report.proves(
-        nothing: "round \(round): the fault affected too few probes: the target node served only "
-          + "\(outage.servedByVictim) of \(outage.successesBefore) probes before the fault")
+        nothing: "round \(round): can't measure the failover: before the fault, the target node "
+          + "served only \(outage.servedByVictim) of \(outage.successesBefore) probe requests "
+          + "(minimum 90 %)")
     }
     if outage.servedByOthers == 0 {
-      report.violated("round \(round): no surviving node served a probe after the fault")
+      report.violated("round \(round): no surviving node served a probe request after the fault")
     }
   }
 
@@ -165,12 +168,13 @@ enum LeaderFault {
   ) {
     let what = kind == .kill ? "kill -9" : "SIGTERM"
     report.addLine(
-      "\(rounds) x \(what) of a leader node, each with \(arguments.downMilliseconds) ms downtime")
+      "stopped a leader node with \(what) \(rounds) times; each time it stayed down for "
+        + "\(arguments.downMilliseconds) ms")
     report.times("outage, all probed partitions", "without_service", times.overall)
     report.times("outage, slowest partition", "slowest_partition", times.worst)
-    report.times("longest gap before the fault", "without_fault", times.before)
+    report.times("outage, baseline without fault", "without_fault", times.before)
     if kind == .term { report.times("from signal to exit", "exit", times.toExit) }
-    report.times("from restart to caught up", "caught_up", times.caughtUp)
+    report.times("catch-up time after restart", "caught_up", times.caughtUp)
     report.addLine(
       "the restarted node caught up from the log \(times.caughtUp.count - times.bySnapshot) "
         + "times and from a snapshot \(times.bySnapshot) times")
@@ -193,7 +197,7 @@ enum LeaderFault {
           + "\(arguments.limitMilliseconds) ms")
     }
     if crew.operations < rounds * 100 {
-      report.proves(nothing: "too few operations to check: the writers ran only \(crew.operations)")
+      report.proves(nothing: "the writers ran only \(crew.operations) operations, too few to check")
     }
   }
 }

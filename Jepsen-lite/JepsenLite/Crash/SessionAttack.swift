@@ -31,7 +31,7 @@ enum SessionAttack {
         return raw.addEach(stamps)
       }
       report.addLine(
-        "\(sessions) commands from client IDs dated \(ahead) ms in the future: "
+        "\(sessions) commands from clients that claim a creation time \(ahead) ms in the future: "
           + "\(answers.written) written, "
           + "\(answers.refusedUnstarted) rejected before being proposed, "
           + "\(answers.refusedApplied) rejected when applied")
@@ -147,8 +147,8 @@ enum SessionAttack {
     let (served, failures) = progress.withLock { ($0.served, $0.failures) }
     let seconds = (SystemClock.instant() - began).milliseconds / 1000
     report.addLine(
-      "\(served) short-lived clients in \(seconds) s; "
-        + "the active client ran \(active.sequence) commands")
+      "served \(served) short-lived clients in \(seconds) s; "
+        + "meanwhile, one long-lived client ran \(active.sequence) commands")
     report.fact("short_clients", .integer(served))
     if !failures.isEmpty {
       report.violated(
@@ -166,7 +166,7 @@ enum SessionAttack {
     }
     report.addLine(
       "\(sessions) more clients abandoned their sessions; "
-        + "the active client ran \(active.sequence) commands in total")
+        + "the long-lived client ran \(active.sequence) commands in total")
     report.fact("commands_of_the_active", .integer(Int(active.sequence)))
     for problem in active.problems { report.violated(problem) }
   }
@@ -198,7 +198,8 @@ private struct ActiveClient {
     raw = after
     guard case .applied(.added(let sum, _), _)? = answers.replies[0], sum == sequence else {
       problems.append(
-        "active client's command \(sequence) failed: \(String(describing: answers.replies[0]))")
+        "command \(sequence) of the long-lived client failed: "
+          + "\(String(describing: answers.replies[0]))")
       return
     }
   }

@@ -58,7 +58,7 @@ enum TwoDown {
     await crew.close()
     report.times("kill to UNAVAILABLE, put", "put_unavailable", puts)
     report.times("kill to UNAVAILABLE, get", "get_unavailable", gets)
-    report.times("restart to all leaders elected", "recovered", recovered)
+    report.times("time to elect all leaders", "recovered", recovered)
     report.addLine("stale reads served by the surviving node: \(stale)")
     report.fact("stale_reads", .integer(stale))
     report.add(crew)
@@ -135,8 +135,8 @@ enum TwoDown {
         $0.error?.outcome == .unknown && (!isPut || $0.began > bound)
       }) {
         report.violated(
-          "round \(round): unknown outcome instead of a definite failure for a \(name) that "
-            + "started \(DurationSummary.text(unsure.began)) ms after the kill")
+          "round \(round): a \(name) that started \(DurationSummary.text(unsure.began)) ms after "
+            + "the kill had an unknown outcome; expected a definite failure")
       }
       if round == 1, let last = refused.last?.error {
         report.addLine("error message for \(name): \(last.message)")
@@ -160,7 +160,11 @@ enum TwoDown {
         report.violated("a stale read of two-down-\(key) failed: \(error.message)")
       }
     }
-    if answered < 32 { report.violated("\(32 - answered) of 32 stale reads found nothing") }
+    if answered < 32 {
+      report.violated(
+        "\(32 - answered) of 32 stale reads failed, returned no value, or were not "
+          + "served as stale reads")
+    }
     return answered
   }
 }

@@ -11,7 +11,7 @@ package enum GossipCommand {
       - the time until all nodes learn the new address of a restarted node
       - the time until a dead node is suspected, until it is declared down, and
         until all nodes see it as down
-      - messages and bytes per node and second
+      - messages and bytes per node per second
       - the number of live nodes wrongly declared down
 
       --nodes N,…      cluster sizes, from 3 to 1000 (10,100,1000)

@@ -59,7 +59,8 @@ struct MemberOperation {
       else { throw Self.unstableMapError(view) }
       guard await control.replicas(on: node.number) == member.replicas else {
         throw ClusterFailure(
-          "n\(node.number) does not report the \(member.replicas) replicas assigned to it")
+          "n\(node.number) does not report the replica count that the cluster map assigns "
+            + "to it (\(member.replicas))")
       }
       return member.replicas
     }

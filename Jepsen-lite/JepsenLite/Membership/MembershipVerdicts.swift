@@ -67,8 +67,8 @@ struct MembershipVerdicts {
     let slowdown = during.p99 / before.p99
     var text =
       "before the first membership change: \(before); during joins and removals: \(during); "
-      + "p99 is \(Tenths.text(slowdown)) times the baseline"
-    if !kills.isEmpty { text += "; during the kill and replacement: \(started(during: kills))" }
+      + "p99 latency changed by a factor of \(Tenths.text(slowdown))"
+    if !kills.isEmpty { text += "; while a killed node was replaced: \(started(during: kills))" }
     let hasFailed = during.completed == 0 || during.refused + during.unknown > 0
     let isMet = slowdown <= Self.slowdownTarget && !hasFailed
     var verdict = Verdict(

@@ -90,7 +90,7 @@ extension FaultInjection {
     node.checkForExit()
     let reaction =
       node.allowedExitStatus.map { "refused to run (\($0): \(node.lastLogLine))" }
-      ?? "kept running with the corruption"
+      ?? "kept running despite the flipped bits"
     _ = await node.terminate(by: SIGKILL)
     node.disallowExits()
     let root = cluster.layout.directory(of: node.number) + "/"
@@ -102,7 +102,7 @@ extension FaultInjection {
     let restored = damage.count { $0.restore() }
     var text = "bits flipped at \(flips.joined(separator: ", ")); n\(node.number) \(reaction)"
     text += "; \(restored) of \(damage.count) flipped bits restored"
-    if restored < damage.count { text += ", the node had overwritten the rest" }
+    if restored < damage.count { text += " (the node had overwritten the rest)" }
     return text
   }
 }

@@ -10,7 +10,8 @@ extension FaultInjection {
 
   private func noHandle(_ what: String, _ nodes: [Int]) -> FaultEffect {
     FaultEffect(
-      what: what, nodes: nodes, proof: "the nodes run without the fault library", tookEffect: false)
+      what: what, nodes: nodes, proof: "the fault library (LD_PRELOAD) is not loaded in the nodes",
+      tookEffect: false)
   }
 
   // MARK: Wall clock
@@ -33,8 +34,9 @@ extension FaultInjection {
     var tookEffect = true
     for (at, (node, handle)) in hit.enumerated() {
       let changed = handle.counters.clockReadsChanged - before[at]
-      let text = "n\(node): the wall clock was \(looks[at].text); \(Measure.grouped(changed)) reads"
-      parts.append(text + " returned a skewed time")
+      parts.append(
+        "n\(node): the wall clock was \(looks[at].text); "
+          + "\(Measure.grouped(changed)) clock reads returned a skewed time")
       if changed == 0 || !looks[at].isAsExpected(fault) { tookEffect = false }
       handle.healClocks()
     }

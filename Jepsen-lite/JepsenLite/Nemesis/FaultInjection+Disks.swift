@@ -21,7 +21,8 @@ extension FaultInjection {
     let handles = nodes.compactMap(\.faults)
     guard handles.count == nodes.count else {
       return FaultEffect(
-        what: what, nodes: victims, proof: "the nodes run without the fault library",
+        what: what, nodes: victims,
+        proof: "the fault library (LD_PRELOAD) is not loaded in the nodes",
         tookEffect: false)
     }
     // Start stalling syncs only just before the power loss. The last, unsynced writes should be
@@ -64,7 +65,8 @@ extension FaultInjection {
   mutating func injectDiskFault(_ victims: [Int], _ fault: DiskFault) async -> FaultEffect {
     guard let victim = victims.first, let handle = cluster.node(victim).faults else {
       return FaultEffect(
-        what: "\(fault)", nodes: victims, proof: "the nodes run without the fault library",
+        what: "\(fault)", nodes: victims,
+        proof: "the fault library (LD_PRELOAD) is not loaded in the nodes",
         tookEffect: false)
     }
     let node = cluster.node(victim)

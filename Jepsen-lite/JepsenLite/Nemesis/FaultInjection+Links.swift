@@ -79,9 +79,11 @@ extension FaultInjection {
     if !silent.isEmpty {
       text +=
         "; nothing was blocked on \(silent.map(\.description).joined(separator: ", "))"
-        + ", despite traffic before the cut"
+        + ", although there was traffic before the cut"
     }
-    if !open.isEmpty { text += "; \(Measure.grouped(passedBack)) bytes passed the other way" }
+    if !open.isEmpty {
+      text += "; \(Measure.grouped(passedBack)) bytes passed in the uncut direction"
+    }
     let isOneWay = open.isEmpty || passedBack > 0
     let isTight = passed == 0 && leaked == 0
     return (text, stopped.contains { $0 > 0 } && isTight && silent.isEmpty && isOneWay)
@@ -214,7 +216,7 @@ extension FaultInjection {
       traffic.total(\.resetConnections), traffic.total(\.refusedConnections)
     )
     return FaultEffect(
-      what: "all connections of a random node reset, \(times) times", nodes: present,
+      what: "\(times) times, a random node had all its connections reset", nodes: present,
       proof: "\(resets) connections reset, \(refused) refused", tookEffect: resets > 0)
   }
 }

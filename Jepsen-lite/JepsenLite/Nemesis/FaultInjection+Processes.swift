@@ -75,8 +75,9 @@ extension FaultInjection {
     }
     let still = nodes.filter { $0.processState == "T" }.map(\.number)
     var proof =
-      "stopped (state T) in \(stopped) of \(samples) samples over \(Tenths.text(seconds)) s"
-    proof += still.isEmpty ? ", then resumed" : "; still stopped: \(NodeChoice.list(still))"
+      "suspended (process state T) in \(stopped) of \(samples) samples "
+      + "over \(Tenths.text(seconds)) s"
+    proof += still.isEmpty ? ", then resumed" : "; still suspended: \(NodeChoice.list(still))"
     return FaultEffect(
       what: "\(NodeChoice.list(victims)) stopped by SIGSTOP", nodes: victims, proof: proof,
       tookEffect: samples > 0 && stopped == samples && still.isEmpty)

@@ -139,7 +139,8 @@ struct FaultInjection: Sendable {
     guard cluster.system?.hasLeaders ?? true else {
       let nodes = cluster.present
       let drawn = nodes[Int(random.below(UInt64(nodes.count)))]
-      return ObservedLeader(leader: drawn, text: "leaderless mode: n\(drawn) was chosen at random")
+      return ObservedLeader(
+        leader: drawn, text: "this mode has no leader, so n\(drawn) was chosen at random")
     }
     guard plan.action.choice?.needsLeader ?? false else { return nil }
     for _ in 0..<30 {
@@ -148,7 +149,7 @@ struct FaultInjection: Sendable {
         return ObservedLeader(
           leader: sighting.leader,
           text: "n\(sighting.leader) was the leader for key \(sighting.key), according to a "
-            + "status that was at most \((clock.now - asked) / 1_000_000) ms old when received")
+            + "status query that took \((clock.now - asked) / 1_000_000) ms")
       }
       try? await Task.sleep(for: .milliseconds(100))
     }

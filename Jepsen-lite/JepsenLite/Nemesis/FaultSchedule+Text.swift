@@ -80,7 +80,7 @@ extension FaultSchedule {
     }
     let start = try words.time()
     guard start >= minimumStartMilliseconds else {
-      throw Problem(text: "a fault can't start before 1 s, because the clients must be running")
+      throw Problem(text: "a fault can't start before 1 s, because the clients need time to start")
     }
     let (action, length) = try parseAction(&words)
     guard length > 0 else { throw Problem(text: "a fault's duration must be greater than zero") }
@@ -129,7 +129,7 @@ struct ScheduleTokenizer {
 
   mutating func word(_ what: String) throws(FaultSchedule.Problem) -> Substring {
     guard let word = words.popFirst() else {
-      throw FaultSchedule.Problem(text: "expected \(what) at the end of the line")
+      throw FaultSchedule.Problem(text: "the line is incomplete: expected \(what)")
     }
     return word
   }
@@ -175,7 +175,8 @@ struct ScheduleTokenizer {
       }
     guard let scale, let count = Double(digits), count * scale < 864e5 else {
       throw FaultSchedule.Problem(
-        text: "invalid time '\(text)': use a form like 10 s, 250 ms or 2 min, below one day")
+        text: "invalid time '\(text)': expected less than one day, written like 10 s, 250 ms "
+          + "or 2 min")
     }
     return Int((count * scale).rounded())
   }

@@ -35,7 +35,7 @@ enum NemesisCatalog {
   }
 
   private static let membershipUnsupported =
-    "membership changes require `jepsen-lite run` with kvnode"
+    "membership changes are supported only by `jepsen-lite run --system kvnode`"
   /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
   /// Nemesis name used for faults that come from a schedule file.
@@ -95,10 +95,10 @@ enum NemesisCatalog {
     }
     if let unknown { return "no node n\(unknown) in a cluster of \(abilities.nodes) nodes" }
     if action.needsFrames, !abilities.hasFramedLinks {
-      return "this fault needs length-prefixed frames, but this system's protocol has none"
+      return "this fault needs length-prefixed frames, which the system under test does not use"
     }
     if action.needsFaultLibrary, !abilities.usesFaultLibrary {
-      return "this fault needs the fault library, but this system runs without it"
+      return "this fault needs the fault library (LD_PRELOAD), which the tested system can't load"
     }
     return nil
   }
@@ -131,12 +131,12 @@ enum NemesisCatalog {
         + "\(abilities.nodes): add --nodes \(nemesis.nodes)"
     }
     if nemesis.needsFrames, !abilities.hasFramedLinks {
-      return "the nemesis \(nemesis.name) needs length-prefixed frames, but this system's "
-        + "protocol has none"
+      return "the nemesis \(nemesis.name) needs length-prefixed frames, which the system under "
+        + "test does not use"
     }
     if nemesis.needsFaultLibrary, !abilities.usesFaultLibrary {
-      return "the nemesis \(nemesis.name) needs the fault library, but this system runs "
-        + "without it"
+      return "the nemesis \(nemesis.name) needs the fault library (LD_PRELOAD), which the "
+        + "tested system can't load"
     }
     return nil
   }
@@ -164,7 +164,8 @@ enum NemesisCatalog {
       name: "bridge", text: "split the network in two, with one node that reaches both", nodes: 5,
       make: { nodes, random in .partition(.bridge(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
-      name: "ring", text: "each node reaches only its two neighbours, so all majorities differ",
+      name: "ring",
+      text: "each node reaches only its two neighbours, so each sees a different majority",
       nodes: 5, make: { nodes, random in .partition(.ring(order: shuffledNodes(nodes, &random))) }),
     Nemesis(
       name: "one-way",
@@ -233,7 +234,8 @@ enum NemesisCatalog {
       name: "kill-all", text: "kill -9 all nodes at once", length: 500...3_000,
       make: { nodes, _ in .kill(.explicit(nodes)) }),
     Nemesis(
-      name: "pause-leader", text: "pause the leader for longer than an election, then resume it",
+      name: "pause-leader",
+      text: "pause the leader for longer than the election timeout, then resume it",
       length: 2_000...8_000, make: { _, _ in .pause(.leader) }),
     Nemesis(
       name: "pause-one", text: "pause a random node, then resume it",

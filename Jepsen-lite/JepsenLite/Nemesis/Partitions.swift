@@ -64,7 +64,8 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     case .follower(let number): "follower number \(number + 1): \(sighting)"
     case .explicit: "chosen at random"
     case .majority(let order):
-      "a majority including the leader, picked in the order \(Self.list(order)): \(sighting)"
+      "a majority made of the leader and the first followers in the list \(Self.list(order)): "
+        + sighting
     }
   }
 
@@ -73,7 +74,8 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     case .leader: "the leader"
     case .follower(let number): "follower \(number + 1)"
     case .explicit(let nodes): Self.list(nodes)
-    case .majority(let order): "a majority including the leader (order: \(Self.list(order)))"
+    case .majority(let order):
+      "a majority (the leader and the first followers in the list \(Self.list(order)))"
     }
   }
 
@@ -198,8 +200,8 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
     case .ring(let order):
       return "each node reaches only its neighbours in the ring "
         + order.map { "n\($0)" }.joined(separator: "-")
-    case .deaf: return "\(hit) can send but can't receive from any node"
-    case .mute: return "\(hit) can receive but can't send to any node"
+    case .deaf: return "\(hit) can send to other nodes but can't receive from them"
+    case .mute: return "\(hit) can receive from other nodes but can't send to them"
     }
   }
 

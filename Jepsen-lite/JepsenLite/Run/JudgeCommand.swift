@@ -6,8 +6,9 @@ package enum JudgeCommand {
   private static let help = """
     usage: jepsen-lite judge DIR
     Checks the recorded history of the run in DIR again, with the same workload
-    checks as `run`. Verdicts that required querying the nodes are printed as they
-    were recorded. DIR may also be one keyspace directory of a comparison.
+    checks as `run`. Checks that need running nodes are not repeated; their saved
+    verdicts are printed. DIR may also be a keyspace's subdirectory in the output
+    of `jepsen-lite compare`.
     exit codes: the same as for `run`
     """
 

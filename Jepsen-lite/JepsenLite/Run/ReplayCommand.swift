@@ -103,7 +103,7 @@ package enum ReplayCommand {
   static func difference(_ faults: [ScheduledFault], _ done: [ScheduledFault]) -> String {
     let before = faults.sorted { $0.startMilliseconds < $1.startMilliseconds }
     guard before.map(\.action.scheduleText) == done.map(\.action.scheduleText) else {
-      return "the replay injected different faults than the original run: "
+      return "the faults differed from the original run; the replay injected: "
         + done.map { "\($0)" }.joined(separator: "; ")
     }
     let apart = zip(before, done).map { abs($0.startMilliseconds - $1.startMilliseconds) }.max()
@@ -150,7 +150,7 @@ package enum ReplayCommand {
     let kept = shrinker.faults
     SimulationCommand.show(
       Interrupt.isRequested
-        ? "interrupted: \(kept.count) of \(faults.count) faults remain so far"
+        ? "interrupted after shrinking to \(kept.count) of \(faults.count) faults"
         : "shrunk to \(kept.count) of \(faults.count) faults; with any one of them removed, "
           + "the violation did not recur in \(ScheduleShrinker.tries) attempts")
     for fault in changes + kept { SimulationCommand.show("\(fault)") }

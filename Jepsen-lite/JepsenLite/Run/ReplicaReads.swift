@@ -96,7 +96,7 @@ struct ReplicaReads {
   static func check(
     _ found: [(node: Int, records: Found)], keys: [String], skipped: Int
   ) -> Verdict {
-    let method = "stale reads from each node separately"
+    let method = "reading each node's local copy"
     var unread = 0
     for key in keys {
       var first: (node: Int, values: [String])?
@@ -130,7 +130,7 @@ struct ReplicaReads {
     }
     return Verdict(
       name, .passed, method: method,
-      text: "\(reads) copies of \(keys.count) keys read on \(found.count) nodes: all equal"
+      text: "read \(reads) copies of \(keys.count) keys on \(found.count) nodes: all equal"
         + remaining)
   }
 

@@ -74,7 +74,9 @@ package struct RunArguments: Hashable, Sendable {
     }
     guard !out.isEmpty else { throw Problem(text: "--out is missing: specify an output directory") }
     if system == .etcd {
-      guard bin != nil else { throw Problem(text: "--system etcd needs --bin (etcd's directory)") }
+      guard bin != nil else {
+        throw Problem(text: "--system etcd needs --bin, the directory of the etcd executable")
+      }
       for (flag, _) in given
       where ["reads", "log-keep", "plant", "mode", "level", "conflict"].contains(flag) {
         throw Problem(text: "--\(flag) applies only to kvnode, not to --system etcd")

@@ -28,8 +28,8 @@ struct RunPlan {
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
     if let problem = changes.problem { return problem }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
-      return "replacing a node is unsafe at level one, because its erased disk may hold the only "
-        + "copy of a write: use --level quorum, or the nemeses grow and shrink"
+      return "replacing a node is unsafe with --level one, because it erases a disk that may hold "
+        + "the only copy of a write: use --level quorum, or --nemesis grow,shrink"
     }
     guard arguments.faults.isEmpty else {
       abilities.nodes = changes.nodes
@@ -134,7 +134,7 @@ struct RunPlan {
     reads.level = .linearizable
     var served = await reads.verdict(history)
     served.name = "every node serves reads at \(arguments.level.name)"
-    served.method = "reads through each node separately"
+    served.method = "separate reads through each node"
     return [copies, served]
   }
 
@@ -162,7 +162,9 @@ struct RunPlan {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
         if Interrupt.isRequested, !stop.isSet {
-          log("interrupted: healing, then checking the history so far (interrupt again to exit)")
+          log(
+            "interrupted: ending the faults, then checking the history so far "
+              + "(interrupt again to exit)")
           stop.set()
           isOver.set()
           faults.cancel()

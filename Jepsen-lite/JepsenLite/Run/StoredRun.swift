@@ -33,8 +33,9 @@ struct StoredRun {
     let words = lines.first?.split(separator: " ").map(String.init) ?? []
     guard words.prefix(2) != ["jepsen-lite", "compare"] else {
       throw SystemProblem(
-        "\(folder) contains a comparison: specify one of its keyspaces, such as \(folder)/cp, or"
-          + " repeat it with jepsen-lite compare --schedule \(folder)/\(Self.schedule)")
+        "\(folder) was written by jepsen-lite compare: specify one keyspace's subdirectory,"
+          + " such as \(folder)/cp, or repeat the comparison with"
+          + " jepsen-lite compare --schedule \(folder)/\(Self.schedule)")
     }
     guard words.prefix(2) == ["jepsen-lite", "run"] else {
       throw SystemProblem("\(folder) is not a run directory: specify the --out directory of a run")

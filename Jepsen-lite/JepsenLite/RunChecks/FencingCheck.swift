@@ -41,7 +41,7 @@ enum FencingCheck {
     if verdict.status == .passed {
       let writes = guarded.count { $0.kind == .write && $0.outcome == .ok }
       verdict.text =
-        "\(writes) guarded writes, none with a lower fencing token than an earlier write."
+        "\(writes) writes under locks, none with a lower fencing token than an earlier write."
     }
     return verdict
   }
@@ -50,7 +50,7 @@ enum FencingCheck {
     _ key: String, _ operations: [HistoryOperation], _ text: String
   ) -> Verdict {
     Verdict(
-      name, .violated, method: "order of tokens and versions", text: text,
+      name, .violated, method: "comparing fencing tokens in version order", text: text,
       witness: Witness(key: key, operations: operations, explanation: [text + "."]))
   }
 }

@@ -78,7 +78,7 @@ struct RunChecker {
       return Verdict(
         name, found.unread > 0 ? .unknown : .invalid, method: "counting",
         text: found.unread > 0
-          ? "lost additions cannot be counted, because \(found.unread) sets have no final read"
+          ? "can't check for lost set elements, because \(found.unread) sets have no final read"
           : "nothing to check: no addition to a set was acknowledged")
     }
     var verdict = Verdict(

@@ -39,8 +39,8 @@ package struct SelfTestArguments: Hashable, Sendable {
                       -c release --traits PlantedFaults
                       --scratch-path .build-planted
       --only NAME,…   test only these planted faults
-      --ways KIND     where to test: sim (simulator), run (real processes) or
-                      all (all)
+      --ways KIND     where to test: sim for the simulator, run for real
+                      processes, or all for both (all)
       --seconds N     duration of each run on real processes (20)
       --tries N       maximum attempts to catch a fault on real processes (3)
       --seeds N       maximum simulated seeds per fault and profile (400)

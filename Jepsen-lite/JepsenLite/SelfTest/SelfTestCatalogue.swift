@@ -91,18 +91,19 @@ enum SelfTestCatalogue {
 
   private static let members = [
     SelfTestFault(
-      "lostDiskAdmitted", "a node that has lost its disk is admitted under its old ID",
+      "lostDiskAdmitted", "a node that has lost its disk may rejoin under its old ID",
       [.simulation(profile: "disk")]),
     SelfTestFault(
       "copyJudgedByStartCount",
-      "the check for a rolled-back data directory compares only start counts, not log positions",
+      "detection of rolled-back disks compares only how often a node started, not log positions",
       [.simulation(profile: "restored")]),
     SelfTestFault(
       "positionsForgotten",
-      "a restarted node forgets its peers' log positions, so it misses a rolled-back peer",
+      "a restarted node forgets its peers' log positions, so a peer's rollback goes unnoticed",
       [.simulation(profile: "restored")]),
     SelfTestFault(
-      "formsWithoutAsking", "a node with an empty disk participates before its peers admit it",
+      "formsWithoutAsking",
+      "a node with an empty disk participates without waiting for its peers' approval",
       [.simulation(profile: "disk")]),
     SelfTestFault(
       "snapshotLacksVoter", "a snapshot's configuration omits one voter",
@@ -207,11 +208,12 @@ enum SelfTestCatalogue {
       "committedBeforeExchange", "anti-entropy declares replicas in sync before they converge",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "fenceIgnored", "an ap replica accepts old writes that it has agreed to reject",
+      "fenceIgnored",
+      "an ap replica accepts writes older than the cutoff time that it promised to enforce",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "fencedBeforeDurable",
-      "an ap replica agrees to reject old writes before that agreement is durable",
+      "an ap replica confirms a cutoff time for old writes before the cutoff is durable",
       [.simulation(profile: "ap")]),
     SelfTestFault(
       "fenceJudgedAtReplay",
@@ -238,7 +240,7 @@ enum SelfTestCatalogue {
       ]),
     SelfTestFault(
       "claimCoversUnseen",
-      "an update overwrites siblings from the same coordinator that the client never read",
+      "an update overwrites siblings that its client never read, if they share its coordinator",
       [
         .simulation(profile: "ap-siblings"),
         .run(
@@ -251,7 +253,7 @@ enum SelfTestCatalogue {
       [.simulation(profile: "ap-siblings")]),
     SelfTestFault(
       "commitNotTakenFirst",
-      "a replica handles a message without first recording the anti-entropy progress it reports",
+      "a replica handles a message before recording the anti-entropy progress in that message",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "pieceMergedAsWhole", "one sibling of a record is merged as if it were the whole record",
@@ -270,7 +272,8 @@ enum SelfTestCatalogue {
       "readBeforeApplied", "a read does not wait for acknowledged writes to be applied",
       [.simulation(profile: "ap-periodic")]),
     SelfTestFault(
-      "updateCountedForever", "unacknowledged updates count against the in-flight limit forever",
+      "updateCountedForever",
+      "an update that a replica never acknowledges counts against the in-flight limit forever",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
       "futureClockAccepted", "timestamps are accepted no matter how far in the future they are",
@@ -293,7 +296,7 @@ enum SelfTestCatalogue {
       [.simulation(profile: "ap-members")]),
     SelfTestFault(
       "lostReplicasMadeAnew",
-      "a node with a new, empty disk acts as the replicas that were on its lost disk",
+      "a node that lost its disk recreates its replicas, empty and under their old IDs",
       [.simulation(profile: "members")]),
     SelfTestFault(
       "configurationAtApply", "elections use the last applied configuration, not the last appended",
@@ -302,10 +305,11 @@ enum SelfTestCatalogue {
       "removedReplicaVotes", "the vote of a removed replica counts",
       [.simulation(profile: "members")]),
     SelfTestFault(
-      "gossipDecidesOwnership", "members that gossip reports down are left out of quorums",
+      "gossipDecidesOwnership", "members are left out of quorums when gossip reports them as down",
       [.simulation(profile: "ap-away")]),
     SelfTestFault(
-      "clustersMerged", "a node of another cluster is admitted at a member's address",
+      "clustersMerged",
+      "a node of another cluster is accepted as a member because it has that member's address",
       [.simulation(profile: "addresses")]),
     SelfTestFault(
       "jointQuorumIgnored",
@@ -359,10 +363,10 @@ enum SelfTestCatalogue {
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "diedWithoutRow",
-      "a saga step's rejection in a conflict is not recorded, so a duplicate can take effect",
+      "a participant forgets that it rejected a conflicting step, so a duplicate can take effect",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
-      "undoOverwrites", "a compensation restores the old value over later writes",
+      "undoOverwrites", "a compensation restores the old value, overwriting later writes",
       [.simulation(profile: "saga-rules")]),
     SelfTestFault(
       "lockShared", "a saga can add to a counter that another saga has locked",

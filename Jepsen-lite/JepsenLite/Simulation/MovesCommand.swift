@@ -6,9 +6,9 @@ package struct MovesCommand {
   private static let usage = """
     usage: jepsen-lite moves [options]
     Tests that membership changes survive a power loss, in a simulated five-node
-    cluster under load. A first run without faults lists the crash points: each
-    node, at the start and at the end of each log write that the change causes.
-    The change is then repeated once per crash point. Defaults are in parentheses.
+    cluster under load. A first run without faults finds the log writes that the
+    change causes. The change is then repeated once per crash point: one node loses
+    power at the start or end of one of these writes. Defaults are in parentheses.
       --change NAME    membership change to test (all), one of:
                        \(changeNames)
       --mode cp|ap     keyspace mode (both)
@@ -77,7 +77,8 @@ package struct MovesCommand {
       return 1
     }
     guard !sweep.isVacuous else {
-      SimulationCommand.show("\(name): invalid run: the expected snapshot or abort never occurred")
+      let event = change == .join ? "snapshot transfer" : "aborted replica move"
+      SimulationCommand.show("\(name): invalid run: no \(event) occurred, so none was tested")
       return 1
     }
     let crashes = sweep.crashes.filter { traced == nil ? $0 % every == every / 2 : $0 == traced }
@@ -92,12 +93,13 @@ package struct MovesCommand {
         + report.undecided.map { "inconclusive: no linearizability verdict for key \($0)" }
       guard let problem = problems.first else { continue }
       failures += 1
-      SimulationCommand.show("failed run (jepsen-lite moves \(name) --trace \(crash)): \(problem)")
+      SimulationCommand.show(
+        "failed run: \(problem); reproduce it with jepsen-lite moves \(name) --trace \(crash)")
     }
     SimulationCommand.show(
-      "\(change.rawValue), \(mode): \(crashes.count) of \(sweep.crashes.count) crashes run, "
-        + "\(failures) failed; the longest run took \(Tenths.text(Double(longest) / 1e9)) "
-        + "simulated seconds")
+      "\(change.rawValue), \(mode): \(crashes.count) of \(sweep.crashes.count) crash points "
+        + "tested, \(failures) failed; the longest run took "
+        + "\(Tenths.text(Double(longest) / 1e9)) simulated seconds")
     return crashes.isEmpty ? 1 : failures
   }
 }

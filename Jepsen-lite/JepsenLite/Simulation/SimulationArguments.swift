@@ -57,7 +57,8 @@ package struct SimulationArguments: Sendable {
       throw Problem(text: "--trace, --plan, --faults and --variant require --replay SEED")
     }
     if isTraced || showsPlan || faults != nil || variant > 0, hasNoPlan {
-      throw Problem(text: "profile \(profile) runs without nodes and has no trace or fault plan")
+      throw Problem(
+        text: "profile \(profile) simulates no nodes, so it has no trace or fault plan")
     }
   }
 
@@ -73,7 +74,7 @@ package struct SimulationArguments: Sendable {
       guard let selection = FaultSelection(parsing: value) else {
         throw Problem(
           text: "invalid --faults value '\(value)': expected 'none' or ascending fault numbers "
-            + "such as 3,7:120,12")
+            + "such as 3,7,12; write 7:120 to inject fault 7 for 120 ms")
       }
       faults = selection
     case "--variant": variant = try Self.number(flag, value, atLeast: 0)

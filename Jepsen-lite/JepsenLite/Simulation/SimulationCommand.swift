@@ -64,7 +64,7 @@ package enum SimulationCommand {
     guard let found = report.violations.first?.check else { return "not caught" }
     if checks.contains(found) { return caught + found.rawValue }
     let expected = checks.map(\.rawValue).joined(separator: ", ")
-    return "the planted fault failed the wrong check: \(found.rawValue) (expected: \(expected))"
+    return "an unexpected check caught the planted fault: \(found.rawValue) (expected: \(expected))"
   }
 
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>

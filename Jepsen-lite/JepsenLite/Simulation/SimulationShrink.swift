@@ -57,8 +57,8 @@ struct SimulationShrink {
     let kept = found.schedule.faults.kept
     var lines = [
       "seed \(report.seed) fails with \(kept.count) of its \(report.plan.faults.count) faults"
-        + (found.isComplete ? "" : " (search limit reached; fewer faults may suffice)")
-        + ", found in \(found.runs) runs and \(Tenths.text(found.seconds)) s:"
+        + " (shrinking took \(found.runs) runs and \(Tenths.text(found.seconds)) s"
+        + (found.isComplete ? "):" : " and reached its limit; fewer faults may suffice):")
     ]
     for (one, fault) in zip(kept, found.plan.faults) { lines.append("  \(one.number)  \(fault)") }
     lines += SimulationCommand.lines(found.report.violations)

@@ -73,7 +73,8 @@ package struct SimulationSummary: Sendable {
       found.append("too few membership changes: \(counts.memberChanges) in \(runs) runs")
     }
     if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
-      found.append("replica moves were aborted in only \(counts.runsWithAborts) of \(runs) runs")
+      found.append(
+        "too few runs tested an aborted replica move: \(counts.runsWithAborts) of \(runs)")
     }
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")
@@ -136,14 +137,15 @@ package struct SimulationSummary: Sendable {
     let net = counts.network
     lines.append(
       "network: \(net.sent) frames, \(net.lost) lost, \(net.duplicated) duplicated, "
-        + "\(net.reordered) reordered, \(net.held) held back, \(net.delayed) slowed, "
-        + "\(net.lostWithConnection) dropped with \(net.connectionsBroken) broken and "
-        + "\(net.halfOpened) half-open connections")
+        + "\(net.reordered) reordered, \(net.held) queued on blocked links, "
+        + "\(net.delayed) delayed, \(net.lostWithConnection) lost with their connection; "
+        + "connections: \(net.connectionsBroken) broken, \(net.halfOpened) half-open")
     let disk = counts.disk
     lines.append(
-      "disks: \(disk.syncs) syncs, \(disk.slowSyncs) slow, \(disk.failedSyncs) failed, "
-        + "\(disk.flushes) flushes; crashes lost \(disk.bytesLost) log bytes "
-        + "(\(disk.batchesLost) times) and \(disk.stateBatchesLost) state batches")
+      "disks: \(disk.syncs) syncs, \(disk.slowSyncs) slow, \(disk.failedSyncs) failed; "
+        + "\(disk.flushes) flushes; \(disk.batchesLost) power losses discarded "
+        + "\(disk.bytesLost) unsynced log bytes; "
+        + "\(disk.stateBatchesLost) unflushed state machine batches were lost")
     let done = FaultKind.allCases.filter { faults[$0.index].injected > 0 }
     if !done.isEmpty {
       lines.append(

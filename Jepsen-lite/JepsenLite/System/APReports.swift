@@ -41,7 +41,7 @@ struct APReports {
       return "has pending hints for n\(hint.node.rawValue) (\(hint.keys) records)"
     }
     guard report.stableLagMilliseconds > 0 else { return nil }
-    return "has not confirmed that all replicas agree on the writes of the last "
-      + "\(report.stableLagMilliseconds) ms"
+    return "has not confirmed that the replicas converged: writes from the last "
+      + "\(report.stableLagMilliseconds) ms may still be missing on some replicas"
   }
 }

@@ -67,7 +67,8 @@ struct KVEvents {
         "at most one leader a term", isPassed: twoLeaders == nil && couldCheck,
         couldCheck: couldCheck || twoLeaders != nil,
         text: twoLeaders
-          ?? (couldCheck ? "\(leaders.count) elections won, no two in the same term" : silent)),
+          ?? (couldCheck
+            ? "\(leaders.count) leaders elected, and no group had two in one term" : silent)),
       Inspection(
         "commits only rise", isPassed: backwards == nil && couldCheck,
         couldCheck: couldCheck || backwards != nil,

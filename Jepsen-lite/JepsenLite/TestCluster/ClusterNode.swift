@@ -173,8 +173,9 @@ final class ClusterNode: Sendable {
         }
         state.findings.append(
           NodeFinding(
-            text: "n\(number) exited after \(allowed.why), but with an unexpected status or "
-              + "message (\(status)); last log line: \(lastLine)", isViolation: true))
+            text: "n\(number) was allowed to exit because \(allowed.why), but its exit status "
+              + "(\(status)) or error message is not the expected one; last log line: \(lastLine)",
+            isViolation: true))
       } else {
         state.findings.append(
           NodeFinding(

@@ -18,10 +18,13 @@ enum ConsoleCommand: Hashable {
     cut n3             isolate n3 and its clients from all other nodes
     cut n1 n2          cut the links between n1 and n2
     cut n1->n2         drop traffic from n1 to n2
-    slow 100 ms        delay traffic from all nodes; slow n3 100 ms: only from n3
+    slow 100 ms        delay traffic from all nodes
+    slow n3 100 ms     delay traffic from n3 only
     heal               restore all links and resume paused nodes
-    kill n2, start n2  kill -9 the node; restart it with its data
-    pause n2, resume n2
+    kill n2            kill n2 with SIGKILL
+    start n2           restart n2 with its data
+    pause n2           suspend the process of n2
+    resume n2          resume n2 after a pause
     status             show running nodes, leaders and cut links
     wait 5 s           wait before the next command
     quit               stop the nodes and keep their data

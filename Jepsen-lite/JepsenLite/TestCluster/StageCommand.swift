@@ -6,8 +6,8 @@ package enum StageCommand {
     and from the named pipe DIR/orders. The script DIR/n1 runs kvctl on n1's side of
     any network partition; DIR/n2 and so on do the same for the other nodes.
       --nodes N   number of nodes (3)
-      --out DIR   directory for data and logs (stage); the output of an earlier
-                  jepsen-lite stage is overwritten
+      --out DIR   directory for data and logs (./stage); files from an earlier
+                  run of this command are overwritten
       --bin DIR   directory of kvnode and kvctl (jepsen-lite's directory)
     commands:
 

@@ -112,10 +112,10 @@ package enum WorkloadCatalog {
       make: { SessionWorkload(keys: $0 ?? 8) },
       makeForAP: { SessionWorkload(keys: $0 ?? 8, level: $1.level) }),
     WorkloadEntry(
-      name: "stale", text: "stale reads: measure how stale the results are",
+      name: "stale", text: "measure how far stale reads lag behind writes",
       make: { StaleWorkload(keys: $0 ?? 8) },
       makeForAP: { StaleWorkload(keys: $0 ?? 8, level: $1.level) }),
-    WorkloadEntry(name: "max-age", text: "stale reads with a maximum age of one second") {
+    WorkloadEntry(name: "max-age", text: "reads that may be at most one second stale") {
       MaximumAgeWorkload(keys: $0 ?? 8)
     },
   ]

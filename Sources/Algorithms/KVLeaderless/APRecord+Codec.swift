@@ -36,7 +36,8 @@ extension APRecord {
       writer.append(UInt32(live.count))
       for sibling in live {
         guard let value = sibling.value else {
-          preconditionFailure("a siblings record contains a tombstone (version \(sibling.version))")
+          preconditionFailure(
+            "cannot encode the record: live sibling \(sibling.version) has no value")
         }
         sibling.version.encode(into: &writer)
         writer.append(sibling.expiry.rawValue)

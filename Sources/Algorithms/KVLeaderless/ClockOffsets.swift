@@ -68,7 +68,7 @@ package struct ClockOffsets: Sendable {
     let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
     let found = "this node's clock is \(distance) the clocks of the other nodes"
     guard now.instant - heard > Self.silenceLimit else { return "\(found); correct the clock" }
-    return "\(found) (last compared \(now.instant - heard) ago); correct the clock"
+    return "\(found) (measured \(now.instant - heard) ago); correct the clock"
   }
 
   /// Whether the measurements are sufficient to validate the wall clock: either a peer agrees with

@@ -192,14 +192,16 @@ extension SeenVersions {
   private static func intervals(from reader: inout ByteReader) throws(WireError) -> [Interval] {
     let count = try reader.readCount(
       limit: Limits.frameBytes, minimumSize: 16, what: "seen versions of a replica")
-    guard count > 0 else { throw .invalid("seen versions: replica has no intervals") }
+    guard count > 0 else {
+      throw .invalid("seen versions: a replica is listed without any version ranges")
+    }
     var intervals: [Interval] = []
     intervals.reserveCapacity(count)
     for _ in 0..<count {
       let after = HybridTime(try reader.read(UInt64.self))
       let through = HybridTime(try reader.read(UInt64.self))
       guard after < through, intervals.last.map({ $0.through < after }) ?? true else {
-        throw .invalid("seen versions: intervals out of order")
+        throw .invalid("seen versions: a version range is empty or out of order")
       }
       intervals.append(Interval(after: after, through: through))
     }

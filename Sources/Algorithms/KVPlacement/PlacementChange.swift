@@ -106,8 +106,8 @@ struct PlacementChange {
       let candidates = candidates(for: number)
       precondition(
         !candidates.isEmpty,
-        "placement failed: none of the \(table.count) nodes can take another replica of the "
-          + "partition that is on nodes \(lists[number]) (member table indexes)")
+        "placement failed: none of the \(table.count) nodes can take a partition's missing "
+          + "replica; its other replicas are on the nodes at member table indexes \(lists[number])")
       loads[candidates[0]] += 1
       takers.append(candidates)
     }

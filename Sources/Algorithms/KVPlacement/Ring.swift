@@ -36,9 +36,10 @@ package enum Ring {
 
   /// The lowest token of a partition.
   package static func firstToken(of partition: PartitionID, partitions: Int) -> Token {
+    precondition(isValid(partitions: partitions), "invalid partition count \(partitions)")
     precondition(
-      isValid(partitions: partitions) && Int(partition.rawValue) < partitions,
-      "partition \(partition) is out of range, or the partition count \(partitions) is invalid")
+      Int(partition.rawValue) < partitions,
+      "partition \(partition) is out of range: there are \(partitions) partitions")
     // With a single partition, the shift is by 64 bits and yields 0.
     return Token(
       rawValue: UInt64(partition.rawValue) << UInt64(64 - partitions.trailingZeroBitCount))

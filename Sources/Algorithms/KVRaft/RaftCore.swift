@@ -369,7 +369,7 @@ package struct RaftCore: Sendable {
     guard !roleState.isLeader, isNeeded(snapshot: index, term: term) else { return false }
     withdrawCandidacy(now: now, into: &outputs)
     precondition(
-      persistent.durability.dirtyFrom == nil, "snapshot install at index \(index) before flush")
+      persistent.durability.dirtyFrom == nil, "call flush before installing snapshot \(index)")
     volatile.beginInstall()
     return true
   }
@@ -382,9 +382,9 @@ package struct RaftCore: Sendable {
     index: LogIndex, term: Term, configuration: GroupConfiguration, from: ReplicaID, now: Instant,
     into outputs: inout RaftOutputs
   ) {
+    precondition(!roleState.isLeader, "a leader installed a snapshot (index \(index))")
     precondition(
-      !roleState.isLeader && index >= volatile.commitIndex,
-      "snapshot \(index) installed on a leader or below commit \(commitIndex) (role \(role))")
+      index >= volatile.commitIndex, "snapshot index \(index) < commit index \(commitIndex)")
     let before = role
     persistent.install(index: index, term: term, configuration: configuration)
     volatile.installed(through: index)

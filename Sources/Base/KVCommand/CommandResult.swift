@@ -110,10 +110,12 @@ package enum SagaRefusal: UInt8, Sendable {
     case .unknown: "the saga does not exist or has already ended"
     case .notStuck: "the saga is not stuck: it will continue without intervention"
     case .stuck:
-      "the saga is stuck and cannot be aborted: retry or skip the stuck step, or resolve the saga"
+      "the saga is stuck and cannot be aborted: use 'kvctl saga retry' or 'kvctl saga skip' for "
+        + "the stuck step, or end the saga with 'kvctl saga resolve'"
     case .unclear:
-      "outcome of the saga step is unknown: the step's record does not exist, but it may have been "
-        + "written and then deleted; check whether the record was deleted"
+      "outcome of the saga step is unknown: the key that the step writes does not exist. Either "
+        + "the write never took effect, or the key was deleted afterwards. Check whether a client "
+        + "deleted the key"
     case .decided:
       "cannot abort: the saga's outcome is already decided (the saga is past its pivot step or is "
         + "already being compensated)"
@@ -157,7 +159,7 @@ extension CommandResult {
     case .conditionFailed(let current): .conditionFailed(current: current)
     case .outOfBounds(let current):
       .outOfRange("the sum would be out of bounds (the current value is \(current))")
-    case .notAnInteger: .outOfRange("the record is not a 64-bit decimal integer")
+    case .notAnInteger: .outOfRange("the record's value is not a 64-bit decimal integer")
     case .valueTooLong(let current):
       .outOfRange(
         "the value would become too long (currently \(current) bytes, limit \(Limits.valueBytes))")
@@ -169,7 +171,7 @@ extension CommandResult {
     case .sagaRefused(let refusal): .refused(refusal.text)
     case .memberRefused(let refusal): .refused(refusal.text)
     case .sagaAhead:
-      .refused("the saga's creation time is in the future according to the nodes' clocks")
+      .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
       .directoryIDConflict:
       .other

@@ -102,7 +102,8 @@ extension Client {
         .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
     }
     guard let last else {
-      throw KVError(.unknown, .internal, "saga '\(id)' started, but its state was never read")
+      throw KVError(
+        .unknown, .internal, "saga '\(id)' started, but waiting for it returned no state")
     }
     return last
   }

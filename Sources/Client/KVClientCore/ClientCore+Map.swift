@@ -65,8 +65,8 @@ extension ClientCore {
   ) -> String? {
     if let problem = routes.problem(with: new) { return problem }
     if peers.count + new.map.members.count > Limits.clientPeers {
-      return "client peer limit reached: cannot add the \(new.map.members.count) nodes of the"
-        + " cluster map"
+      return "too many nodes: adding the \(new.map.members.count) nodes of the cluster map would "
+        + "exceed the client's limit of \(Limits.clientPeers) known nodes"
     }
     install(new)
     mapFetch.arrived(by: calls.ref(slot), now.instant)

@@ -134,7 +134,8 @@ extension ClientCore {
       guard isCurrent else { return }
       calls[slot].lastFailure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
-        "the Raft group holds too many unacknowledged results for this client")
+        "too many unacknowledged writes: the Raft group keeps each result until this client "
+          + "acknowledges it, and the limit per client is reached")
       backOff(slot, atLeast: settings.shortestBackoff, now)
     case .keyspaceDropped:
       keyspaceDropped(slot, now, &outputs)

@@ -66,7 +66,7 @@ package struct Link: Sendable {
 
   /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
-    precondition(side != .accepted, "invalid side for an outbound link: \(side)")
+    precondition(side != .accepted, "an outbound link cannot have side '\(side)'")
     self.init(side, settings, .idle, random)
   }
 
@@ -130,7 +130,7 @@ package struct Link: Sendable {
 
   /// Requests a connection. Does not open one if one exists or the link is still backing off.
   package mutating func dial(now: Instant) -> LinkAction {
-    precondition(side != .accepted, "dial called on an accepted link in state \(state)")
+    precondition(side != .accepted, "cannot dial on an inbound link (state \(state))")
     isWanted = true
     switch state {
     case .idle: return open(now)

@@ -17,20 +17,25 @@ extension Link {
     case .idle: return nil
     case .connecting(let giveUpAt):
       return giveUpAt <= now
-        ? "missed connect timeout: the link is still connecting \(now - giveUpAt) later" : nil
+        ? "missed connect timeout: the link is still connecting \(now - giveUpAt) after the "
+          + "deadline" : nil
     case .greeting(let greeting):
       guard greeting.giveUpAt <= now else { return nil }
-      return "missed HELLO timeout: the link is still waiting \(now - greeting.giveUpAt) later"
+      return "missed HELLO timeout: the link is still waiting \(now - greeting.giveUpAt) after the "
+        + "deadline"
     case .ready(let ready):
       let limit = ready.silentSince + settings.silenceLimit
       guard ready.isMonitored, limit <= now else { return nil }
-      return "missed liveness timeout: the silent link is still open \(now - limit) later"
+      return "missed liveness timeout: the silent link is still open \(now - limit) after the "
+        + "deadline"
     case .draining(let draining):
       guard draining.giveUpAt <= now else { return nil }
-      return "missed drain timeout: the link is still draining \(now - draining.giveUpAt) later"
+      return "missed drain timeout: the link is still draining \(now - draining.giveUpAt) after "
+        + "the deadline"
     case .backingOff(let until):
       guard settings.staysConnected, until <= now else { return nil }
-      return "missed reconnect deadline: the link is still backing off \(now - until) later"
+      return "missed reconnect deadline: the link is still backing off \(now - until) after the "
+        + "deadline"
     }
   }
 
@@ -42,16 +47,19 @@ extension Link {
       if let problem = problem(with: ready, now) { return problem }
     case .greeting(let greeting):
       if greeting.giveUpAt > now + settings.helloTimeout {
-        return "invalid HELLO deadline: more than the timeout (\(settings.helloTimeout)) from now"
+        return "invalid HELLO deadline: it is in the future by more than the timeout of "
+          + "\(settings.helloTimeout)"
       }
     case .draining(let draining):
       if draining.giveUpAt > now + settings.drainLimit {
-        return "invalid drain deadline: more than the timeout (\(settings.drainLimit)) from now"
+        return "invalid drain deadline: it is in the future by more than the timeout of "
+          + "\(settings.drainLimit)"
       }
     case .idle: break
     }
     if case .connecting(let giveUpAt) = state, giveUpAt > now + settings.connectTimeout {
-      return "invalid connect deadline: more than the timeout (\(settings.connectTimeout)) from now"
+      return "invalid connect deadline: it is in the future by more than the timeout of "
+        + "\(settings.connectTimeout)"
     }
     if case .backingOff(let until) = state, until > now + settings.longestBackoff {
       return "the back-off delay exceeds the maximum of \(settings.longestBackoff)"
@@ -70,7 +78,9 @@ extension Link {
     case (.dialsAsClient, .client), (.dialsAsNode, .peerSender), (.accepted, .server),
       (.accepted, .peerReceiver):
       return nil
-    default: return "the link's side \(side) does not match its traffic type \(ready.traffic)"
+    default:
+      return "invalid link state: a link opened as '\(side)' cannot carry traffic of type "
+        + "'\(ready.traffic)'"
     }
   }
 }

@@ -77,7 +77,9 @@ extension Goaway {
     case .unreadable(let error):
       self.init(.protocolViolation, "protocol violation: \(error)")
     case .refused, .lost, .connectTimeout, .helloTimeout, .silence, .goaway, .rejected, .requested:
-      preconditionFailure("expected a protocol violation, but the cause is \(violation)")
+      preconditionFailure(
+        "cannot build a GOAWAY for a protocol violation from the unrelated close "
+          + "reason '\(violation)'")
     }
   }
 }

@@ -166,7 +166,8 @@ struct OpenedStores: Sendable {
     var history = try directory.history()
     if let reason = history.fencedBecause {
       throw .foreign(
-        "the data directory \(directory.path) was fenced during an earlier run: \(reason)")
+        "the data directory \(directory.path) was fenced during an earlier run and is permanently "
+          + "banned from the cluster: \(reason)")
     }
     #if PlantedFaults
       if configuration.plantedFault?.comparesStarts == false { return }

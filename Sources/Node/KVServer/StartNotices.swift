@@ -28,7 +28,7 @@ struct StartNotices: Sendable {
       given.map(\.node) != map.members.map(\.node)
     {
       all.append(
-        "warning: --peers is ignored except for this node's own address: "
+        "warning: --peers is ignored except for this node's own address. The data directory "
           + "\(directory) belongs to a cluster that was created with "
           + "\(Self.list(map.members.map(\.node))), but --peers lists "
           + "\(Self.list(given.map(\.node))). \(DirectoryAdvice.formed)")

@@ -50,7 +50,7 @@ package struct LogGroups: Sendable, Hashable {
   #endif
 
   private static func unknown(_ group: GroupID) -> StorageError {
-    .misuse("\(group) is unknown to the log: a group's first record must be a reset")
+    .misuse("the log has no group \(group): write a reset record first to create the group")
   }
 
   package mutating func compact(_ group: GroupID, through index: LogIndex) {

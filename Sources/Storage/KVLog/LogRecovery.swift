@@ -96,8 +96,9 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
     guard header.identity.creationDigest == identity.creationDigest else {
       throw .foreign(
-        "\(directory.path) and the identity file were created with different --peers IDs, "
-          + "--zones, --partitions, --replication or --mode: \(DirectoryAdvice.mixed)")
+        "the log in \(directory.path) does not match the identity file. They were created with "
+          + "different cluster settings (node IDs in --peers, --zones, --partitions, --replication "
+          + "or --mode): \(DirectoryAdvice.mixed)")
     }
     guard header.sequence == sequence else { throw damagedHeader(sequence) }
     return (file, header)
@@ -126,7 +127,8 @@ struct LogRecovery<Directory: SegmentDirectory> {
     while segment.end < limit, let batch = BatchHeader(at: segment.end, of: bytes, in: header) {
       if batch.kind == .end {
         if next == nil { throw missing(header.sequence + 1) }
-        throw damaged(header, segment.end, "the segment ends too early (expected offset \(limit))")
+        throw damaged(
+          header, segment.end, "the segment ends here, but should continue to offset \(limit)")
       }
       switch batch.kind {
       case .records:

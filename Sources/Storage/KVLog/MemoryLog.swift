@@ -62,7 +62,8 @@ extension SegmentLog where Directory == MemoryDirectory {
   package func damage(at offset: Int, mask: UInt8 = 0xFF) throws(StorageError) {
     precondition(
       offset >= 0 && mask != 0,
-      "corrupting the log needs an offset >= 0 and a nonzero mask: offset \(offset), mask \(mask)")
+      "cannot inject log corruption at offset \(offset) with mask \(mask): the offset must be at "
+        + "least 0, and the mask must not be 0")
     let active = extent
     let begin = LogFormat.segmentHeaderSize
     try directory.open(LogFormat.segmentName(active.sequence))

@@ -26,7 +26,7 @@ enum Bench {
       Flag(
         "steps", value: "N", default: "2",
         "with --op saga or --op steps, the number of counters that each operation increments"),
-      Flag("lock", "with --op saga, take a lock in every step except the last"),
+      Flag("lock", "with --op saga, each step except the last locks its key"),
       Flag("clients", value: "N", default: "64", "number of clients, each with one call in flight"),
       Flag(
         "rate", value: "N",
@@ -42,8 +42,8 @@ enum Bench {
       Flag("value-size", value: "BYTES", default: "256", "size of each value"),
       Flag(
         "consistency", value: "LEVEL",
-        "consistency level in a cp keyspace: linearizable or quorum for reads and puts, session or"
-          + " stale for reads only"),
+        "with --mode cp, the consistency level: linearizable, quorum, session or stale. The last"
+          + " two are for reads only"),
       Flag(
         "mode", value: "MODE", default: "cp",
         "keyspace mode, cp or ap; an ap keyspace is created if it does not exist"),
@@ -66,7 +66,7 @@ enum Bench {
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
         repeats: true, "comma-separated node addresses"),
       Flag("seed", value: "N", default: "1", "random seed"),
-      Flag("no-load", "do not write the keys before a get, mixed or scan workload"),
+      Flag("no-load", "skip preloading the keys for --op get, mixed or scan"),
       Flag("config", value: "FILE", "config file with 'flag = value' lines"),
     ],
     notes: [

@@ -51,10 +51,12 @@ struct Context: Sendable {
     // Without a session token or an index, a session read would guarantee no more than a stale
     // read.
     if options.consistency == .session, options.session == nil, options.after == nil {
-      let file = has("session") ? "--session FILE or " : ""
+      let remedy =
+        has("session")
+        ? "Pass --session FILE. In a cp keyspace, you can pass --after INDEX instead"
+        : "Pass --after INDEX, which works only in cp keyspaces"
       throw UsageError(
-        "--consistency session requires \(file)--after INDEX, to identify the earlier writes that"
-          + " the read must see; --after works only in cp keyspaces")
+        "--consistency session needs to know which earlier writes the read must see. \(remedy)")
     }
     if options.maximumAge != nil, options.consistency != .stale {
       throw UsageError("--max-age requires --consistency stale")

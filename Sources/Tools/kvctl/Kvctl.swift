@@ -27,8 +27,8 @@ enum Kvctl {
     Flag(
       "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
       repeats: true,
-      "comma-separated node addresses (host:port). Write id=host:port to reach a node at a"
-        + " different address than the cluster map lists"),
+      "comma-separated node addresses (host:port). An entry of the form id=host:port overrides the"
+        + " address that the cluster advertises for that node"),
     Flag(
       "timeout", value: "TIME", default: "5s",
       "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
@@ -78,9 +78,10 @@ enum Kvctl {
       + " locked records. These values may still be rolled back")
   static let sessionFlag = Flag(
     "session", value: "FILE",
-    "keep a session token in FILE, so that reads see the session's earlier writes and reads. Reads"
-      + " then default to level session. In ap keyspaces, the token covers only the 256 most"
-      + " recently used keys, and a put replaces siblings only if you also pass --context")
+    "keep a session token in FILE. Reads then default to --consistency session: they return"
+      + " nothing older than the session has already written or read. In ap keyspaces, this holds"
+      + " only for the 256 most recently used keys. The token does not replace --context, which a"
+      + " put still needs to overwrite siblings")
 
   /// Creates a subcommand. Prefixes `name` with `kvctl` in the help text and appends `commonFlags`
   /// to `flags`.
@@ -225,8 +226,9 @@ enum Kvctl {
       let nearest =
         aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
         ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
-      let hint = nearest.map { ": did you mean 'kvctl \($0)'?" } ?? ";"
-      return UsageError("unknown command '\(first) \(second)'\(hint) the subcommands are \(list)")
+      let problem = "unknown command '\(first) \(second)'"
+      guard let nearest else { return UsageError("\(problem); the subcommands are \(list)") }
+      return UsageError("\(problem): did you mean 'kvctl \(nearest)'? The subcommands are \(list)")
     }
     let known = commands.map(\.name) + ["help"]
     let typed = words.prefix(2).joined(separator: " ")
@@ -235,8 +237,9 @@ enum Kvctl {
     let nearest =
       aliases[first] ?? Suggestion.nearest(to: first, among: known)
       ?? Suggestion.nearest(to: typed, among: known)
-    let hint = nearest.map { ": did you mean '\($0)'?" } ?? ";"
-    return UsageError("unknown command '\(first)'\(hint) 'kvctl help' lists the commands")
+    let problem = "unknown command '\(first)'"
+    guard let nearest else { return UsageError("\(problem); 'kvctl help' lists the commands") }
+    return UsageError("\(problem): did you mean '\(nearest)'? 'kvctl help' lists the commands")
   }
 
   /// Extracts the words that may name a command, which are the arguments other than flags and the

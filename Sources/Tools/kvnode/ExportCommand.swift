@@ -7,7 +7,7 @@ import KVServer
 /// which the cluster has banned (fenced).
 enum ExportCommand {
   static let spec = CommandSpec(
-    "kvnode export", "print the ap writes that may exist only on a stopped node",
+    "kvnode export", "print a stopped node's possibly unreplicated ap writes",
     examples: [
       ("kvnode export --id 3 --keyspace carts > left.jsonl", "save the writes for 'kvctl import'")
     ],
@@ -15,8 +15,9 @@ enum ExportCommand {
       Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
     ],
     notes: [
-      "Prints only the values that the node did not yet know to be on all replicas. Recently"
-        + " deleted keys are listed on standard error.",
+      "Use this command to recover writes from a data directory that was declared lost. It prints"
+        + " each value unless the node knew that all replicas had it. Recently deleted keys are"
+        + " listed on standard error.",
       "Review the lines before you import them. An import is a new write: it overwrites any later"
         + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
     ])

@@ -87,8 +87,8 @@ struct JoinCluster: Sendable {
           return .failure(
             Problem(
               description:
-                "node \(member.node.rawValue) is leaving the cluster: start it again when"
-                + " 'kvctl members' no longer lists it"))
+                "node \(member.node.rawValue) is still being removed from the cluster: wait until"
+                + " 'kvctl members' no longer lists it, then start it again"))
         }
         if replica(in: view.map) != nil { return .success(view.map) }
       }

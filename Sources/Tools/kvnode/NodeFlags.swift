@@ -8,9 +8,9 @@ enum NodeFlags {
     Flag("id", value: "N", "this node's id, 1 to 65535"),
     Flag(
       "peers", value: "ID=HOST:PORT,…",
-      "all nodes of the new cluster, including this one; must be the same on every node. Without"
-        + " it or --join, the node creates a single-node cluster. Once the cluster exists, only"
-        + " this node's own entry is used, as its address"),
+      "all nodes of the new cluster, including this one; must be the same on every node. If"
+        + " neither --peers nor --join is given, the node creates a single-node cluster. Once the"
+        + " cluster exists, the node reads only its own address from this list"),
     Flag(
       "join", value: "HOST:PORT", isSetting: false,
       "join an existing cluster through any of its nodes; --peers is not needed. Ignored once this"
@@ -26,9 +26,9 @@ enum NodeFlags {
         + " node's entry in --peers, otherwise 127.0.0.1:7400+ID)"),
     Flag(
       "mode", value: "MODE", default: "cp",
-      "mode of the keyspace 'default': cp, or ap (last write wins, consistency level 'quorum');"
-        + " fixed when the cluster is created. 'kvctl keyspace create' adds keyspaces of either"
-        + " mode"),
+      "mode of the keyspace named 'default': cp or ap; fixed when the cluster is created. With ap,"
+        + " it uses last-write-wins and consistency level 'quorum'. 'kvctl keyspace create' adds"
+        + " keyspaces of either mode"),
     Flag(
       "partitions", value: "Q", default: "32",
       "number of partitions, a power of two; fixed when the cluster is created"),
@@ -74,7 +74,7 @@ enum NodeFlags {
         "a fourth node for that cluster, on 127.0.0.1:7404"
       ),
       ("kvnode config --id 1", "show every setting and its source"),
-      ("kvnode export --id 3", "the ap writes that may exist only on this stopped node"),
+      ("kvnode export --id 3", "print the ap writes that stopped node 3 may not have replicated"),
       ("kvnode version", "the version of this program"),
     ], flags: flags,
     notes: [

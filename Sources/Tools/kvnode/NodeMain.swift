@@ -76,7 +76,7 @@ enum NodeMain {
         try Server.checkStart(configuration)
         try join.prepare(&configuration)
       } catch {
-        Console.err("kvnode \(id): can't join the cluster of \(join.contact): \(error)")
+        Console.err("kvnode \(id): can't join the cluster through \(join.contact): \(error)")
         ExitCode.other.exit()
       }
     }

@@ -144,7 +144,7 @@ package final class EtcdSystem: SystemUnderTest {
     let target = before.compactMap { $0?.applied }.max() ?? 0
     try? await Task.sleep(for: HarnessLimits.poll)
     for (position, status) in await statuses().enumerated() where (status?.applied ?? 0) < target {
-      return "node \(position + 1) lags behind the other nodes' applied index"
+      return "node \(position + 1) has applied fewer log entries than another node"
     }
     return nil
   }

@@ -113,8 +113,8 @@ struct ReadRounds: Sendable {
       return "confirmed heartbeat round \(confirmed) exceeds the current round \(current)"
     }
     if assigned > lastTicket || resolved > assigned {
-      return "linearizable reads are out of order: read \(resolved) is the last one finished, read "
-        + "\(assigned) the last one given a heartbeat round, read \(lastTicket) the last one issued"
+      return "linearizable read counters are out of order: expected finished (\(resolved)) <= "
+        + "assigned to a heartbeat round (\(assigned)) <= issued (\(lastTicket))"
     }
     var number: UInt64 = 0
     var ticket = resolved
@@ -126,8 +126,8 @@ struct ReadRounds: Sendable {
       number = round.number
       guard let served = round.ticket else { continue }
       if served <= ticket || served > assigned {
-        return "linearizable reads were assigned to heartbeat rounds out of order: the last read "
-          + "of round \(number) is read \(served)"
+        return "linearizable reads are out of order: heartbeat round \(number) ends with read "
+          + "\(served), but must end after read \(ticket) and no later than read \(assigned)"
       }
       ticket = served
     }

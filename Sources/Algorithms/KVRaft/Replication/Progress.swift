@@ -240,7 +240,9 @@ struct Progress: Sendable {
       return "peer \(replica): in-flight appends total \(bytes) bytes, but the cached total is "
         + "\(inflightBytes)"
     }
-    if last >= next { return "peer \(replica): in-flight index \(last) >= next index \(next)" }
+    if last >= next {
+      return "peer \(replica): an in-flight append ends at index \(last) >= next index \(next)"
+    }
     return nil
   }
 }

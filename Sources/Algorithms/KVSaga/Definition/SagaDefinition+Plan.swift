@@ -63,8 +63,8 @@ private struct SagaPlanner {
     guard keyspace.apSettings.conflict == .lastWriteWins else {
       throw problem(
         at,
-        "'\(name)' is an ap keyspace that keeps siblings; saga steps cannot overwrite siblings, "
-          + "so use a last-write-wins keyspace")
+        "'\(name)' is an ap keyspace that keeps concurrent writes as siblings, which a saga "
+          + "step cannot overwrite; use a last-write-wins keyspace")
     }
     switch definition.steps[at].mutation.action {
     case .put, .delete: break
@@ -128,7 +128,7 @@ private struct SagaPlanner {
     case .add(let template, let minimum, let maximum):
       let (text, later) = try value(template, of: at)
       guard let delta = later == nil ? SagaOperation.delta(text) : 0 else {
-        let inputs = template.inputs.map { " (\($0): '\(values[$0] ?? "")')" }.joined()
+        let inputs = template.inputs.map { " (input \($0) is '\(values[$0] ?? "")')" }.joined()
         throw problem(at, "delta '\(text.text ?? "")' is not an integer\(inputs)")
       }
       return (.add(delta: delta, minimum: minimum, maximum: maximum), later)

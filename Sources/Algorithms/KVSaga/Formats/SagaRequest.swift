@@ -98,7 +98,8 @@ package struct SagaPlan: Hashable, Sendable {
   private func problem(with step: SagaOperation, _ at: Int, pivot: Int?) -> String? {
     if let problem = step.mutation.problem { return "is invalid: \(problem)" }
     if case .add(let add) = step.mutation, add.delta == .min {
-      return "has an out-of-range delta (\(add.delta)): a compensation could not negate it"
+      return "has an out-of-range delta (\(add.delta)): compensating the step would negate the "
+        + "delta, which overflows 64 bits"
     }
     if let value = step.value {
       guard value.pieces.count <= SagaValue.maximumPieces else {
@@ -125,13 +126,15 @@ package struct SagaPlan: Hashable, Sendable {
     case .compensatable:
       if let pivot, pivot < at { return "is marked as compensatable but comes after the pivot" }
       guard case .delete = step.mutation, !step.takesLock else { return nil }
-      return "is a delete before the pivot and must take a lock"
+      return "is a delete before the pivot without a lock; it needs one so that the record can be "
+        + "restored"
     case .pivot: return pivot == at ? nil : "is a second pivot; a saga can have only one"
     case .retriable:
       guard let pivot, pivot < at else { return "is marked as retriable but is not after a pivot" }
       guard !steps[..<pivot].contains(where: { $0.isSameKey(as: step) }) else { return nil }
-      return "is not allowed after the pivot: no step before the pivot changes its key, so another "
-        + "saga could hold that key and block the step"
+      return
+        "is not allowed after the pivot: another saga could block it by holding its key. After "
+        + "the pivot, use only keys that a step before the pivot has changed"
     }
   }
 }

@@ -85,7 +85,9 @@ enum SagaStateFormat {
       let outcome = try reader.read(UInt8.self)
       var keys: [Int] = []
       for _ in 0..<(try reader.read(UInt8.self)) { keys.append(try reader.readStepNumber()) }
-      guard keys.allSatisfy({ $0 < steps }) else { throw .invalid("saga: step is out of range") }
+      guard keys.allSatisfy({ $0 < steps }) else {
+        throw .invalid("saga state: step number is out of range")
+      }
       return .ending(
         SagaRecord.Ending(
           outcome: outcome == 0 ? nil : try self.outcome(outcome), keys: keys))
@@ -116,7 +118,7 @@ enum SagaStateFormat {
     from reader: inout ByteReader, steps: Int
   ) throws(WireError) -> Running {
     let step = try reader.readStepNumber()
-    guard step < steps else { throw .invalid("saga: step is out of range") }
+    guard step < steps else { throw .invalid("saga state: step number is out of range") }
     var running = Running(step: step, attempt: try reader.read(UInt32.self))
     let flags = try reader.read(UInt8.self)
     guard flags < 8 else { throw .unknownValue(what: "saga step flags", value: UInt64(flags)) }

@@ -39,7 +39,8 @@ package struct IndexedRuns<Value: Hashable & Sendable>: Hashable, Sendable {
   package mutating func append(_ value: Value, from index: LogIndex) {
     precondition(
       index > last.firstIndex,
-      "appended index \(index) is not after the start of the last range, index \(last.firstIndex)")
+      "cannot append a range at index \(index): it must start after the previous range, which "
+        + "starts at index \(last.firstIndex)")
     runs.append(Run(firstIndex: index, value: value))
   }
 

@@ -46,15 +46,15 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   package var description: String {
     switch self {
     case .inUse:
-      "stop the other process first; a node of another cluster needs its own --data-dir"
+      "stop the other process first, or, to run both, give each its own --data-dir"
     case .otherNode: "choose another --data-dir or --id"
     case .otherSettings:
       "start the node with the original settings. If those were wrong, \(Self.startFresh)"
     case .notEmpty: "choose a new or empty directory with --data-dir"
     case .lostIdentity:
-      "restore only the file 'identity', from a backup of any age. If the first start of this node "
-        + "was interrupted, \(Self.startFresh). If the first start completed and there is no "
-        + "backup, " + Self.lostData.description
+      "restore only the file 'identity' from a backup; the backup's age does not matter. If the "
+        + "first start of this node was interrupted, \(Self.startFresh). If the first start "
+        + "completed and there is no backup, " + Self.lostData.description
     case .mixed:
       "restore 'identity', 'log' and 'state' together, as they were when the node last stopped"
     case .newerFormat: "start the newer build again"
@@ -66,8 +66,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
         + "'kvctl import'"
     case .lostData:
       "keep the data directory; the other nodes continue without this node as long as they are a "
-        + "majority. Never start the node on an older copy of the directory. A disk image taken "
-        + "after the node stopped does not count as older. To restore full replication, "
+        + "majority. Never start the node on an older copy of the directory. A disk image is safe "
+        + "to use if it was taken after the node last stopped. To restore full replication, "
         + "\(Self.replace)"
     case .lostDisk:
       "start the node with its previous --data-dir. If that disk is permanently lost, "
@@ -76,14 +76,15 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "run only one process for this node, with its most recent --data-dir. If that directory is "
         + "lost or is also rejected, \(Self.replace)"
     case .setAside:
-      "The directory is kept and may hold writes at level 'one' that no other node has. Print "
-        + "them with 'kvnode export --id ID --data-dir DIR --keyspace NAME', review them, and "
+      "The data directory has not been deleted. It may hold the only copy of writes made at "
+        + "consistency level 'one'. To recover them, print them with "
+        + "'kvnode export --id ID --data-dir DIR --keyspace NAME', review them, and "
         + "pass them to 'kvctl import'"
     case .joins:
       "start the node with a new, empty --data-dir and --join HOST:PORT (the address of another "
         + "node)"
     case .replaced:
-      "start the node with the --data-dir that replaced the lost directory; if there is none yet, "
+      "if the node already has a replacement directory, pass that as --data-dir; otherwise "
         + Self.joins.description
     case .notAMember:
       "to run as an existing member, use that member's --id and --data-dir; to join the cluster, "

@@ -55,7 +55,7 @@ package struct APSettings: Hashable, Sendable {
   /// An error message if this combination of settings is invalid, otherwise `nil`.
   package var problem: String? {
     guard isPeriodic, conflict != .lastWriteWins else { return nil }
-    return "durability 'periodic' is for keyspaces with conflict 'lww' only"
+    return "durability 'periodic' requires the conflict policy 'lww' (last write wins)"
   }
 
   /// Encoding: u8 conflict policy, u8 level, u8 periodic flag.

@@ -20,9 +20,12 @@ extension Call {
 
   private var problemWithAPOptions: String? {
     if options.after != nil {
-      return "an ap keyspace does not support reading after a log index; use a session token"
+      return "an ap keyspace has no log index for a read to wait for (option 'after'); use a "
+        + "session token instead"
     }
-    if options.context != nil, !work.isMutation { return "only puts and deletes accept a context" }
+    if options.context != nil, !work.isMutation {
+      return "only puts and deletes accept a causal context"
+    }
     if options.timeToLive != nil {
       guard case .mutate(_, .put) = work else { return "only puts accept a time to live" }
       if options.timeToLive == .zero { return "the time to live must be greater than 0" }
@@ -41,7 +44,7 @@ extension Call {
 
   private var problemWithCPOptions: String? {
     if options.context != nil {
-      return "a cp keyspace does not support read contexts; make the write conditional on the"
+      return "a cp keyspace does not support causal contexts; make the write conditional on the"
         + " version of the record instead"
     }
     if options.timeToLive != nil {

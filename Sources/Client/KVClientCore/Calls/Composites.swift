@@ -150,7 +150,7 @@ struct Composites: Sendable {
       defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.nextRequest()
     case .free, .gets, .apGets, .endSessions:
-      preconditionFailure("cannot request a scan page: composite call \(slot) is not a scan")
+      preconditionFailure("cannot request a scan page: the call in slot \(slot) is not a scan")
     }
   }
 
@@ -168,8 +168,8 @@ struct Composites: Sendable {
       return merge.receive(partition: partition, keys, more: more)
     default:
       preconditionFailure(
-        "unexpected scan page: composite call \(slot) is not a scan, or its keyspace mode (cp or"
-          + " ap) differs from the page's")
+        "unexpected scan page: the call in slot \(slot) is not a scan of the matching kind. A cp "
+          + "page requires a cp scan, and an ap page requires an ap scan")
     }
   }
 }

@@ -49,7 +49,9 @@ extension Call {
       request.body = .health
       request.encode(into: &writer)
     case .multiGet, .scan, .endSessions:
-      preconditionFailure("cannot send the call '\(work.name)': only its sub-calls can be sent")
+      preconditionFailure(
+        "cannot encode '\(work.name)' as one request: it must first be split "
+          + "into per-group requests")
     }
   }
 

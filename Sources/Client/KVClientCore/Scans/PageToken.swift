@@ -58,7 +58,9 @@ package struct PageToken: Hashable, Sendable {
   func problem(keyspace: KeyspaceID, query: ScanQuery) -> String? {
     if self.keyspace != keyspace { return "the token is for a different keyspace" }
     if descending != query.descending { return "the token is for the opposite scan direction" }
-    if keysOnly != query.keysOnly { return "the token is for a different keys-only setting" }
+    if keysOnly != query.keysOnly {
+      return "the keys-only option has changed since the token was issued"
+    }
     if boundsDigest != query.boundsDigest { return "the token is for a different key range" }
     return nil
   }

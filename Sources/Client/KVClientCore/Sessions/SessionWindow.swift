@@ -57,8 +57,8 @@ struct SessionWindow: Sendable {
   mutating func close(_ ordinal: UInt64) {
     precondition(
       ordinal >= firstOrdinal && ordinal < firstOrdinal + UInt64(entries.count),
-      "finished mutation is not in the session window: its entry number is \(ordinal), but the"
-        + " window has \(entries.count) entries starting at number \(firstOrdinal)")
+      "cannot mark mutation number \(ordinal) as finished: it is outside the session window, which "
+        + "has \(entries.count) entries starting at number \(firstOrdinal)")
     entries[Int(ordinal - firstOrdinal)].isDone = true
     while let first = entries.first, first.isDone {
       _ = entries.popFirst()

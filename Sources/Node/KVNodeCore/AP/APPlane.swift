@@ -244,7 +244,7 @@ struct APPlane: Sendable {
     guard let at = replicas.firstIndex(where: { $0?.hasLeakedSiblings ?? false }) else {
       return node.leakedResources
     }
-    return "pending sibling writes in partition \(at)"
+    return "partition \(at) still counts sibling writes as pending"
   }
 
   func report(now: Now) -> APReport {

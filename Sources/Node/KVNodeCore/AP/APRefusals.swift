@@ -52,8 +52,9 @@ enum APRefusals {
   static func clockAhead(_ node: NodeID) -> Failure {
     Failure(
       .failedPrecondition, .clock, notStarted: true,
-      "clock skew: the client's timestamp is more than one second ahead of the clock of node "
-        + "\(node.rawValue); synchronize the nodes' clocks", retryAfter: .seconds(1))
+      "clock skew: the latest timestamp that the client has seen is more than one second ahead of "
+        + "the clock of node \(node.rawValue); synchronize the nodes' clocks",
+      retryAfter: .seconds(1))
   }
 
   static func clockNotValidated(_ node: NodeID) -> Failure {
@@ -71,7 +72,8 @@ enum APRefusals {
 
   static let badContext = Failure(
     .invalidArgument, .malformed, notStarted: true,
-    "invalid context: it was not returned by a read of this key; read the key again")
+    "invalid context: the causal context of this write was not returned by a read of this key; "
+      + "read the key again and use the returned context")
 
   /// A delete supersedes only the versions in its context, so without a context it has no effect.
   static let deleteWithoutContext =

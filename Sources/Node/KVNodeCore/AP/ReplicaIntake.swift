@@ -75,9 +75,9 @@ enum ReplicaIntake {
     outputs.events.append(
       .note(
         .error,
-        "\(message.partition): ignoring a message from replica \(message.from): the sender has "
-          + "completed an anti-entropy round (up to time \(message.stable)) in which this replica "
-          + "did not take part"))
+        "\(message.partition): ignoring a message from replica \(message.from): it claims that all "
+          + "replicas have converged up to time \(message.stable), but this replica did not take "
+          + "part in that anti-entropy round"))
     return false
   }
 }

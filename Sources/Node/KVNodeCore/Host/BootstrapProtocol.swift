@@ -135,8 +135,8 @@ struct BootstrapProtocol: Sendable {
       .note(
         .info,
         isJudge
-          ? "admitted by node \(peer.rawValue): the cluster has no other data directory "
-            + "registered for this node"
+          ? "node \(peer.rawValue) accepted this node into the existing cluster: this node's "
+            + "ID is not registered with a different data directory"
           : "no peer knows of an existing cluster: bootstrapping a new one"))
   }
 
@@ -188,9 +188,10 @@ struct BootstrapProtocol: Sendable {
 
   private static func advice(undecided: [NodeID]) -> String {
     let names = undecided.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
-    return "bootstrap is stuck: all nodes respond, but a majority of the original data directories "
-      + "is missing, so the cluster can't elect a leader or admit this node. Nodes that have "
-      + "already taken part in an election: \(names). \(DirectoryAdvice.lostVotes)"
+    return "bootstrap is stuck: the cluster can't elect a leader or accept this node. All nodes "
+      + "respond, but a majority of them no longer have their original data directories. "
+      + "Bootstrap can't restart by itself, because these nodes have already taken part in an "
+      + "election: \(names). \(DirectoryAdvice.lostVotes)"
   }
 
   // MARK: Replicas

@@ -44,9 +44,9 @@ enum MutualRefusal {
     end.cause = .goaway(
       Goaway(
         .unavailable,
-        "conflicting data directories: this node and node \(node.rawValue) refuse each other, and "
-          + "no majority has accepted node \(node.rawValue); this node keeps running. Start the "
-          + "other nodes so that a majority can decide"))
+        "conflicting data directories: this node and node \(node.rawValue) refuse each other. This "
+          + "node keeps running, because node \(node.rawValue) has not been accepted by a "
+          + "majority. Start the other nodes so that a majority can decide"))
     return end
   }
 }

@@ -119,8 +119,8 @@ struct RollbackDetector: Sendable {
     Goaway(
       .rolledBack,
       "the data directory of node \(seen.node.rawValue) was rolled back to an older copy or is in "
-        + "use twice: it lacks data that the node had already written (process start number "
-        + "\(seen.start), log position \(seen.position)): \(DirectoryAdvice.rolledBack)")
+        + "use twice: the node had reached log position \(seen.position) in its run number "
+        + "\(seen.start), but the directory lacks that data: \(DirectoryAdvice.rolledBack)")
   }
 
   /// Pings a restarted node's old process to find out whether it is still running. Returns `nil` to

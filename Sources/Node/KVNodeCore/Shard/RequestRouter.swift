@@ -114,7 +114,7 @@ struct RequestRouter: Sendable {
       return .refused(
         Failure(
           .permissionDenied, .malformed, notStarted: true,
-          "internal command: clients may not send commands of this kind"))
+          "clients may not send this command: it is for the cluster's internal use"))
     }
     return .engine(.meta, .mutate(encoded))
   }
@@ -126,7 +126,7 @@ struct RequestRouter: Sendable {
       return Self.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
     }
     guard case .put(let put) = mutation, put.condition == .always else {
-      return Self.malformed("invalid saga request: expected an unconditional put")
+      return Self.malformed("invalid saga request: it must be sent as an unconditional put")
     }
     let request: SagaRequest
     do throws(WireError) {

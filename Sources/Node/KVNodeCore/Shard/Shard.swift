@@ -143,7 +143,7 @@ struct Shard: Sendable {
     while !reader.isAtEnd {
       let payload = try PeerPayload(from: &reader, after: &envelope)
       guard payload.from.node == peer else {
-        throw .invalid("peer message: the sending replica belongs to another node")
+        throw .invalid("peer message: the sender ID does not match the connection's node")
       }
       switch payload {
       case .group(let message):

@@ -169,8 +169,8 @@ struct APChecks {
     }
     if status.stable > status.fence {
       let what =
-        "the replica of \(status.partition) on \(name) reports convergence up to a time for which "
-        + "it still accepts writes: \(status)"
+        "the replica of \(status.partition) on \(name) still accepts writes older than its "
+        + "reported convergence time: \(status)"
       findings.append((.stableTime, what))
     }
     if status.stable > highestStable(of: status.partition) {

@@ -174,8 +174,9 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) merged records too early: the sender treats all replicas as converged up to "
-              + "time \(floor), but the receiver does so only up to time \(replica.stable)"
+            "\(name) merged records too early: their sender assumed convergence up to time "
+              + "\(floor), but this replica had recorded convergence only up to time "
+              + "\(replica.stable)"
           ))
       }
       for keyed in records { check(keyed.record.latest, keyed.name, limit: limit, name) }
@@ -186,8 +187,8 @@ struct APLogChecks {
         findings.append(
           (
             .stableTime,
-            "\(name) recorded that all replicas agree up to time \(through), but it still accepts "
-              + "writes with timestamps above \(replica.fence)"
+            "\(name) recorded that all replicas agree up to time \(through), but it could still "
+              + "accept older writes: it rejects timestamps only up to \(replica.fence)"
           ))
       }
       nodes[node].replicas[at].stable = max(replica.stable, through)
@@ -223,8 +224,8 @@ struct APLogChecks {
       (
         .admission,
         "\(name) accepted a write from an outdated coordinator: version \(version) of key "
-          + "\(keyed.name.key) was sent in replica set epoch \(sent.epoch), after the receiver had "
-          + "joined epoch \(replica.joined)"
+          + "\(keyed.name.key) was sent with the old replica set epoch \(sent.epoch), although "
+          + "the receiver was already in epoch \(replica.joined)"
       ))
   }
 

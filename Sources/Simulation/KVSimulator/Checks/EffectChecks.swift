@@ -156,8 +156,9 @@ package struct EffectChecks: Sendable {
     guard !overflows, client.createdMilliseconds > latest else { return }
     report(
       .creationTime,
-      "entry \(entry.index) of \(group) was committed although the creation time of its client "
-        + "\(client) is too far ahead of the entry's timestamp \(entry.logTimeMilliseconds)")
+      "entry \(entry.index) of \(group) was committed but should have been rejected: the creation "
+        + "time in its client ID \(client) is too far ahead of the entry's timestamp "
+        + "\(entry.logTimeMilliseconds)")
   }
 
   /// Checks that a sequence number is accepted only for the first command that used it.

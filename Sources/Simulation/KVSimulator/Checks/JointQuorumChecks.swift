@@ -46,6 +46,7 @@ struct JointQuorumChecks {
       if unmet.isEmpty { return nil }
     }
     return "write \(receipt.version) was acknowledged at level '\(receipt.level)' with too few "
-      + "copies: it is on replicas \(copies), which is not enough for the replica sets \(unmet)"
+      + "copies: it is on replicas \(copies), which does not satisfy that level in these replica "
+      + "sets: \(unmet)"
   }
 }

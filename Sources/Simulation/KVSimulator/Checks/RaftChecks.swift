@@ -338,8 +338,8 @@ package struct RaftChecks: Sendable {
     if replica.fingerprint(at: index) != mark {
       report(
         .leaderCompleteness,
-        "\(name(node)) leads g\(group) in term \(term) without entry \(index) of "
-          + "term \(mark.term), which was committed in term "
+        "\(name(node)) leads g\(group) in term \(term), but its log lacks committed entry \(index) "
+          + "of term \(mark.term). The entry was committed in term "
           + "\(groups[group].committed[at].learnedInTerm) or before")
     }
   }
@@ -366,8 +366,8 @@ package struct RaftChecks: Sendable {
       if known != mark {
         report(
           .stateMachineSafety,
-          "committed entry \(index) of g\(group) has term \(mark.term) on \(name(node)), but a "
-            + "different entry of term \(known.term) was committed at that index")
+          "two different entries were committed at index \(index) of g\(group): first one of term "
+            + "\(known.term), then one of term \(mark.term) on \(name(node))")
       }
       return
     }

@@ -58,8 +58,8 @@ struct Recovery {
     for (from, to) in missingConnections(world) {
       world.violate(
         .connection,
-        "\(nodes[from].id) has no connection to \(nodes[to].id) "
-          + "\(Self.reconnectionLimit / 1_000_000) ms after all faults were healed")
+        "\(nodes[from].id) is still not connected to \(nodes[to].id), although all faults were "
+          + "healed \(Self.reconnectionLimit / 1_000_000) ms ago")
     }
   }
 

@@ -56,8 +56,8 @@ package struct StalenessChecks: Sendable {
     found.append(
       (
         .staleness,
-        "\(what()) with a maximum age of \(maximumAge) was served at entry \(index) of "
-          + "\(group), but entry \(missing.index) had been acknowledged "
+        "\(what()) returned data older than its maximum age of \(maximumAge): it was served at "
+          + "entry \(index) of \(group), but entry \(missing.index) had been acknowledged "
           + "\((start - missing.time) / 1_000_000) ms before the request"
       ))
   }

@@ -49,6 +49,12 @@ package struct GossipMeasurement: Sendable {
   }
 
   package static let heading = """
+    all up: every node has discovered all other nodes after the cluster starts.
+    change: every node has learned the new address of a restarted node.
+    suspected, down: a killed node is first suspected, and first declared down.
+    all know down: every node has marked the killed node as down.
+    false down: the number of times that a healthy node was declared down.
+
            milliseconds until                                  per node, second  false
     nodes    all up  change   suspected  down   all know down  messages   bytes   down
     """

@@ -69,7 +69,9 @@ struct MemberOperator {
   var pendingChanges: String {
     guard let map = nodes.newestMap else { return "no node has a cluster map" }
     let moves = map.replicaSets.enumerated().compactMap { at, set in
-      set.move.map { "group g\(at): from voters \(set.voters) to \($0.voters), stage \($0.stage)" }
+      set.move.map {
+        "group g\(at) is changing its voters from \(set.voters) to \($0.voters) (stage \($0.stage))"
+      }
     }
     let others = states.indices.filter { states[$0] != .member }.map { "\(nodes[$0].id)" }
     return "non-member nodes: \(others); cluster map epoch: \(map.epoch); active moves: \(moves)"

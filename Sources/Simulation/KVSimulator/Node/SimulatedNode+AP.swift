@@ -141,8 +141,9 @@ extension SimulatedNode {
       let lost = held.filter { !records.contains($0) }
       world.violate(
         .durability,
-        "log replay changed \(after.partition) on \(id): \(records.count) records after the "
-          + "restart, \(held.count) before; changed or missing keys: \(lost.map(\.name.key))")
+        "the records of \(after.partition) on \(id) differ after a restart and log replay "
+          + "(\(held.count) records before, \(records.count) after); changed or missing keys: "
+          + "\(lost.map(\.name.key))")
     }
     recordsBeforeStop = []
   }
@@ -165,7 +166,8 @@ extension SimulatedNode {
       case .page(let records, let more)? = try state.apStates.read(
         partition, .page(all), tier: .all)?.result
     else { return [] }
-    precondition(!more, "the records of \(partition) do not fit in one page")
+    precondition(
+      !more, "cannot check \(partition): it has more records than a single scan request returns")
     return records
   }
 

@@ -113,6 +113,7 @@ extension SimulatedNode {
   /// vote or an acknowledgement.
   func checkWipedNodeIsInactive(_ carried: NodeOutputs, _ world: inout World) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
-    world.violate(.admission, "\(id) participates in the cluster although its disk was wiped")
+    world.violate(
+      .admission, "\(id) wrote to its log, but a node with a wiped disk must not vote or replicate")
   }
 }

@@ -140,7 +140,9 @@ struct SagaGroup {
         keys[operation.key]?.expected.undo(tag)
       }
       if operation.takesLock, keys[operation.key]?.seen.contains(tag) ?? false {
-        throw SagaViolation("dirty read: a client saw a locked write, later compensated: \(tag)")
+        throw SagaViolation(
+          "dirty read: a client saw the write of \(tag), although the step took a lock and was "
+            + "later compensated")
       }
     case .never: fenced.insert(tag)
     default: break

@@ -217,7 +217,9 @@ package struct SagaRulesRun {
     // Starvation is a violation unless some saga had to wait for an operator, which may have
     // blocked the other sagas indefinitely.
     if after.outcome == .compensated, !wasStuck, case .died = after.cause {
-      throw SagaViolation("starvation: saga \(id) lost key conflicts for \(after.runs) attempts")
+      throw SagaViolation(
+        "starvation: saga \(id) was aborted after \(after.runs) attempts because of key conflicts "
+          + "with other sagas")
     }
     try check(before, after.outcome)
     for at in groups.indices { groups[at].noteEnd(of: before.run) }

@@ -388,7 +388,8 @@ struct BatchApplier<Store: StateStore> {
     switch try lookUp(keyspace, key, of: state, LookedUpRecords(), store, tier: .all) {
     case .found(let record): return record
     case .inFiles:
-      throw .io("state store read failed: the store reported a cache miss for a read from disk")
+      throw .io(
+        "state store read failed: the store returned 'not cached' instead of reading the disk")
     }
   }
 

@@ -60,7 +60,8 @@ extension StateMachines {
         bytes += stored.count
       case .absent: found.set(key, to: nil)
       case .incomplete:
-        throw .io("state store read failed: the store reported a cache miss for a read from disk")
+        throw .io(
+          "state store read failed: the store returned 'not cached' instead of reading the disk")
       }
       if bytes >= Limits.applyLookupBytes { break }
     }

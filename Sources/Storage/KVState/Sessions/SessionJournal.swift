@@ -51,8 +51,8 @@ struct SessionJournal {
     for client in changes {
       guard let position = sessions.index(of: client) else {
         preconditionFailure(
-          "missing session checkpoint: the batch evicted the session of \(client), and an "
-            + "eviction requires a checkpoint")
+          "cannot journal the session of \(client) because it was evicted; a batch that evicts a "
+            + "session must write a checkpoint of the session table instead")
       }
       SessionFormat.encodeChange(sessions.sessions[position], into: &scratch.value)
     }
@@ -89,7 +89,7 @@ struct SessionJournal {
     for row in rows {
       journal.append(try GroupMetaFormat.progressRow(row.value))
       guard row.suffix.count == 3 else {
-        throw .invalid("store key for the applied index: the slot number is missing")
+        throw .invalid("session journal: the key of a journal row has no valid slot number")
       }
       if journal[journal.count - 1].progress.index >= journal[latest].progress.index {
         latest = journal.count - 1

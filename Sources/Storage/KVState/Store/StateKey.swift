@@ -84,7 +84,7 @@ package struct StateKey: Hashable, Sendable {
   package init(cpRow row: Bytes) throws(WireError) {
     var reader = ByteReader(row)
     guard try reader.read(UInt8.self) == Plane.cp.rawValue else {
-      throw .invalid("state key: it does not belong to a cp group")
+      throw .invalid("state key: expected the key prefix of a cp group")
     }
     self.init(GroupID(try reader.read(UInt32.self)), Generation(try reader.read(UInt32.self)))
   }

@@ -86,10 +86,10 @@ extension CommandSpec {
       meant.map { ": did you mean --\($0.name)?" }
       ?? Suggestion.sentence(for: name, among: flags.map(\.name), prefix: "--")
     let dashes =
-      positionals.isEmpty ? "" : "; put -- before an argument that starts with a dash"
+      positionals.isEmpty ? "" : ". To pass an argument that starts with a dash, put -- before it"
     return UsageError(
-      "unknown flag \(written) for \(self.name)\(hint.isEmpty ? ";" : hint) '\(self.name) --help'"
-        + " lists the flags\(dashes)")
+      "unknown flag \(written) for \(self.name)\(hint.isEmpty ? "." : hint) Run "
+        + "'\(self.name) --help' to list the flags\(dashes)")
   }
 
   private func check(_ given: [String]) throws(UsageError) {

@@ -44,12 +44,12 @@ package enum Levels {
         reads: "return the newest value, as if there were a single copy",
         writes: "are acknowledged once a majority has them on disk",
         needs: "a majority of the key's replicas",
-        costs: "a round trip to a majority (not for lease reads); writes add an fsync",
+        costs: "a round trip to a majority (lease reads skip it); writes add an fsync",
         use: "choose this level for most requests; it is the default")
     case .quorum:
       Text(
         reads: "are linearizable; they always contact a majority and use no lease",
-        writes: "work exactly as at level linearizable", needs: "a majority of the key's replicas",
+        writes: "are the same as linearizable writes", needs: "a majority of the key's replicas",
         costs: "one round trip to a majority, shared by concurrent reads",
         use: "choose this level if reads must be correct despite clock errors")
     case .session:
@@ -74,14 +74,14 @@ package enum Levels {
     case .one:
       Text(
         reads: "return one replica's value, which may be old",
-        writes: "go to all replicas, but are acknowledged once one has them on disk",
+        writes: "go to all replicas; acknowledged when the first has them on disk",
         needs: "one replica of the key", costs: "no extra round trip; writes need an fsync",
         use: "choose this level for maximum availability; writes may conflict")
     case .quorum:
       Text(
         reads: "see all writes made at quorum or all; linearizable in lww keyspaces",
         writes: "are on disk on a majority, and ordered after all earlier writes",
-        needs: "a majority of the key's replicas, or the call fails with no effect",
+        needs: "a majority of the key's replicas; otherwise fails and changes nothing",
         costs: "reads: one round trip to a majority; writes: two, and an fsync",
         use: "choose this level for most requests; it is the default")
     case .all:
@@ -90,11 +90,11 @@ package enum Levels {
         writes: "are acknowledged once all replicas have them on disk",
         needs: "every replica of the key; fails if one is down",
         costs: "the same as quorum, but at the speed of the slowest replica",
-        use: "choose this level to verify data, or for writes read at level one")
+        use: "choose this level to verify data, or for writes if reads use level one")
     case .session:
       Text(
-        reads: "see the session's writes and reads of its \(Limits.sessionKeys) most recently used"
-          + " keys",
+        reads:
+          "are no older than what the session wrote or read (its last \(Limits.sessionKeys) keys)",
         writes: "not supported; write at level one, quorum or all, and pass --session",
         needs: "one reachable replica that has caught up with the session",
         costs: "no extra round trip, unless the coordinating replica lags behind",

@@ -14,7 +14,7 @@ extension APReport {
     var parts = [
       stableLagMilliseconds == 0
         ? "anti-entropy is up to date (the replicas agree)"
-        : "anti-entropy is \(lag) behind (replicas may differ on newer writes)",
+        : "anti-entropy is \(lag) behind (recent writes may not be on all replicas)",
       "\(Measure.grouped(tombstones)) tombstone\(tombstones == 1 ? "" : "s")",
     ]
     for hint in hints {

@@ -103,8 +103,8 @@ package struct ClusterStatus: Sendable {
       report.peers.contains { $0.node == node && $0.link == .refused }
     }
     return refusing.map {
-      "wrong data directory: \(node) was refused by \($0.node) because it is not using the data "
-        + "directory that it registered with the cluster; \(DirectoryAdvice.lostDisk)"
+      "wrong data directory: \(node) was refused by \($0.node) because the cluster has a different "
+        + "data directory registered for \(node); \(DirectoryAdvice.lostDisk)"
     }
   }
 

@@ -98,8 +98,8 @@ package struct PlanListing: ClusterListing {
     let lost = groups.filter { $0.failuresSurvived < 0 }
     guard let worst = lost.min(by: { $0.live < $1.live }) else { return nil }
     return (down.isEmpty ? "" : "without \(down.listed), ")
-      + "\(lost.count) of \(groups.count) groups would lack a majority: \(worst.live) of "
-      + "\(worst.voters) replicas live, \(worst.majority) needed"
+      + "\(lost.count) of \(groups.count) groups would lack a majority: the worst would have "
+      + "\(worst.live) of \(worst.voters) replicas up and needs \(worst.majority)"
   }
 
   /// Returns advice for the operator about each of the unresponsive `nodes` that a replica move is
@@ -111,7 +111,7 @@ package struct PlanListing: ClusterListing {
       let id = node.rawValue
       let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
       return member.isExpected
-        ? "\(head), which is expected to join. Start the node with an empty --data-dir and --join, "
+        ? "\(head), which is expected to join. Start the node with --join and an empty --data-dir, "
           + "or remove it with \(cancelJoinCommands(node))."
         : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
           + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
@@ -178,11 +178,11 @@ package struct PlanListing: ClusterListing {
     let partitions = redundancy.dropFirst().map(\.failuresSurvived)
     return Set(partitions).sorted().filter { $0 >= 0 }.map { failures in
       let count = partitions.count { $0 == failures }
-      let subject = "During the change, \(Measure.counted(count, "partition")) can survive"
+      let subject = "During the change, \(Measure.counted(count, "partition"))"
       return failures == 0
-        ? "\(subject) no further failure. Another failure could block cp requests, as well as ap "
-          + "requests at level quorum."
-        : "\(subject) \(Measure.counted(failures, "further failure"))."
+        ? "\(subject) cannot survive another node failure. A failure could block cp requests, "
+          + "as well as ap requests at level quorum."
+        : "\(subject) can survive \(Measure.counted(failures, "further failure"))."
     }
   }
 

@@ -56,8 +56,9 @@ package struct RepairSummary: Sendable {
     if total.undecided > 0 {
       lines.append(
         "\(Measure.grouped(total.undecided)) of the differing records cannot be repaired"
-          + " automatically. Some replicas either lost these records or missed their deletion. To"
-          + " keep the records, run 'kvctl repair --restore'. Otherwise delete them.")
+          + " automatically. Only some replicas have these records, and it is unknown whether they"
+          + " were deleted or lost on the others. To keep the records, run 'kvctl repair"
+          + " --restore'. Otherwise delete them.")
     }
     return lines.flatMap { TextLayout.wrapped($0, width: 80) }.joined(separator: "\n")
   }

@@ -95,8 +95,8 @@ package struct ImportFailures: Sendable {
       return failed + "; correct the failed lines in \(path), then retry with '\(command)'"
     default:
       return failed
-        + "; \(permanentCount) of the failed lines must be corrected in \(path); then retry all"
-        + " with '\(command)'"
+        + "; \(permanentCount) of them must be corrected in \(path) before you retry the failed"
+        + " lines with '\(command)'"
     }
   }
 

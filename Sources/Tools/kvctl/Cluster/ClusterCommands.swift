@@ -34,9 +34,9 @@ enum ClusterCommands {
         + " serving requests yet, and 'refused' if the other nodes reject it because it has the"
         + " wrong data directory. The lines below the table give the cause and the remedy.",
       "For ap keyspaces, an extra line appears for each node that needs attention. The line shows"
-        + " how far anti-entropy is behind, which is the age of the oldest write that is not yet"
-        + " confirmed on all replicas. It also shows the number of tombstones (markers of deleted"
-        + " keys) and the pending hints (see 'kvctl hints').",
+        + " the anti-entropy lag, the number of tombstones and the pending hints (see 'kvctl"
+        + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
+        + " on all replicas.",
       "Exits with 5 if no node returns a cluster map, and otherwise with 0, even if nodes are down."
         + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]

@@ -17,8 +17,9 @@ enum LeaderCommands {
     "leader", "list the leader of each partition",
     examples: [("kvctl leader", "same as 'kvctl leader ls'")],
     notes: [
-      "PREFERRED is the number of groups for which the node is the preferred leader. 'meta' is the"
-        + " group that stores the cluster map. Only cp keyspaces use leaders."
+      "Each Raft group has a preferred leader, which is the node that should normally lead it."
+        + " PREFERRED counts the groups that prefer the node. 'meta' is the group that stores the"
+        + " cluster map. Only cp keyspaces use leaders."
     ]
   ) { context in
     let cluster = Administration(context)

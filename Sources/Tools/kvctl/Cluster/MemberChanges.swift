@@ -55,8 +55,9 @@ enum MemberChanges {
     notes: [
       "The node's process exits once it holds no more replicas. Use 'kvctl plan leave' to preview"
         + " the moves and 'kvctl members undrain' to cancel the removal.",
-      "The command fails with exit code 4 if a group would lack a majority of live replicas, or if"
-        + " partitions would have fewer replicas or no longer survive the loss of a zone.",
+      "The command fails with exit code 4 if the removal is unsafe: a Raft group would lack a"
+        + " majority of live replicas, too few nodes would remain for the current number of"
+        + " replicas, or a partition would no longer survive the loss of a zone.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -81,9 +82,10 @@ enum MemberChanges {
     examples: [("kvctl members replace 3", "let node 3 rejoin with a new disk")],
     positionals: [Administration.nodeArgument], flags: [forceFlag],
     notes: [
-      "Afterwards, start the node with an empty --data-dir and with --join set to another node's"
-        + " address. The old data directory can never rejoin. To replace the node with one that has"
-        + " a different ID, let the new node join and run 'kvctl members remove ID --lost'.",
+      "After this command, start the node with an empty --data-dir and with --join set to another"
+        + " node's address. The old data directory can never rejoin. If the replacement node has a"
+        + " different ID, do not use this command: let the new node join, then run 'kvctl members"
+        + " remove OLD_ID --lost'.",
       "The command fails with exit code 4 if the node is still running on the old disk, or if a"
         + " group would lack a majority of live replicas.",
     ]

@@ -16,15 +16,15 @@ enum MembersCommand {
       ("kvctl members -o json", "include every node's view of the others"),
     ],
     notes: [
-      "STATE, SINCE, CLOCK and PING are measured by another node, which is named below the table."
-        + " SINCE is the time since the listed node's liveness last changed. CLOCK is how far the"
-        + " listed node's clock is ahead of the measuring node's clock. PING is the round-trip"
-        + " time, and LOAD is the listed node's event loop utilization.",
+      "Each node's STATE, SINCE, CLOCK and PING are measured by another node, the observer, which"
+        + " is named below the table. SINCE is the time since the node's liveness last changed."
+        + " CLOCK is how far its clock is ahead of the observer's clock. PING is the round-trip"
+        + " time between the two. LOAD is the node's event loop utilization.",
       "The states are: 'up'; 'suspect' (the node missed a ping); 'down' (it stayed suspect for too"
-        + " long); 'stopped' (it announced its shutdown); 'leaving' (after 'kvctl members remove');"
-        + " 'drained' (after 'kvctl members drain'); 'not met yet' (it has never joined); 'not"
-        + " heard yet' (the measuring node has just started); 'no answer' (it did not respond, and"
-        + " no other node reports on it).",
+        + " long); 'stopped' (it announced its shutdown); 'leaving' (after 'kvctl members"
+        + " remove'); 'drained' (after 'kvctl members drain'); 'not met yet' (it has never"
+        + " joined); 'not heard yet' (the observer has just started and has not heard from it);"
+        + " 'no answer' (it did not respond to kvctl, and no other node reports on it).",
       "A node that is suspect or down keeps its replicas and remains a voter. See 'kvctl status'"
         + " for the state of the Raft groups.",
     ]
@@ -50,8 +50,10 @@ enum MembersCommand {
     // all other nodes. The next responding node reports on that first node.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
-      let exception = first == second ? "" : ", except that \(first) is shown as seen by \(second)"
-      lines.append("States as seen by \(first)\(exception).")
+      lines.append(
+        first == second
+          ? "States as seen by \(first)."
+          : "States as seen by \(first). The state of \(first) itself is as seen by \(second).")
     }
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
@@ -59,9 +61,9 @@ enum MembersCommand {
     let replaced = map.members.filter { !$0.lostDirectoryIDs.isEmpty }.map(\.node)
     if map.hasHadAPKeyspace, !replaced.isEmpty {
       lines.append(
-        "Data directories of \(replaced.listed) were declared lost. They may hold the only copy of"
-          + " writes made at level one. If such a directory still exists, 'kvnode export' prints"
-          + " those writes.")
+        "Earlier data directories of \(replaced.listed) were declared lost. They may hold the only"
+          + " copy of writes made at consistency level 'one'. If you still have such a directory,"
+          + " run 'kvnode export' on it to print those writes.")
     }
     for member in members {
       for (by, report) in member.observations where report.losesDatagrams {

@@ -19,11 +19,11 @@ enum MoveCommands {
         "wait up to TIME for all moves to finish; exits with 6 on timeout")
     ],
     notes: [
-      "STAGE is the current step of a move. Every move ends with 'cp', in which the new replica"
-        + " catches up as a Raft learner and becomes a voter. If the cluster has ap keyspaces,"
-        + " three steps come first: 'announced' (all replicas learn of the move), 'ap copy' (the"
-        + " new replica copies the data) and 'ap joint' (requests need quorums of both the old and"
-        + " the new replicas).",
+      "STAGE is the current step of a move. If the cluster has ap keyspaces, a move starts with"
+        + " three steps: 'announced' (all replicas learn of the move), 'ap copy' (the new replica"
+        + " copies the data) and 'ap joint' (requests need quorums of both the old and the new"
+        + " replicas). Every move ends with the step 'cp', in which the new replica catches up as"
+        + " a Raft learner and becomes a voter.",
       "COPIED is an estimate based on file sizes.",
     ]
   ) { context in
@@ -59,9 +59,10 @@ enum MoveCommands {
 
   static let abort = control(
     "abort", "roll back the moves in progress and pause further moves", .abortMoves,
-    "Moves are paused, and moves in progress are rolled back unless they replace a lost replica."
-      + " Finished moves are kept. To cancel a join, run 'kvctl members remove ID'. To cancel a"
-      + " removal, run 'kvctl members undrain ID'. Then run 'kvctl moves resume'.")
+    "Moves are paused. Moves in progress are rolled back, except those that replace a lost"
+      + " replica. Finished moves are kept. If a join caused the moves, cancel it with 'kvctl"
+      + " members remove ID'. If a removal caused them, cancel it with 'kvctl members undrain ID'."
+      + " Then run 'kvctl moves resume'.")
 
   private static func control(
     _ name: String, _ summary: String, _ command: MetaCommand, _ effect: String

@@ -47,9 +47,9 @@ enum PlanCommands {
           + " change. GETS and DROPS are the numbers of replicas that it would receive and delete."
           + " The BYTES columns give the total size of those replicas. FREE is the node's free disk"
           + " space.",
-        "Sizes are measured on the compressed files and exclude the last few megabytes written. The"
-          + " duration is estimated from these sizes, so it is too low for data that compresses"
-          + " well.",
+        "Sizes are those of the compressed files on disk, and exclude the most recent few"
+          + " megabytes of writes. The duration is estimated from these sizes, so the moves take"
+          + " longer than estimated if the data compresses well.",
       ]
     ) { context in
       let cluster = Administration(context)

@@ -15,9 +15,10 @@ enum RepairCommands {
     "hints", "show the hints stored for unreachable nodes",
     examples: [("kvctl hints", "show records, bytes and age per node")],
     notes: [
-      "A hint records a write to an ap keyspace that a replica missed. Hints are delivered as soon"
-        + " as the node returns. They are dropped after 3 hours or when they exceed 'kvnode"
-        + " --hint-keep'; anti-entropy then repairs the replica automatically."
+      "In an ap keyspace, a hint records a write that an unreachable node missed. Hints are"
+        + " delivered as soon as the node returns. They are dropped after 3 hours, or when their"
+        + " size exceeds the limit set by 'kvnode --hint-keep'. Anti-entropy then repairs the"
+        + " replica automatically."
     ]
   ) { context in
     let options = try ClusterCommands.statusOptions(context)
@@ -30,7 +31,7 @@ enum RepairCommands {
       Console.out(list.text())
     }
     for row in rows where row.report == nil {
-      Console.err("the hints stored on \(row.node.node) are not listed: \(row.problem)")
+      Console.err("cannot list the hints stored on \(row.node.node): \(row.problem)")
     }
     return .ok
   }
@@ -46,18 +47,18 @@ enum RepairCommands {
       Flag("dry-run", isSetting: false, "compare the replicas without changing them"),
       Flag(
         "restore", isSetting: false,
-        "if an old record is missing on some replicas, write it again to all replicas"),
+        "keep the records that cannot be repaired automatically, by writing them again to all"
+          + " replicas"),
     ],
     notes: [
-      "Replicas converge automatically, but anti-entropy does not compare old records. This command"
-        + " compares all records, so it also finds those lost to disk damage or manual changes. It"
-        + " never deletes data.",
-      "If an old record is missing on a replica, the command lists the record but does not repair"
-        + " it, because there are two possible causes. Either this replica lost the record, or the"
-        + " other replicas missed its deletion. Use --restore to keep such records, or delete them"
-        + " yourself.",
-      "Exits with 5 if a node was unreachable and was not compared. Otherwise exits with 1 if any"
-        + " records were listed and left unchanged.",
+      "Replicas converge automatically, but anti-entropy skips older records that it has already"
+        + " synchronized. This command compares all records, so it also finds older records that"
+        + " were lost to disk damage or manual changes. It never deletes data.",
+      "If such an older record is missing on a replica, the command lists it but cannot repair it"
+        + " automatically. Either that replica lost the record, or the other replicas missed its"
+        + " deletion. To keep the listed records, use --restore. Otherwise delete them yourself.",
+      "Exits with 5 if a node was unreachable, so that its replicas were not compared. Otherwise"
+        + " exits with 1 if any records could not be repaired automatically and were not restored.",
     ]
   ) { context in
     let isDryRun = context.settings.isOn("dry-run")

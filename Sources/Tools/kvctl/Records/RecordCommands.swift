@@ -20,8 +20,8 @@ enum RecordCommands {
   }
   private static let contextFlag = Flag(
     "context", value: "CONTEXT", isSetting: false,
-    "context token printed by 'kvctl get --context'. The write replaces the siblings that the get"
-      + " returned. For ap keyspaces only")
+    "in an ap keyspace, replace the siblings that an earlier 'kvctl get --context' returned."
+      + " CONTEXT is the token that it printed")
 
   static let put = Kvctl.command(
     "put", "set a key to a value",

@@ -37,8 +37,9 @@ enum TransferCommands {
       Flag("parallel", value: "N", default: "128", "number of requests in flight, 1 to 1000"),
       Flag(
         "failures", value: "FILE", isSetting: false,
-        "save the failed lines to FILE for a retry, overwriting FILE. The default for an input file"
-          + " named INPUT is INPUT.failed, or INPUT.failed-2 and so on if that name is taken"),
+        "write the failed lines to FILE, so that you can retry them; overwrites FILE. By default"
+          + " they go to INPUT.failed, where INPUT is the input file. If that file exists, they go"
+          + " to INPUT.failed-2, and so on"),
       Kvctl.keyspaceFlag, Kvctl.writeLevelFlag,
     ],
     notes: [
@@ -189,9 +190,10 @@ enum TransferCommands {
       "An export is not a snapshot: a record that changes during the export has its old or its new"
         + " value. FILE is replaced only after all records are written, so a failed export leaves"
         + " it unchanged.",
-      "Each sibling in an ap keyspace is a separate line. Import such a file into a keyspace that"
-        + " keeps siblings; any other keyspace keeps only one value per key. A value with a time to"
-        + " live has the field \"expires_at_ms\", its expiry time in milliseconds since 1970.",
+      "If a key in an ap keyspace has siblings, each is exported as a separate line. To preserve"
+        + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
+        + " value per key. A value with a time to live has the field \"expires_at_ms\", its expiry"
+        + " time in milliseconds since 1970.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"

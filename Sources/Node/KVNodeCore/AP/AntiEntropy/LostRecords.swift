@@ -31,9 +31,9 @@ struct LostRecords: Sendable {
       .note(
         .error,
         "\(partition): possible data loss on \(list): a record that should be on all replicas is "
-          + "missing, but another replica has it. Quorum reads return the record, and no replica "
-          + "is modified. Run 'kvctl repair' to list such records, or 'kvctl repair --restore' to "
-          + "rewrite them"))
+          + "missing, but another replica has it. Quorum reads return the record but do not "
+          + "repair the replicas. Run 'kvctl repair' to list such records, or 'kvctl repair "
+          + "--restore' to rewrite them"))
     return 1
   }
 }

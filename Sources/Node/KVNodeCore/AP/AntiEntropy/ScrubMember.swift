@@ -192,9 +192,10 @@ struct ScrubMember: Sendable {
     alarmedAt = now
     func list(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
     return "\(partition): possible data loss on \(list(nodes)): records that should be on all "
-      + "replicas are missing, but other replicas have them. The last compared batch has "
-      + "\(step.undecided) such records, and the first is stored on \(list(first.holders)). The "
-      + "records were left unchanged. Run 'kvctl repair --dry-run' to list them"
+      + "replicas exist only on some. The latest batch of compared keys contained "
+      + "\(step.undecided) such records, the first of which is present on "
+      + "\(list(first.holders)). Nothing was done to these records. Run 'kvctl repair --dry-run' "
+      + "to list them"
   }
 }
 
