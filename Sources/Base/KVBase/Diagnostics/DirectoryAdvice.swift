@@ -73,8 +73,9 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "start the node with its previous --data-dir. If that disk is permanently lost, "
         + "\(Self.replace)"
     case .rolledBack:
-      "run only one process for this node, with its most recent --data-dir. If that directory is "
-        + "lost or is also rejected, \(Self.replace)"
+      "run only one process for this node, with its most recent --data-dir (after a restore of "
+        + "the whole cluster, the restored one). If that directory is lost or is also rejected, "
+        + "\(Self.replace)"
     case .setAside:
       "The data directory has not been deleted. It may hold the only copy of writes made at "
         + "consistency level 'one'. To recover them, print them with "

@@ -84,7 +84,7 @@ enum APRefusals {
   static func tooManySiblings(_ count: Int, _ limit: Int) -> Failure {
     Failure(
       .resourceExhausted, .none, notStarted: true,
-      "sibling limit reached: the key has \(count) siblings and this write would add another "
+      "sibling limit reached: this write would add sibling number \(count + 1) to the key "
         + "(limits: \(Limits.siblings) siblings, \(size(limit)) in total); read the key and write "
         + "with the returned context")
   }

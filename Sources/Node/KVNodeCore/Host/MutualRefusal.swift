@@ -46,7 +46,8 @@ enum MutualRefusal {
         .unavailable,
         "conflicting data directories: this node and node \(node.rawValue) refuse each other. This "
           + "node keeps running, because node \(node.rawValue) has not been accepted by a "
-          + "majority. Start the other nodes so that a majority can decide"))
+          + "majority. Check that all nodes are running, and that none of them uses a data "
+          + "directory from before a restore"))
     return end
   }
 }

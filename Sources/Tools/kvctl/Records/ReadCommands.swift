@@ -138,7 +138,8 @@ enum ReadCommands {
     }
     if context.form == .table { Console.out(ShownRecord.table(found.flatMap { $0 }, context)) }
     guard !missing.isEmpty else { return .ok }
-    Console.err("kvctl: keys not found: \(missing.joined(separator: ", "))")
+    let noun = missing.count == 1 ? "key" : "keys"
+    Console.err("kvctl: \(noun) not found: \(missing.joined(separator: ", "))")
     return .notFound
   }
 }
