@@ -153,7 +153,7 @@ extern pthread_mutex_t names_lock;
 // disk.c
 
 void slow_down(struct file *file, bool is_sync);
-/// Returns how many of the `length` bytes at `offset` may be written, or 0 if the disk is full.
+/// Returns how many of the `length` bytes at `offset` may be written, and consumes their space.
 uint64_t room_for(struct file *file, uint64_t offset, uint64_t length, uint64_t size);
 bool may_make_files(const char *path);
 

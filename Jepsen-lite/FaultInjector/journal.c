@@ -1,9 +1,9 @@
 // Undo journal of the changes that are not yet durable. Each record is written before its change is
 // made. The journal is a mapped file, so it survives the process.
 //
-// The file has two record areas (halves), of which one is active. When the active half fills up,
-// the records that are still needed are copied to the other half. A single store then switches
-// halves.
+// The file has two record areas (halves), of which one is active. When the active half is full or
+// has grown enough, the records that are still needed are copied to the other half. A single store
+// then switches halves.
 #include "faults.h"
 
 #ifdef __linux__

@@ -69,8 +69,8 @@ static void follow_name(int directory, const char *path, const struct place *pla
   if (file != NULL) set_path(file, place->path);
 }
 
-/// Counts an operation that the undo journal does not track, such as a move into or out of the data
-/// directory, or an exchange of two paths.
+/// Counts an operation that the undo journal does not track, such as a move into the data directory
+/// or an exchange of two paths.
 static void note_untracked(int directory, const char *path) {
   struct place place;
   if (!faults_active()) return;

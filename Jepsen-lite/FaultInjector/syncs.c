@@ -67,7 +67,7 @@ static int sync_anyhow(int descriptor, enum kind kind) {
 int fsync(int descriptor) { return sync_anyhow(descriptor, SYNC_ALL); }
 int fdatasync(int descriptor) { return sync_anyhow(descriptor, SYNC_DATA); }
 
-// sync and syncfs cover every change that was journaled before the call started.
+// sync and syncfs cover every change journaled before the call, unless FAULT_SYNC_LIES is set.
 
 static void begin_all(struct file *file, void *context) {
   (void)context;

@@ -2,7 +2,7 @@ internal import FaultControl
 
 /// Counters of the fault library in a node's process. They prove that a fault took effect.
 package struct FaultCounters: Hashable, Sendable {
-  /// Number of this node's processes that have loaded the library.
+  /// Number of this node's processes that have loaded the library and claimed the control file.
   package var loads: UInt64
   package var writes: UInt64
   package var bytesWritten: UInt64
@@ -15,7 +15,7 @@ package struct FaultCounters: Hashable, Sendable {
   package var syncsFailed: UInt64
   /// Syncs that reported success without being performed.
   package var syncsLied: UInt64
-  /// Writes that were shortened or rejected, and file creations that failed, due to a full disk.
+  /// Writes, allocations and creations that a simulated full disk shortened or rejected.
   package var spaceRefusals: UInt64
   /// Number of delayed writes and syncs, and the total time that they were delayed or stalled.
   package var delays: UInt64
@@ -28,12 +28,14 @@ package struct FaultCounters: Hashable, Sendable {
   package var readsDelayed: UInt64
   package var wallReads: UInt64
   package var monotonicReads: UInt64
-  /// Clock reads that returned something other than the real time.
+  /// Reads of the wall clock, `CLOCK_MONOTONIC` or `CLOCK_BOOTTIME` while any clock fault was
+  /// active.
   package var clockReadsChanged: UInt64
-  /// Waits whose timeout or deadline was adjusted for a clock fault.
+  /// Waits whose timeout or deadline was recomputed during a clock fault, even if it stayed the
+  /// same.
   package var waitsChanged: UInt64
   /// This counter and the next three count file changes that the undo journal could not track. A
-  /// simulated power loss is exact only if all four are zero.
+  /// simulated power loss may be inexact unless all four are zero.
   package var journalOverflows: UInt64
   package var sharedMappings: UInt64
   package var untrackedWrites: UInt64
@@ -75,8 +77,8 @@ package struct FaultCounters: Hashable, Sendable {
     watchedCalls = control[FAULT_WATCHED_CALLS]
   }
 
-  /// Descriptions of the file changes that the undo journal could not track. Empty if a simulated
-  /// power loss is exact.
+  /// Descriptions of the file changes that the undo journal could not track. If there are none, a
+  /// simulated power loss is exact.
   package var caveats: [String] {
     var found: [String] = []
     if journalOverflows > 0 { found.append("the undo journal was full \(journalOverflows) times") }
@@ -91,8 +93,8 @@ package struct FaultCounters: Hashable, Sendable {
   }
 }
 
-/// The last skewed value that a process read from each clock, with the real time at that moment.
-/// Values are zero if the clock has not been read since the first clock fault.
+/// The last value that a process read from each clock during a clock fault, with the real time at
+/// that moment. Values are zero until the first such read.
 package struct ClockReading: Hashable, Sendable {
   package var wallShown: UInt64
   package var wallReal: UInt64

@@ -4,7 +4,8 @@ internal import Glibc
 /// Disk faults. `pattern` limits a fault to the paths that contain it, such as `/log/` or `.sst`.
 /// An empty pattern matches every file in the node's data directory.
 extension FaultHandle {
-  /// Makes the next `count` syncs fail with EIO. The data that they cover never becomes durable.
+  /// Makes the next `count` syncs fail with EIO. The file writes that they cover never become
+  /// durable.
   package func failSyncs(_ count: Int, of pattern: String = "") {
     control.set(FAULT_PATTERN_SYNC, pattern)
     control[FAULT_SYNC_FAILURES] = UInt64(count)

@@ -5,8 +5,8 @@ package enum FaultLibrary {
   package static let fileName = "libjepsen-faults.so"
 
   /// Returns the library's path: `JEPSEN_FAULTS_LIBRARY` if that is set, otherwise the file in the
-  /// running program's build directory. Returns `nil` if the file is missing or unreadable. `swift
-  /// build --product jepsen-faults` builds the library.
+  /// running program's directory or up to two levels above it. Returns `nil` if the file is missing
+  /// or unreadable. `swift build --product jepsen-faults` builds the library.
   package static func find() -> String? {
     if let given = unsafe getenv("JEPSEN_FAULTS_LIBRARY") {
       let path = unsafe String(cString: given)

@@ -1,7 +1,8 @@
 internal import FaultControl
 internal import Glibc
 
-/// The undo journal left by a dead process: its non-durable changes, in order.
+/// The undo journal left by a dead process. It lists the non-durable changes in order, along with
+/// any later durable changes to the same files.
 struct Journal {
   enum State: UInt16 {
     case pending = 1
@@ -77,8 +78,8 @@ struct Journal {
     }
   }
 
-  /// Parses one undo record. Returns `nil` if the record is dead (its change is durable or never
-  /// happened) or malformed.
+  /// Parses one undo record. Returns `nil` if the record is dead (there is nothing to undo) or
+  /// malformed.
   private static func record(_ bytes: ArraySlice<UInt8>) -> Record? {
     func field(_ at: Int, _ count: Int = 8) -> Int {
       Int(number(bytes, bytes.startIndex + at, count))

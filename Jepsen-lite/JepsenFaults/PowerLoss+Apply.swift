@@ -37,7 +37,7 @@ extension PowerLoss {
     return report
   }
 
-  /// Undoes the most recent unsynced directory operations. Directory operations become durable in
+  /// Undoes the most recent unsynced directory operations. They are assumed to reach the disk in
   /// order, so only a suffix of them can be lost.
   private static func undo(
     _ names: [Journal.NameChange], _ handle: FaultHandle, _ random: inout SeededRandom,

@@ -31,11 +31,13 @@ package struct PowerLossReport: Hashable, Sendable, CustomStringConvertible {
   package var writesDropped = 0
   package var bytesDropped = 0
   package var namesDropped = 0
-  /// Paths of the files that the power loss changed or removed, relative to the data directory.
+  /// Paths of the files that the power loss affected, relative to the data directory. Lost writes
+  /// to an unlinked file are listed as "(removed)".
   package var files: [String] = []
   /// Descriptions of the torn writes: file, offset, and surviving bytes out of the total.
   package var torn: [String] = []
-  /// Reasons why the simulation was inexact. Empty if a real power loss could have had this result.
+  /// Reasons why the simulation may be inexact. If there are none, a real power loss could have had
+  /// this result.
   package var caveats: [String] = []
 
   init(mode: PowerLoss.Mode, seed: UInt64) {

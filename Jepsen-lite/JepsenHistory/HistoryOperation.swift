@@ -36,7 +36,8 @@ package struct HistoryOperation: Hashable, Sendable {
 
   package enum Outcome: Hashable, Sendable {
     case ok
-    /// A `cas` found a value other than `expected`. This counts as an observation of the register.
+    /// A `cas` found a value other than `expected`, which counts as an observation of the register.
+    /// For an `acquire`, the lock was already held.
     case mismatch
     /// The system rejected the operation, so it did not take effect.
     case refused(String)
@@ -50,7 +51,7 @@ package struct HistoryOperation: Hashable, Sendable {
   package var expected: HistoryValue?
   package var result: HistoryValue?
   package var startNanoseconds: UInt64
-  /// `nil` if no response arrived.
+  /// `nil` if no end was recorded, which is usual for an unknown outcome.
   package var endNanoseconds: UInt64?
   package var outcome: Outcome
   /// The node that served the request, if the client reported it. The linearizability checks ignore
@@ -58,7 +59,7 @@ package struct HistoryOperation: Hashable, Sendable {
   package var node: UInt32?
   /// The version or log index in the response. For a given key, a higher number is newer.
   package var index: UInt64?
-  /// How the request was served: `commit`, `read-index`, `lease`, `session` or `stale`.
+  /// How the request was served, in the system's own terms, such as `commit` or `lease`.
   package var served: String?
 
   package init(

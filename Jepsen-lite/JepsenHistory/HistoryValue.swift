@@ -4,7 +4,8 @@ package enum HistoryValue: Hashable, Sendable {
   case integer(Int64)
   /// The elements of a list or a set, or the keys returned by a scan.
   case list([HistoryValue])
-  /// Account balances or the fields of a transfer, sorted by name.
+  /// Account balances, the fields of a transfer or the steps of a workflow. A map that is read from
+  /// a file is sorted by name.
   case map([Field])
 
   package struct Field: Hashable, Sendable {

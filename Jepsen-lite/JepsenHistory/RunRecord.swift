@@ -1,5 +1,5 @@
 /// The settings, history and verdicts of a checked run; the input for reports. As in the history,
-/// times are nanoseconds since the load started.
+/// times are nanoseconds on the run's `RunClock`, which starts shortly before the load.
 package struct RunRecord: Sendable {
   /// Name and version of the system under test, such as `kvnode 0.2.0` or `etcd 3.5.1`.
   package var system: String
@@ -11,23 +11,24 @@ package struct RunRecord: Sendable {
   package var rate: Int
   package var clients: Int
   package var nodes: Int
-  /// The full command line that repeats the run.
+  /// The command line that repeats the run.
   package var command: String
   /// Additional settings to show in reports, such as `linearizable-reads: lease`.
   package var settings: [(name: String, value: String)]
   /// Wall-clock start time of the load, such as `2026-01-31 12:00:00 UTC`.
   package var startedAt: String
   package var loadEndNanoseconds: UInt64
-  /// Start time of the final reads. After the load, the harness reads every key once more.
+  /// Start time of the final reads, which follow the load and the healing of the cluster.
   package var finalNanoseconds: UInt64 = 0
-  /// All client operations, sorted by start time.
+  /// The recorded client operations, sorted by start time. Empty for `jepsen-lite compare`, which
+  /// keeps one history per keyspace.
   package var history: [HistoryOperation]
   package var faults: [FaultRecord]
   package var nodeStates: [NodeState]
   /// The verdicts, in display order.
   package var verdicts: [Verdict]
-  /// The subset of `verdicts` that required the live cluster, and so cannot be recomputed from the
-  /// history.
+  /// Verdicts that required the live cluster, and so cannot be recomputed from the history. They
+  /// are also in `verdicts`.
   package var liveVerdicts: [Verdict] = []
 
   package init(
@@ -52,7 +53,8 @@ package struct RunRecord: Sendable {
     verdicts = []
   }
 
-  /// The worst status among the verdicts. From worst to best: violated, invalid, unknown, passed.
+  /// The worst status among the verdicts on guaranteed properties. From worst to best: violated,
+  /// invalid, unknown, passed.
   package var status: Verdict.Status { Verdict.Status(of: verdicts) }
 }
 
@@ -69,7 +71,8 @@ extension Verdict.Status {
 
 /// An injected fault and the evidence that it took effect.
 package struct FaultRecord: Hashable, Sendable {
-  /// The nemesis name as given on the command line, such as `isolate-leader`.
+  /// The name of the nemesis, such as `isolate-leader`. For a scheduled fault or a membership
+  /// change, its schedule keyword, such as `cut` or `join`.
   package var nemesis: String
   /// Description of the fault and its targets, such as `n2 cut off from n1, n3`.
   package var summary: String
@@ -79,7 +82,8 @@ package struct FaultRecord: Hashable, Sendable {
   package var reason: String
   package var startNanoseconds: UInt64
   package var endNanoseconds: UInt64
-  /// The measured effect, such as `12,345 bytes blocked on n1→n2` or `clock read back: +5.0 s`.
+  /// The measured effect, such as the number of bytes blocked or the clock offset that was read
+  /// back.
   package var proof: String
   /// Whether `proof` shows that the fault took effect.
   package var tookEffect: Bool
@@ -114,7 +118,7 @@ package struct NodeState: Hashable, Sendable {
     case running
     case paused
     case down
-    /// The node has not joined the cluster yet, or has left it.
+    /// The node has not joined the cluster yet, has left it, or is waiting to be replaced.
     case absent
   }
 

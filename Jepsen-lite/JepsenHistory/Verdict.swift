@@ -18,7 +18,7 @@ package struct Verdict: Hashable, Sendable {
   package var method: String
   /// The findings in one or more sentences, with numbers.
   package var text: String
-  /// A small set of operations that demonstrates the violation, if the check produced one. The
+  /// A set of operations that demonstrates the violation, if the check produced one. The
   /// linearizability checks try to shrink the set until no operation can be left out.
   package var witness: Witness?
   /// False if the system does not guarantee this property. The verdict is then informational.
@@ -40,10 +40,10 @@ package struct Verdict: Hashable, Sendable {
   }
 }
 
-/// A small set of operations that is sufficient to demonstrate a violation.
+/// A set of operations, usually small, that is sufficient to demonstrate a violation.
 package struct Witness: Hashable, Sendable {
   package var key: String
-  /// Sorted by start time.
+  /// Sorted by start time, except that `FencingCheck` lists them in version order.
   package var operations: [HistoryOperation]
   /// Sentences that explain, step by step, why the operations are a violation.
   package var explanation: [String]

@@ -4,22 +4,22 @@ internal import KVBase
 /// unknown. If a wait for some cluster state times out, the run is invalid. Some waits report a
 /// violation instead.
 enum HarnessLimits {
-  /// Time that a process has to exit before it is killed. If the process was expected to exit on
-  /// its own, the timeout is reported as a finding.
+  /// Default time to wait for a process to exit. After it, `ClusterNode.terminate` sends SIGKILL.
   static let processExit: Duration = .seconds(10)
   /// Interval between checks of whether a process has exited.
   static let processPoll: Duration = .milliseconds(1)
   /// A node that does not return its status within this time counts as unresponsive.
   static let report: TimeAmount = .seconds(1)
-  /// Shorter status timeout, used while a nemesis needs the status to choose its target.
+  /// Shorter status timeout for finding a key's leader, as when a nemesis chooses its target.
   static let quickReport: TimeAmount = .milliseconds(700)
-  /// All replicas must converge within this time after the faults have ended.
+  /// How long each check waits for the replicas to converge after the faults have ended.
   static let convergence: Duration = .seconds(20)
-  /// Polling interval while the harness waits for nodes to reach some state.
+  /// Usual polling interval while the harness waits for nodes to reach some state.
   static let poll: Duration = .milliseconds(50)
   static let convergencePoll: Duration = .milliseconds(100)
   /// Time limit for a join, removal or replacement, including the faults injected during it.
   static let memberChange: Duration = .seconds(180)
-  /// Time limit for a restarted cluster to serve requests, elect leaders and become balanced.
+  /// Time limit in the crash scenarios for restarted nodes to elect leaders, catch up or become
+  /// balanced.
   static let recovery: Duration = .seconds(60)
 }

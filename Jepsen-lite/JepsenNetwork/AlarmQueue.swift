@@ -10,7 +10,7 @@ struct Alarm {
 /// A binary min-heap of alarms, ordered by time.
 struct AlarmQueue {
   private var heap: [Alarm] = []
-  /// The time for which the poller's timer is currently set.
+  /// The time for which the poller's timer is set, or `UInt64.max` if it counts as unset.
   private var armed = UInt64.max
 
   mutating func insert(_ alarm: Alarm) {

@@ -32,8 +32,8 @@ struct DatagramRelay {
     return ports.count - 1
   }
 
-  /// Reads the datagrams that have arrived on the socket with index `slot`, and sets an alarm for
-  /// each one that is delayed.
+  /// Reads a batch of datagrams from the socket with index `slot`, and sets an alarm for each one
+  /// that is delayed.
   mutating func receive(at slot: Int, now: UInt64, _ alarms: inout AlarmQueue) {
     let port = ports[slot]
     for _ in 0..<NetworkLimits.readyPerIteration {

@@ -2,7 +2,7 @@ internal import KVBase
 
 /// Duplicates or reorders the protocol frames in one direction of a connection, according to the
 /// link's fault rule. The first frame is never touched, so that the connection's handshake can
-/// succeed. A stream that does not consist of frames passes unchanged.
+/// succeed. After an invalid length field, the rest of the stream passes unchanged.
 struct FrameShuffler {
   private(set) var tracker = FrameTracker()
   /// The bytes received so far of the frame being buffered.

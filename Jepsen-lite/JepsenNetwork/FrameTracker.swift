@@ -8,7 +8,8 @@ struct FrameTracker {
   private var left = 0
   /// Number of complete frames seen.
   private(set) var completed = 0
-  /// True if the stream is not framed or the tracker has lost synchronization. Tracking then stops.
+  /// True once a frame's length has exceeded `Limits.frameBytes`, which suggests that the stream is
+  /// unframed or corrupt. Tracking then stops.
   private(set) var isDesynchronized = false
 
   /// Whether the stream is between two frames.

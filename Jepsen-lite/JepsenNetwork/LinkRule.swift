@@ -1,7 +1,7 @@
 /// The faults applied to bytes sent from one endpoint to another. Several can be active at once.
 package struct LinkRule: Hashable, Sendable {
-  /// Blocks all traffic, like a firewall that drops packets. Bytes are held back, and are lost if
-  /// the connection ends. New connections get no response.
+  /// Blocks all traffic, like a firewall that drops packets. TCP bytes are held back, and are lost
+  /// if the connection ends. New connections get no response. Datagrams are dropped.
   package var isCut = false
   /// Changes how `isCut` behaves: existing connections are reset and new ones are refused, rather
   /// than left hanging. Has no effect without `isCut`.
@@ -18,7 +18,8 @@ package struct LinkRule: Hashable, Sendable {
   /// later ones overtake it. TCP streams are affected only if the network was created with
   /// `isFramed`.
   package var reorderPerThousand: Int = 0
-  /// Rate per 1,000 at which a chunk of a TCP stream, or a datagram, gets one bit flipped.
+  /// Rate per 1,000 at which a chunk of a TCP stream, or a datagram, gets one bit flipped. The
+  /// first frame of a framed stream is exempt.
   package var flipPerThousand: Int = 0
 
   /// Whether the rule forwards bytes immediately and unchanged.
@@ -47,7 +48,7 @@ package struct LinkCounters: Hashable, Sendable {
   /// New connections that were reset immediately.
   package var refusedConnections: UInt64 = 0
   package var resetConnections: UInt64 = 0
-  /// Bytes that had to wait because of a delay or a throttle.
+  /// Bytes that had to wait at the front of a queue because of a delay or a throttle.
   package var delayedBytes: UInt64 = 0
   package var duplicatedFrames: UInt64 = 0
   package var reorderedFrames: UInt64 = 0
@@ -65,6 +66,7 @@ package enum Endpoint: Hashable, Sendable {
   case node(Int)
   /// All clients, treated as a single endpoint.
   case clients
-  /// The clients colocated with a node. They can reach exactly the endpoints that the node can.
+  /// The clients colocated with a node. The test cluster applies the cuts and delays of that node's
+  /// links to them too.
   case clientsBeside(Int)
 }

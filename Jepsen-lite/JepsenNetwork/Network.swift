@@ -5,8 +5,7 @@ internal import KVBase
 /// every link can be cut, slowed or corrupted independently. A single thread forwards all bytes.
 ///
 /// The rule for the link from a to b applies to the bytes that a sends to b, regardless of which
-/// side opened the connection. Once `set` returns, no more bytes are forwarded under the previous
-/// rule.
+/// side opened the connection. Once `set` has cut a link, no more bytes are forwarded over it.
 package final class Network: Sendable {
   private let core: NetworkCore
   private let thread: NetworkThread
@@ -73,8 +72,9 @@ package final class Network: Sendable {
     }
   }
 
-  /// Sets a link's rule. It applies immediately to all bytes not yet forwarded. Queued frames that
-  /// were already duplicated, reordered or corrupted stay that way.
+  /// Sets a link's rule. A cut applies immediately to all bytes not yet forwarded. A new delay or
+  /// bandwidth limit also applies to queued TCP bytes, but not to delayed datagrams. Duplication,
+  /// reordering and corruption do not change data that is already queued.
   package func set(_ rule: LinkRule, from: Endpoint, to: Endpoint) {
     let name = LinkName(from: from, to: to)
     core.board.withLock { $0.set(rule, for: name, now: monotonicNanoseconds()) }

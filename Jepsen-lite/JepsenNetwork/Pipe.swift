@@ -2,7 +2,7 @@ internal import KVBase
 
 /// One end of a proxied connection.
 final class Socket {
-  /// -1 once the socket is closed.
+  /// -1 while the socket is not open.
   private(set) var descriptor: Int32
   let token: UInt64
   /// The epoll events for which the socket is registered; 0 if it is not registered.
@@ -57,9 +57,9 @@ final class Pipe {
   private(set) var waiting = 0
   private var lastRelease: UInt64 = 0
   var shuffler = FrameShuffler()
-  /// Whether the source socket has reached end of stream.
+  /// Whether the source socket has reached end of stream, or a send to `sink` has failed.
   var hasEnded = false
-  /// Whether the end of stream has been forwarded to the receiving socket.
+  /// Whether the end of stream has been forwarded to `sink`, or a send to `sink` has failed.
   var isFinished = false
   /// The time at which the proxy next tries to forward this pipe's delayed bytes; `UInt64.max` if
   /// no alarm is set.

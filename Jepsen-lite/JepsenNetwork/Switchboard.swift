@@ -1,8 +1,8 @@
 internal import KVBase
 
 /// Owns all links, listeners and connections of the proxies. All access happens under one lock. The
-/// proxy thread holds the lock for one event loop iteration. Other threads take it to change a
-/// link's rule, which then applies to every byte not yet forwarded.
+/// proxy thread holds the lock for one event loop iteration. Other threads take it between
+/// iterations, for example to change a link's rule.
 final class Switchboard {
   let poller: Poller
   let isFramed: Bool

@@ -53,7 +53,7 @@ package struct ComparisonAnalysis: Sendable {
   package let cells: [[[Cell]]]
   /// The recovery times in nanoseconds, indexed by keyspace and then by entry of `sides`. Recovery
   /// lasts from the end of the last fault until throughput reaches 75 % of its normal level. `nil`
-  /// if no recovery was observed.
+  /// if no recovery was observed, and 0 if the run had no faults.
   package let recoveries: [[UInt64?]]
 
   package init(_ record: ComparisonRecord) {

@@ -17,7 +17,7 @@ package struct ComparedKeyspace: Sendable {
   package var staleness: Guarantees.Staleness
   /// Convergence is measured with marker records written during the faults; `probeRecords` is their
   /// number. `convergenceNanoseconds` is the time from the end of the last fault until every node
-  /// had all of them, or `nil` if the wait timed out.
+  /// had all of them. It is `nil` if there were no markers or the wait timed out.
   package var probeRecords: Int
   package var convergenceNanoseconds: UInt64?
 

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// Renders a comparison as plain text, at most 80 columns wide.
+/// Renders a comparison as plain text. Paragraphs are wrapped at 80 columns.
 struct ComparisonText {
   private static let nameWidth = 20
   private static let cellWidth = 12

@@ -77,7 +77,7 @@ struct ThroughputTimeline {
   }
 
   /// Returns the normal throughput: the median number of completed operations per 100 ms interval,
-  /// ignoring intervals that overlap a fault.
+  /// ignoring intervals that overlap a fault or the second after it.
   private func usualPerSlot(without faults: [FaultRecord]) -> Double {
     var calm: [Int] = []
     for slot in answered.indices.dropLast() {

@@ -8,7 +8,7 @@ enum Markup {
       case "<": out += "&lt;"
       case ">": out += "&gt;"
       case "\"": out += "&quot;"
-      // XML cannot represent these control characters, even when escaped.
+      // XML cannot represent most control characters, even when escaped.
       case _ where scalar.value < 32 && scalar != "\n" && scalar != "\t": out += "\u{FFFD}"
       default: out.unicodeScalars.append(scalar)
       }

@@ -5,7 +5,7 @@ package enum Report {
   /// Returns a self-contained HTML page.
   package static func html(_ run: RunRecord) -> String { Page(run).html }
 
-  /// Returns plain text, at most 80 columns wide.
+  /// Returns plain text. Paragraphs are wrapped at 80 columns.
   package static func text(_ run: RunRecord) -> String { TextReport(run).text }
 
   /// Returns one JSON object.

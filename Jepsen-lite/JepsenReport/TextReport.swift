@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// Renders a run as plain text, at most 80 columns wide.
+/// Renders a run as plain text. Paragraphs are wrapped at 80 columns.
 struct TextReport {
   private static let columns = 80
   private let run: RunRecord

@@ -37,10 +37,9 @@ enum fault_pattern {
 enum fault_word {
   FAULT_MAGIC,
   FAULT_VERSION,
-  /// PID of the process that loaded the fault library and owns the undo journal, or 0 if no process
-  /// has loaded it.
+  /// PID of the last process that claimed the control file and the undo journal, or 0 if none has.
   FAULT_OWNER,
-  /// Number of processes that have loaded the library since the control file was created.
+  /// Number of processes that have loaded the library and claimed this control file.
   FAULT_LOADS,
   /// Capacity in bytes of each of the undo journal's two halves. Compaction copies the live records
   /// from one half to the other.
@@ -83,7 +82,8 @@ enum fault_word {
   FAULT_RATE_ANCHOR_NS,
   FAULT_RATE_SHIFT_NS,
   FAULT_RATE_PPM,
-  /// Whether timeouts (epoll_wait, poll, nanosleep, timed locks) are scaled by the clock rate.
+  /// Whether relative timeouts (epoll_wait, poll, sleeps) and monotonic deadlines are scaled by the
+  /// clock rate.
   FAULT_SCALE_WAITS,
 
   FAULT_COUNTERS = 64,
@@ -105,10 +105,11 @@ enum fault_word {
   FAULT_READS_DELAYED,
   FAULT_WALL_READS,
   FAULT_MONOTONIC_READS,
-  /// Number of clock reads that returned something other than the real time.
+  /// Number of reads of the wall clock, CLOCK_MONOTONIC or CLOCK_BOOTTIME while any clock fault was
+  /// active.
   FAULT_CLOCK_READS_CHANGED,
-  /// The last skewed reading of each clock: the value returned to the program (SHOWN) and the real
-  /// time at that moment (REAL).
+  /// The last reading of each clock during a clock fault: the value returned to the program (SHOWN)
+  /// and the real time at that moment (REAL).
   FAULT_LAST_WALL_SHOWN,
   FAULT_LAST_WALL_REAL,
   FAULT_LAST_MONOTONIC_SHOWN,
@@ -117,7 +118,7 @@ enum fault_word {
   FAULT_LAST_BOOT_REAL,
   FAULT_WAITS_CHANGED,
   // Counters of file changes that the undo journal could not track. If any counter is nonzero, a
-  // simulated power loss is inexact.
+  // simulated power loss may be inexact.
   FAULT_JOURNAL_OVERFLOWS,
   FAULT_SHARED_MAPPINGS,
   FAULT_UNTRACKED_WRITES,
@@ -169,7 +170,7 @@ enum fault_record_state {
   /// Synced, but the record is kept because an older change to the same file is not durable. A
   /// rollback undoes both changes and then reapplies the synced change.
   FAULT_RECORD_DURABLE,
-  /// The change is durable or never happened, so there is nothing to undo.
+  /// There is nothing to undo: the change is durable or never happened, or its file is gone.
   FAULT_RECORD_DEAD
 };
 

@@ -106,8 +106,8 @@ package struct OutcomeCounts: Hashable, Sendable {
   package var answered: Int { ok + mismatched }
   package var definite: Int { total - unknown }
 
-  /// Returns `invalid` if the history has too few definite outcomes. Other checks would pass
-  /// vacuously on such a history.
+  /// Returns `invalid` if the history does not meet `minimums`. Other checks could pass vacuously
+  /// on such a history.
   package static func verdict(
     _ history: [HistoryOperation], _ minimums: OutcomeMinimums = OutcomeMinimums()
   ) -> Verdict {

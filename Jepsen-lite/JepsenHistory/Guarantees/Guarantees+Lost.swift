@@ -2,9 +2,9 @@
 extension Guarantees {
   package struct LostWrite: Hashable, Sendable {
     package var write: HistoryOperation
-    /// Another write to the same key that was not lost, if there is one. For a set, this is the
-    /// surviving add closest in time. Its client presumably had not seen the lost element and
-    /// overwrote it.
+    /// Another write to the same key that was not lost, if one is known. For a set, this is the
+    /// acknowledged, surviving add closest in time. Its client presumably had not seen the lost
+    /// element and overwrote it.
     package var survivor: HistoryOperation?
 
     package init(write: HistoryOperation, survivor: HistoryOperation?) {

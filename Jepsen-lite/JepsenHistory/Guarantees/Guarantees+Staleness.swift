@@ -1,11 +1,11 @@
 extension Guarantees {
   /// Lower bounds on the staleness of reads.
   package struct Staleness: Hashable, Sendable {
-    /// For each read, the number of newer writes that were acknowledged before the read started.
-    /// Sorted in ascending order.
+    /// For each measured read, the number of writes that it missed although they were acknowledged
+    /// before it started. Sorted in ascending order.
     package var versions: [Int]
-    /// For each read, how long its value had already been overwritten when the read started, in
-    /// nanoseconds; 0 if the read was not stale. Sorted in ascending order.
+    /// For each measured read, the nanoseconds from the first acknowledgement of a missed write to
+    /// the start of the read; 0 if the read was not stale. Sorted in ascending order.
     package var times: [UInt64]
     /// Number of reads that returned a value before any write of that value had started.
     package var unwritten: Int

@@ -1,10 +1,12 @@
 extension Guarantees {
   /// Checks that no acknowledged write is lost. Every final read (one that starts at or after
-  /// `finalFrom`) must reflect each acknowledged write, or a write that may have followed it.
+  /// `finalFrom`) must reflect each write acknowledged before it, or a write that may have followed
+  /// that write.
   ///
   /// A register must not return a value that a later acknowledged write replaced. A set or a list
   /// must contain every acknowledged element. A counter must equal the sum of the acknowledged
-  /// adds, give or take the adds that may have taken effect.
+  /// adds, give or take the adds that may have taken effect. Sets, lists and counters are skipped
+  /// if they are also overwritten or deleted.
   package func noLostWrites(finalFrom: UInt64) -> Verdict {
     var findings = Findings()
     var unread = 0

@@ -1,8 +1,8 @@
-/// Checks guarantees that are weaker than linearizability. Each check runs in near-linear time.
+/// Checks guarantees that are weaker than linearizability. Most checks run in near-linear time.
 ///
-/// The checks report only violations that are certain from real-time order, each with a witness of
-/// a few operations. If values repeat or outcomes are unknown, a passing check does not prove that
-/// there was no violation. A check that has no operations to examine is `invalid`.
+/// The checks report only violations that are certain, each with a witness of a few operations. If
+/// values repeat or outcomes are unknown, a passing check does not prove that there was no
+/// violation. A check that has no operations to examine is `invalid`.
 package struct Guarantees: Sendable {
   let history: [HistoryOperation]
   let keys: [KeyHistory]

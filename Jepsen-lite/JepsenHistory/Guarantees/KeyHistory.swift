@@ -70,13 +70,13 @@ struct KeyHistory {
     if additions.isEmpty { isAddOnly = false }
   }
 
-  /// Whether the key's value is read and written as a whole. False for a set, even for one to which
-  /// nothing was added.
+  /// Whether the key's value is read and written as a whole. False if the key has additions, or if
+  /// it was never written but a read returned a list.
   var isRegister: Bool { additions.isEmpty && !(isCollection && candidates.count == 1) }
   /// Whether any read returned a list of elements.
   private var isCollection = false
 
-  /// Whether the key is a set, a list or a counter that is never overwritten or deleted.
+  /// Whether the key has additions and is never overwritten or deleted.
   private(set) var isAddOnly = true
 
   private mutating func note(_ write: Write, of value: HistoryValue?) {
@@ -119,8 +119,7 @@ struct KeyHistory {
 /// Indexes writes by end time, to look up the writes acknowledged before a given instant.
 struct AcknowledgedBefore {
   private let ends: [UInt64]
-  /// `newest[i]` is the write with the latest start among the writes that ended at or before
-  /// `ends[i]`.
+  /// `newest[i]` is the write with the latest start among the first `i + 1` writes to end.
   private var newest: [KeyHistory.Write] = []
 
   init(_ writes: [KeyHistory.Write]) {

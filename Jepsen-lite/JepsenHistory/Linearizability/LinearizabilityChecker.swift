@@ -12,7 +12,7 @@ package struct LinearizabilityChecker: Sendable {
   package enum Model: String, Sendable, CaseIterable {
     /// Operations: read, write, cas, delete. The register starts as `initial`, absent by default.
     case register
-    /// Operations: read, add. The counter starts at 0, and an absent counter reads as 0.
+    /// Operations: read, add. The counter starts at `initial` or 0. An absent counter reads as 0.
     case counter
     /// Operations: append, and read of the whole list.
     case list
@@ -41,7 +41,8 @@ package struct LinearizabilityChecker: Sendable {
     /// The key is not linearizable. The string describes the offending operations, as narrowly as
     /// the check could identify them.
     case violated(String)
-    /// The searches stopped without a decision after `steps` steps.
+    /// The check stopped without a decision after `steps` steps. For models other than register and
+    /// counter, `steps` is just the step limit.
     case unknown(steps: Int)
   }
 
@@ -51,7 +52,8 @@ package struct LinearizabilityChecker: Sendable {
     package var maximumSteps: Int
     /// Time limit. If `nil`, no clock is read and the result is deterministic.
     package var seconds: Double?
-    /// Memory limit in bytes, for all keys together. A search that exceeds the limit is abandoned.
+    /// Approximate memory limit in bytes, shared by the searches of the undecided keys. A search
+    /// that exceeds its share is abandoned.
     package var bytes: Int
 
     package init(

@@ -162,8 +162,8 @@ struct SearchExpansion<Model: SearchModel> {
     }
   }
 
-  /// Fills `candidates` with the operations that may be linearized next. If the next operation to
-  /// return is among them, it comes first.
+  /// Fills `candidates` with the operations that the search must try to linearize next. If the next
+  /// operation to return is among them, it comes first.
   mutating func collect(_ words: [UInt64]) {
     candidates.removeAll(keepingCapacity: true)
     let returning = Int(space.returns[cursor.position])

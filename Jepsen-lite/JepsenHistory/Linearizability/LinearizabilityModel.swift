@@ -6,12 +6,13 @@ protocol SearchModel {
   mutating func next(_ action: Int, after state: Int64) -> Int64?
   /// Returns whether `action` never changes the state.
   func isObservation(_ action: Int) -> Bool
-  /// Returns the state that `action` always produces, or `nil` if the result varies.
+  /// Returns the state that the update `action` always produces. Returns `nil` if the result varies
+  /// or `action` is an observation.
   func produced(by action: Int) -> Int64?
   /// Returns the only state in which `action` is legal, or `nil` if there is no single such state.
   func needed(by action: Int) -> Int64?
-  /// Returns whether `action` depends on the current state without requiring one particular state.
-  /// An example is a failed cas, which accepts every state but one.
+  /// Returns whether any write may matter to `action`, although `action` requires no particular
+  /// state. An example is a failed cas, which accepts every state but one.
   func observesAny(_ action: Int) -> Bool
   /// Returns the forbidden state if `action` is legal in all states but one, as a failed cas is.
   /// Otherwise returns `nil`.

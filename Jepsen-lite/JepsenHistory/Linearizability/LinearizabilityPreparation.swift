@@ -10,8 +10,8 @@ struct PreparedKey {
   struct Problem: Error {
     var text: String
     var operation: Int
-    /// True if the model does not support this kind of operation. The verdict is then `invalid`
-    /// rather than `violated`.
+    /// True if the model does not support this operation. `checkKeys` then treats the key as
+    /// `invalid` rather than `violated`.
     var isUnsupported = false
   }
 
@@ -93,8 +93,8 @@ struct PreparedKey {
   }
 
   /// Removes writes with an unknown outcome whose value was never observed, since they cannot
-  /// explain any result. Removes nothing if the key has a failed cas, because an unobserved write
-  /// may be the reason that the cas failed.
+  /// explain any result. Deletes are kept. Removes nothing if the key has a failed cas, because an
+  /// unobserved write may be the reason that the cas failed.
   private mutating func dropUnobserved(valueCount: Int) {
     var observed = [Bool](repeating: false, count: valueCount + 1)
     observed[0] = true

@@ -156,7 +156,7 @@ struct DepthFirstSearch<Model: SearchModel> {
 }
 
 /// Alternates between the breadth-first and the depth-first search on one key. The first to finish
-/// decides the result.
+/// decides the result. If one runs out of memory, the other continues alone.
 struct RacedSearch<Model: SearchModel> {
   private var breadth: BreadthFirstSearch<Model>?
   private var depth: DepthFirstSearch<Model>?

@@ -47,7 +47,7 @@ struct SearchSpace: Sendable {
   let classes: [Class]
   let classSlotCount: Int
   /// For each action, the index of the last return at which the action's resulting state may still
-  /// be needed by another operation.
+  /// be needed by another operation. `Int32.max` if the action produces no fixed state.
   let usefulUntil: [Int32]
   /// For each state, the index of the last return at which an operation still refers to that state.
   /// Empty unless the model's `hasSymbolicStates` is true.

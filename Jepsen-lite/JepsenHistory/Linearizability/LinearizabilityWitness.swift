@@ -1,6 +1,6 @@
 extension KeyDecision {
-  /// Returns a witness for the violation: a small set of the key's operations that is not
-  /// linearizable on its own.
+  /// Returns a witness for the violation: a set of the key's operations that is not linearizable on
+  /// its own. The set is usually reduced to a few operations.
   func witness(
     _ key: String, _ history: [HistoryOperation], _ bounds: LinearizabilityChecker.Bounds
   ) -> Witness? {

@@ -4,8 +4,8 @@ internal import KVBase
 package enum HistoryBench {
   // MARK: Generators
 
-  /// Parameters for generating the history of a correct register, in which each operation takes
-  /// effect at one instant between its start and its end.
+  /// Parameters for generating the history of a correct register, in which each successful
+  /// operation takes effect at one instant between its start and its end.
   package struct Load: Sendable {
     package var operations = 1_000_000
     package var clients = 32

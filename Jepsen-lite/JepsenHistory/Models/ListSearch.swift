@@ -152,6 +152,7 @@ struct ListSearch: SearchModel {
 
   /// Returns the possible initial list lengths for the subhistory `part`. They are derived from its
   /// first read to complete, by undoing any number of the appends that may precede that read.
+  /// Without a read, returns one length at which any append is legal.
   private func initialStates(_ part: [SearchSpace.Input]) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where count(input) != nil {

@@ -159,9 +159,9 @@ enum LockModel {
     }
     let spans = acquires.map { acquire in
       let own = releases[acquire.process] ?? Releases()
-      // Find the release that ends this hold of the lock. A release that overlaps the acquire may
-      // belong to an earlier hold, but could take effect late. To be safe, it counts as ending this
-      // hold.
+      // Find the release that ends this hold of the lock. A release that starts during the acquire
+      // may belong to an earlier hold, but could take effect late. To be safe, it counts as ending
+      // this hold.
       let first = own.starts.countSorted { $0 < acquire.start }
       let isDoubtful = own.firstUnknown < acquire.start
       let release = isDoubtful ? 0 : first < own.starts.count ? own.starts[first] : UInt64.max

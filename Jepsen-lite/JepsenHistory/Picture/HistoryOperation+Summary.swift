@@ -27,8 +27,8 @@ extension HistoryOperation {
     return words
   }
 
-  /// Identifies the operation in a sentence, as in `process 1's read -> 3.45 (started at
-  /// 9.074881037 s)`.
+  /// Identifies the operation in a sentence, as in `process 1's read -> 3.45 (started at 12.074
+  /// s)`.
   var mention: String {
     "process \(process)'s \(summary) (started at \(TimeText.text(startNanoseconds)))"
   }

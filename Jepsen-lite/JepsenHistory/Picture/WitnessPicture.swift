@@ -30,8 +30,8 @@ package enum WitnessPicture {
     return lines.joined(separator: "\n")
   }
 
-  /// Draws one row per operation. Columns show the order of events, not the time between them.
-  /// Simultaneous events share a column.
+  /// Draws one row per operation, up to `maximumRows`. Columns show the order of events, not the
+  /// time between them. Simultaneous events share a column.
   package static func picture(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     guard !shown.isEmpty else { return [] }
@@ -54,7 +54,8 @@ package enum WitnessPicture {
     return lines.map(trimmed)
   }
 
-  /// Returns a table with the process, start, end and result of each operation.
+  /// Returns a table with the process, start, end and result of each operation, up to
+  /// `maximumRows`.
   package static func table(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     let first = shown.map(\.startNanoseconds).min() ?? 0
@@ -134,7 +135,7 @@ package enum WitnessPicture {
 
     func column(_ time: UInt64) -> Int {
       let rank = times.firstIndex(of: time) ?? 0
-      // Reserve the last three columns for operations that have no end.
+      // Reserve the last columns for operations that have no end.
       let room = max(1, width - 4)
       let step = min(6, room / max(1, times.count))
       return step > 0 ? rank * step : rank * room / times.count

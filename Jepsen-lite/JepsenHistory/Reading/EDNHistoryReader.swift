@@ -1,6 +1,6 @@
 /// Reads a Jepsen history incrementally. The input is a sequence of EDN maps, optionally enclosed
 /// in a vector. The reader retains the parsed operations and buffers only the bytes of an
-/// incomplete map.
+/// incomplete map or comment.
 struct EDNHistoryReader {
   private let options: ReadingOptions
   private var pairing: EDNPairing

@@ -108,7 +108,8 @@ struct EDNOperation {
     return .map([try part("amount"), from, to])
   }
 
-  /// Converts a form to a history value. EDN `nil` becomes `nil`.
+  /// Converts a form to a history value. EDN `nil` becomes `nil`, or the string "nil" inside a
+  /// collection.
   static func value(_ form: EDNForm) throws(Problem) -> HistoryValue? {
     switch form.untagged {
     case .none: return nil

@@ -16,8 +16,8 @@ struct EDNPairing {
   private(set) var events = 0
   private(set) var skipped = 0
   private var open: [Int64: Open] = [:]
-  /// Whether the events have a `:time` field; `nil` before the first event. Without `:time`, an
-  /// event's sequence number serves as its time.
+  /// Whether the events have a `:time` field; `nil` before the first client event. Without `:time`,
+  /// an event's sequence number serves as its time.
   private var hasTime: Bool?
 
   init(_ options: ReadingOptions) { self.options = options }

@@ -2,8 +2,8 @@ internal import KVBase
 
 extension HistoryValue {
   /// Parses a value given on the command line. `null` or `nil` means absent, and text that starts
-  /// with a quote or a bracket is parsed as JSON. A number becomes an integer if `history` contains
-  /// integers, and a string otherwise.
+  /// with a quote or a bracket is parsed as JSON. A whole number becomes an integer if `history`
+  /// contains integers, and a string otherwise.
   package static func typed(
     _ text: String, like history: [HistoryOperation]
   ) throws(HistoryProblem) -> HistoryValue? {

@@ -16,7 +16,7 @@ struct JSONHistoryReader {
   mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
     partial.append(contentsOf: chunk)
     let bytes = partial
-    // Keep a single reference to the buffer, so that removing the parsed lines does not copy it.
+    // Move the buffer out of `partial`. The incomplete last line is put back below.
     partial = []
     var start = 0
     var next = searched

@@ -32,7 +32,7 @@ package struct ReadingOptions: Sendable {
 /// Limits on the input. A history that exceeds a limit is rejected with an error that names the
 /// limit.
 package struct ReadingLimits: Sendable {
-  /// Maximum size of one JSON line or one EDN map, in bytes.
+  /// Maximum size in bytes of one JSON line, or of the buffered part of an incomplete EDN map.
   package var operationBytes = 64 << 20
   /// Maximum nesting depth of brackets.
   package var depth = 64
@@ -43,7 +43,7 @@ package struct ReadingLimits: Sendable {
 
 /// A parse error in a history, with its location.
 package struct HistoryProblem: Error, Hashable, Sendable, CustomStringConvertible {
-  /// Line number, counted from 1.
+  /// Line number, counted from 1; 0 if the input could not be read.
   package var line: Int
   /// Byte offset in the line, counted from 1; `nil` if the error concerns the whole line.
   package var column: Int?

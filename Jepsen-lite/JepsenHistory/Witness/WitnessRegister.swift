@@ -105,8 +105,8 @@ struct WitnessRegister {
     }
   }
 
-  /// Finds the dropped writes whose values the kept operations read or expected. Returns their
-  /// indexes in `writers`.
+  /// Finds dropped writes whose values the kept operations read or expected, at most `kept.count`
+  /// per value. Returns their indexes in `writers`.
   private func mentionedWriters(_ part: Part, _ kept: [Int]) -> [Int] {
     let isKept = Set(kept)
     var indices: [Int] = []
@@ -124,8 +124,8 @@ struct WitnessRegister {
     return indices.sorted()
   }
 
-  /// Builds a subhistory from the operations in `kept`, in their original order. The relevant
-  /// dropped writes follow, as writes that may take effect at any time or never.
+  /// Builds a subhistory from the operations in `kept`, in the given order. The relevant dropped
+  /// writes follow, as writes that may take effect at any time or never.
   func part(keeping kept: [Int]) -> [LinearizabilityStep] {
     let part = Part(steps, kept)
     var result = kept.map { steps[$0] }

@@ -126,9 +126,9 @@ struct StepWitnessBuilder {
   }
 
   /// Explains a counter violation by stating the range of amounts that could have been added. With
-  /// one read in the witness, the range covers the adds before that read. With two non-overlapping
-  /// reads, it covers the adds between them. Returns `nil` for any other witness, or if the
-  /// observed change is within the range.
+  /// one read and a known initial value, the range covers the adds before that read. With two
+  /// non-overlapping reads, it covers the adds between them. Returns `nil` for any other witness,
+  /// or if the observed change is within the range.
   private func counterExplanation(_ found: OwnTimeWitness<StepModel>.Reduced) -> [String]? {
     guard !witness.model.hasSymbolicStates else { return nil }
     let reads = found.positions.filter {

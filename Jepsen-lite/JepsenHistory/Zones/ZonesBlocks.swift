@@ -12,7 +12,8 @@
 /// operations overlap in time.
 struct ZoneBlocks {
   /// For each block (a write and its chain of compare-and-sets, with their reads), the earliest end
-  /// time and the latest start time of its operations.
+  /// time and the latest start time of its operations. `ZoneMismatches.choose` adjusts both to
+  /// account for failed compare-and-sets.
   var firstEnd: [UInt64] = []
   var lastStart: [UInt64] = []
   /// For each block (a write and its chain of compare-and-sets), the start time of that write. 0

@@ -12,7 +12,8 @@ struct ZoneCertificate {
   /// `value[i]` is the register's value just before operation `order[i]`. The last entry is the
   /// final value.
   private var value: [Int32] = []
-  /// For each value, the index in `order` of the operation that replaced it.
+  /// For each value, the index in `order` of the operation that replaced it, or -1. The index does
+  /// not count failed compare-and-sets, which are inserted later.
   private var replacedAt: [Int32] = []
 
   /// Returns `nil` if a failed cas cannot be placed anywhere in the order.

@@ -16,10 +16,11 @@ struct ZoneChains {
   private(set) var writer: [Int32]
   /// For each value, the index of the successful cas that replaced it, or `none`.
   private(set) var successor: [Int32]
-  /// For each value, its index in `valuesByRank`, or `none` if the register never held it.
+  /// For each value, its index in `valuesByRank`, or `none` if the register is not known to have
+  /// held it.
   private(set) var rank: [Int32]
-  /// All values that the register held, grouped into cas chains. Within a chain, each value
-  /// replaced the one before it.
+  /// All values that the register is known to have held, grouped into cas chains. Within a chain,
+  /// each value replaced the one before it.
   private(set) var valuesByRank: [Int32] = []
   private(set) var firstRank: [Int32] = []
   /// For each entry of `valuesByRank`, the number of the cas chain (block) that contains it.

@@ -215,7 +215,8 @@ struct ZoneProof {
   }
 
   /// Explains a cas that failed after its expected value was written, although nothing can have
-  /// overwritten that value in time. Returns `nil` if some operation may have overwritten it.
+  /// overwritten that value in time. Returns `nil` if the cas may have preceded the write, or if
+  /// some operation may have overwritten the value.
   ///
   /// The proof depends on all other writes together. The result therefore names only the failed cas
   /// and an operation that shows that the value had been written.

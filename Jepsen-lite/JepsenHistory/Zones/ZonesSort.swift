@@ -1,5 +1,5 @@
 /// A stable radix sort of indexes by 64-bit keys. It runs in linear time, and skips any digit in
-/// which all keys agree.
+/// which all keys agree. Short inputs use insertion sort instead.
 enum ZoneSort {
   private struct Keyed {
     var key: UInt64

@@ -60,7 +60,8 @@ struct CheckReport {
     return Self.sanitized(lines.joined(separator: "\n"))
   }
 
-  /// Replaces control characters, so that keys and values cannot inject terminal escape sequences.
+  /// Replaces control characters other than newlines, so that keys and values cannot inject
+  /// terminal escape sequences.
   private static func sanitized(_ text: String) -> String {
     func isControl(_ scalar: UnicodeScalar) -> Bool {
       scalar.properties.generalCategory == .control && scalar != "\n"

@@ -15,7 +15,8 @@ struct ComparisonArguments {
     ("all", KVKeyspace("all", level: .all), "an ap keyspace at level all"),
   ]
 
-  /// Length of the fault-free periods before the first fault and after the last one.
+  /// Length of the fault-free periods before and after the `--partition` fault, which is the
+  /// default.
   static let faultFreeSeconds = 10
 
   /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.
@@ -107,7 +108,7 @@ struct ComparisonArguments {
 
   private static let maximumNodes = 7
 
-  /// Converts the nemeses to a fixed fault schedule. The schedule depends only on the seed and
+  /// Converts the nemeses to a fixed fault schedule. The schedule depends only on the arguments and
   /// never waits for the cluster, so every keyspace and every repetition sees the same faults.
   private mutating func useNemeses() throws(RunArguments.Problem) {
     requestedNemeses = load.nemeses
@@ -180,7 +181,8 @@ struct ComparisonArguments {
     load.seconds = Double(2 * Self.faultFreeSeconds + faultSeconds)
   }
 
-  /// The command line that repeats this comparison.
+  /// The command line that repeats this comparison, without `--timeout`, `--bin`, `--out` and
+  /// `--force`.
   var command: String {
     var words = ["jepsen-lite compare"]
     if let partition {

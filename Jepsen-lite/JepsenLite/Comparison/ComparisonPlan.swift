@@ -6,7 +6,7 @@ internal import KVCommandLine
 /// Runs one comparison: starts the cluster, applies the load and the faults, heals the cluster, and
 /// checks the history of each keyspace.
 struct ComparisonPlan {
-  /// Replicas must converge within this time after the last fault.
+  /// How long `ConvergenceProbe` waits for the replicas to converge after the last fault.
   private static let convergence: Duration = .seconds(30)
 
   let arguments: ComparisonArguments

@@ -4,8 +4,9 @@ internal import KVClient
 
 /// Measures how long replicas take to converge after a fault ends, while the load continues.
 ///
-/// During the fault, a client at each node repeatedly writes marker records, each under a new key.
-/// Afterward the probe polls each node individually until it has all acknowledged markers.
+/// Until the last fault ends, a client at each node repeatedly writes marker records, each under a
+/// new key. The probe then polls each node until it has all markers that were acknowledged during a
+/// fault.
 struct ConvergenceProbe {
   /// Interval between two writes of marker records by the same client.
   private static let interval: Duration = .milliseconds(100)
@@ -18,7 +19,7 @@ struct ConvergenceProbe {
   struct Result: Sendable {
     var records: Int
     /// Time from the end of the last fault until every node had all marker records. `nil` if no
-    /// markers were written or some were still missing at the deadline.
+    /// marker was acknowledged during a fault, or if some were still missing at the deadline.
     var nanoseconds: UInt64?
   }
 

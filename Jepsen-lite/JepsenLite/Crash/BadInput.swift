@@ -159,7 +159,8 @@ enum BadInput {
       }
   }
 
-  /// Raises the soft open-file limit to the hard limit (at most 65,536) and returns the new value.
+  /// Sets the soft open-file limit to the hard limit (at most 65,536). Returns that value, or 0 if
+  /// the limits cannot be read.
   private static func raiseFileLimit() -> Int {
     var limit = rlimit()
     let files = __rlimit_resource_t(7)

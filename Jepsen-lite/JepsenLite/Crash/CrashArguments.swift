@@ -22,14 +22,14 @@ package struct CrashArguments: Sendable {
   package var rounds = 50
   package var hasRounds = false
   package var clients = 8
-  /// Operations that each client starts per second.
+  /// Target number of operations that each background writer starts per second.
   package var rate = 100
   package var valueBytes = 128
   package var basePort = 17401
   package var seed: UInt64 = 1
-  /// How long a killed node stays down.
+  /// How long the stopped node stays down in the `leader-kill` and `term` scenarios.
   package var downMilliseconds = 2000
-  /// Longest acceptable outage.
+  /// Longest acceptable outage in the `leader-kill` and `term` scenarios.
   package var limitMilliseconds = 1000
   /// Value of the nodes' `--log-keep` flag. `nil` uses their default.
   package var logKeep: String?
@@ -146,7 +146,7 @@ package struct CrashArguments: Sendable {
     return number
   }
 
-  /// Returns the number of times that a scenario injects its failure.
+  /// Returns the number of rounds that a scenario runs.
   func rounds(of scenario: CrashScenario) -> Int {
     switch scenario {
     case .leaderKill: rounds

@@ -103,8 +103,8 @@ final class CrashCluster {
     }
   }
 
-  /// Planted fault: replaces every data directory with the copy made by the previous call, and
-  /// keeps a copy for the next call. All nodes must be stopped.
+  /// Planted fault: replaces every data directory with the copy made by the previous call, if any,
+  /// and keeps a copy for the next call. All nodes must be stopped.
   func rollBackDataDirectories() async throws {
     for node in Self.nodes {
       let (now, before) = (dataDirectory(of: node), dataDirectory(of: node) + ".before")
@@ -179,8 +179,9 @@ final class CrashCluster {
     }
   }
 
-  /// Waits until `nodes` accept connections and then creates a client. A new client is needed
-  /// because an existing one may still be backing off after refused connections.
+  /// Waits until `nodes` accept connections or the deadline passes, and then creates a client. A
+  /// new client is needed because an existing one may still be backing off after refused
+  /// connections.
   private func newClient(
     whenServing nodes: [UInt32], until deadline: ContinuousClock.Instant
   ) async throws -> Client {

@@ -6,9 +6,9 @@ internal import KVLoop
 internal import KVPlacement
 internal import KVWire
 
-/// Detects when partitions are unavailable by issuing one operation every millisecond. It
-/// alternates between puts and linearizable gets and does not wait for earlier operations to
-/// complete.
+/// Detects when partitions are unavailable by issuing one operation every millisecond. On each
+/// partition, it alternates between puts and linearizable gets. It does not wait for earlier
+/// operations to complete.
 ///
 /// Everything except `init`, `start`, `stop` and `close` must run on the event loop thread.
 final class Probe: @unchecked Sendable {

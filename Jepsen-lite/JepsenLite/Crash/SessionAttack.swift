@@ -93,7 +93,8 @@ enum SessionAttack {
     report.times("new client, \(when)", "served", times)
   }
 
-  /// Writes a value, retrying while the partition is unavailable because it has no leader.
+  /// Writes a value. Retries up to 20 times while the partition is unavailable, as during an
+  /// election.
   private static func putWithRetries(
     _ client: Client, _ key: String, _ value: String
   ) async throws(KVError) {

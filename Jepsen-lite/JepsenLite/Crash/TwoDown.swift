@@ -34,7 +34,7 @@ enum TwoDown {
       let client = try Client(endpoints: cluster.endpoints)
       // Connect the client and write values for the stale reads.
       for key in 0..<32 { try await client.put("two-down-\(key)", "round \(round)") }
-      // Wait until every node has learned that the writes are committed.
+      // Give every node time to learn that the writes are committed.
       try await Task.sleep(for: .milliseconds(300))
       let processes = try down.map { try cluster.process($0) }
       for process in processes { process.send(SIGKILL) }

@@ -3,16 +3,16 @@ internal import KVClient
 /// One client's record of its writes to its private keys and of its increments of the shared
 /// counters. The record determines which values a later read may return.
 ///
-/// A write with an unknown outcome may or may not have taken effect. It cannot take effect after a
-/// later acknowledged write of the same client, because the later write tells the partition to
-/// reject the earlier one.
+/// A write with an unknown outcome may or may not have taken effect. It cannot take effect after
+/// the same client's next acknowledged write to that key, because the later write tells the
+/// partition to reject the earlier one.
 struct WriterLedger: Sendable {
   struct Key: Sendable {
-    /// Sequence number of the last acknowledged write, or 0 if there is none.
+    /// Sequence number of the last write that was acknowledged or that a read returned, or 0 if
+    /// there is none.
     var acknowledged: UInt64 = 0
     var version: UInt64 = 0
-    /// Sequence numbers of the writes after the last acknowledged one whose outcome is unknown, in
-    /// order.
+    /// Sequence numbers of the writes after `acknowledged` whose outcome is unknown, in order.
     var unknown: [UInt64] = []
   }
 

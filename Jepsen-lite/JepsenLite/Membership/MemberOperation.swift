@@ -4,7 +4,8 @@ internal import JepsenFaults
 /// Performs one membership change as an operator would, and waits until it is complete.
 ///
 /// Requests are retried until the deadline because other faults are active at the same time. The
-/// change took effect if both the cluster map and the node itself show its result.
+/// change took effect if at least one replica moved, and both the cluster map and the node itself
+/// show the result.
 struct MemberOperation {
   private let change: MemberChange
   private let cluster: LocalCluster
@@ -122,8 +123,8 @@ struct MemberOperation {
         ?? "can't read the cluster map")
   }
 
-  /// Retries `attempt` until it succeeds. Throws the last error if the deadline passes or a node
-  /// exits unexpectedly.
+  /// Retries `attempt` until it succeeds. Throws the last error if the deadline passes, the task is
+  /// cancelled or a node exits unexpectedly.
   private func retry<Value>(_ attempt: () async throws -> Value) async throws -> Value {
     while true {
       do {

@@ -12,8 +12,8 @@ struct MembershipNemesis {
   /// finishes undisturbed. A round injects the faults of one nemesis. The limit is exceeded if more
   /// rounds are needed to use every nemesis.
   private static let maximumRounds = 3
-  /// The first fault of a membership change starts after a random number of replica moves, up to
-  /// this limit.
+  /// The first fault of a membership change waits for a random number of replica moves, up to this
+  /// limit, or for the end of the change.
   private static let maximumMovesBeforeFault: UInt64 = 12
   private static let longestFaultMilliseconds = 5_000
   private static let roundGapNanoseconds: UInt64 = 2_000_000_000

@@ -1,6 +1,7 @@
 /// Formatting and parsing of faults in schedule syntax, such as `cut n3` or `kill n1,n2`.
 extension FaultAction {
-  /// Whether the fault makes random choices while it runs, and therefore needs a seed.
+  /// Whether a schedule line includes the fault's seed, so that its random choices can be replayed.
+  /// `fsync-error` also makes a random choice, but its seed is omitted.
   var isRandomized: Bool {
     switch self {
     case .traffic(.reset), .powerLoss, .flipBits: true

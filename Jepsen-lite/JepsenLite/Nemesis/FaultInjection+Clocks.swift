@@ -99,8 +99,8 @@ extension FaultInjection {
   // MARK: Clock rates
 
   /// Runs each node's clocks at its own rate. After 40 % of the fault's duration, also isolates the
-  /// node that `choice` selects, normally the leader. Only its lease then prevents an isolated
-  /// leader from serving stale reads.
+  /// first node that `choice` selects, normally the leader. With lease reads, only the lease then
+  /// prevents an isolated leader from serving stale reads.
   mutating func driftClocks(
     _ rates: [Int], _ choice: NodeChoice, _ leader: Int?
   ) async -> FaultEffect {

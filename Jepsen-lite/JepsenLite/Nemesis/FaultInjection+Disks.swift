@@ -4,13 +4,13 @@ internal import KVBase
 internal import KVCommandLine
 
 extension FaultInjection {
-  /// Maximum time for which syncs are stalled before a power loss. The stall ensures that some data
-  /// has been written but not synced.
+  /// Maximum time for which syncs are stalled before a power loss. The stall keeps recently written
+  /// data unsynced.
   private static let stallMilliseconds = 400
   /// How long before a power loss the stall of syncs starts. Under a write load, this is long
   /// enough for at least one sync to block.
   private static let leadMilliseconds = 30
-  /// A node must exit within this time after a failed sync.
+  /// A node whose sync failed must exit within this time after the fault's planned end.
   private static let exitTimeout = Duration.seconds(3)
 
   // MARK: Power loss

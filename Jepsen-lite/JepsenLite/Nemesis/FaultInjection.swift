@@ -25,7 +25,7 @@ struct FaultInjection: Sendable {
   var random: SeededRandom
   /// The planned start time, if the fault must start at an exact time.
   var plannedNanoseconds: UInt64?
-  /// The node that a clock rate fault isolated from the others; `nil` for other faults.
+  /// The node that a `rates` fault isolated from the others; `nil` for other faults.
   var isolatedNode: Int?
   /// The cluster members at the start of the fault.
   private(set) var present: [Int] = []

@@ -1,11 +1,10 @@
 internal import JepsenNetwork
 
-/// One fault in a schedule. Everything is decided before the run, except for targets that depend on
-/// which node is the leader when the fault starts.
+/// One planned fault. Targets that depend on the leader are resolved when the fault starts.
 struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
   var nemesis: String
-  /// Start time relative to the start of the load. The fault is postponed if the cluster has not
-  /// recovered from the previous one.
+  /// Start time relative to the start of the load, or of the round for `MembershipNemesis`.
+  /// `runNemeses` postpones a round while the cluster recovers from the previous one.
   var startMilliseconds: Int
   var lengthMilliseconds: Int
   var action: FaultAction
@@ -26,7 +25,7 @@ struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
 /// The kind of a fault and its parameters.
 enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case partition(NetworkPartition)
-  /// Links are cut one by one and then healed in a different order.
+  /// Links are cut one by one in the order of `cut`, then healed in the order of `heal`.
   case swizzle(cut: [NodeLink], heal: [NodeLink])
   /// The network partition is repeatedly applied and healed.
   case flapping(NetworkPartition, periodMilliseconds: Int)
@@ -109,7 +108,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// A fault that degrades links rather than cutting them.
+/// A fault that degrades links or resets their connections.
 enum TrafficFault: Hashable, Sendable, CustomStringConvertible {
   case slow(delayMilliseconds: Int, jitterMilliseconds: Int)
   case throttle(bytesPerSecond: Int)

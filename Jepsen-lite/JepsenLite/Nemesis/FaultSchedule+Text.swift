@@ -30,8 +30,8 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
 
   var endMilliseconds: Int { startMilliseconds + lengthMilliseconds }
 
-  /// Whether both faults may affect the same node's process, or the same node's clock, at the same
-  /// time.
+  /// Whether both faults may target the same node's process, or the same node's clock, at the same
+  /// time. Membership changes never clash. For `rates`, only the isolated node counts.
   func clashes(with other: ScheduledFault) -> Bool {
     guard startMilliseconds < other.endMilliseconds, other.startMilliseconds < endMilliseconds,
       !action.families.intersection(other.action.families).subtracting([.network]).isEmpty
@@ -54,8 +54,8 @@ extension FaultSchedule {
   /// A schedule error, with a message for the user.
   struct Problem: Error, Hashable { var text: String }
 
-  /// Earliest start of a fault. Clients must already be running, and the harness needs time to see
-  /// which links carry traffic before it cuts them.
+  /// Earliest start of a fault in a schedule file. Clients must already be running, and the harness
+  /// needs time to see which links carry traffic before it cuts them.
   static let minimumStartMilliseconds = 1_000
 
   static func parse(_ text: String) throws(Problem) -> [ScheduledFault] {

@@ -1,6 +1,7 @@
 internal import KVBase
 
-/// A set of overlapping faults. The cluster is given time to recover before the next round.
+/// Faults that are injected concurrently, each at its own start time. The cluster is given time to
+/// recover between generated rounds.
 struct FaultRound: Hashable, Sendable {
   var plans: [FaultPlan]
 
@@ -62,8 +63,8 @@ enum FaultSchedule {
     return rounds
   }
 
-  /// Plans one round of overlapping faults for a nemesis. Only the `mix` nemesis plans more than
-  /// one fault; it draws them from `deck`, a shuffled queue of the other nemeses.
+  /// Plans one round of faults for a nemesis. Only the `mix` nemesis plans more than one fault; it
+  /// draws them from `deck`, a shuffled queue of the other nemeses.
   static func round(
     _ nemesis: Nemesis, from start: Int, longest: Int, _ nodes: [Int],
     _ abilities: ClusterCapabilities,
@@ -86,10 +87,10 @@ enum FaultSchedule {
       action: action, seed: random.next())
   }
 
-  /// Plans one to three overlapping faults of different families (network, process, clock), with
-  /// slightly staggered starts. The nemeses are drawn from `deck`, a shuffled queue. Every nemesis
-  /// is therefore used before any repeats, unless it is postponed because its family is already in
-  /// the round.
+  /// Plans one to three faults of different families (network, process, clock). Their starts are
+  /// slightly staggered, so they usually overlap. The nemeses are drawn from `deck`, a shuffled
+  /// queue. Every nemesis is therefore used before any repeats, unless it is postponed because its
+  /// family is already in the round.
   private static func mixture(
     from start: Int, longest: Int, _ nodes: [Int], _ abilities: ClusterCapabilities,
     _ deck: inout [Nemesis],

@@ -38,7 +38,7 @@ enum NemesisCatalog {
     "membership changes are supported only by `jepsen-lite run --system kvnode`"
   /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
-  /// Nemesis name used for faults that come from a schedule file.
+  /// The nemesis name of a run whose faults come from an explicit schedule.
   static let schedule = "schedule"
 
   /// The nemesis that combines other nemeses at random. `FaultSchedule` chooses its faults, so its

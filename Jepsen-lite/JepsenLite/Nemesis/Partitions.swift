@@ -35,9 +35,9 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Resolves the choice to node numbers. The result is empty if the choice depends on the leader
-  /// and no leader is known. Targeting some other node would inject a different fault than the
-  /// schedule specifies.
+  /// Resolves the choice to node numbers. With more than one node, the result is empty if the
+  /// choice depends on the leader and no leader is known. Targeting some other node would inject a
+  /// different fault than the schedule specifies.
   func nodes(of count: Int, leader: Int?) -> [Int] {
     nodes(among: Array(1...count), leader: leader)
   }
@@ -88,7 +88,7 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
 enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
   /// Cuts the chosen nodes off from all other nodes, in both directions.
   case isolate(NodeChoice)
-  /// Separates the first half of `order` from the rest. The rest is the larger side.
+  /// Separates the first half of `order`, rounded down, from the rest.
   case halves(order: [Int])
   /// Separates each group from the other groups. A node that is in no group can reach all nodes.
   case groups([[Int]])
@@ -149,8 +149,8 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
     Set(NodeLink.all(nodes).filter { part.contains($0.from) != part.contains($0.to) })
   }
 
-  /// The rule that selects the nodes to cut off when the fault starts. `nil` if the partition lists
-  /// its nodes itself.
+  /// The rule that selects the nodes to cut off when the fault starts. `nil` if this kind of
+  /// network partition has no such rule.
   var choice: NodeChoice? {
     switch self {
     case .isolate(let choice), .deaf(let choice), .mute(let choice): choice

@@ -1,7 +1,8 @@
 internal import Glibc
 internal import JepsenHistory
 
-/// `jepsen-lite judge DIR`: repeats all checks of a run on the files in its directory.
+/// `jepsen-lite judge DIR`: repeats a run's workload checks on its recorded history, and prints the
+/// saved verdicts that required live nodes.
 package enum JudgeCommand {
   private static let help = """
     usage: jepsen-lite judge DIR

@@ -171,7 +171,8 @@ struct ScheduleShrinker {
 
   init(faults: [ScheduledFault]) { self.faults = faults }
 
-  /// Returns the faults to try next, or `nil` if no single fault can be removed.
+  /// Returns the faults to try next, or `nil` if at most one is left or no single fault can be
+  /// removed.
   func next() -> [ScheduledFault]? {
     guard faults.count > 1, position < faults.count else { return nil }
     var fewer = faults

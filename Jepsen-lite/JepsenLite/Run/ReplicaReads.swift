@@ -1,9 +1,9 @@
 internal import JepsenHistory
 internal import JepsenNetwork
 
-/// Checks that the replicas have converged after healing. Reads each key from every node that
-/// replicates the key according to the current cluster map. The values that clients see must be
-/// equal byte for byte.
+/// Checks that the replicas have converged after healing. Reads up to `maximumKeys` keys, each from
+/// every node that replicates it according to the current cluster map. The values that clients see
+/// must be equal byte for byte.
 ///
 /// While one node is read, clients are cut off from all other nodes, so that no other node can
 /// serve the read.

@@ -11,7 +11,7 @@ package struct RunArguments: Hashable, Sendable {
   var groups: [[Int]]?
   /// Path of a schedule file, which is used instead of nemeses.
   package var schedule: String?
-  /// The faults parsed from the schedule file.
+  /// The explicitly scheduled faults, such as those from the schedule file.
   var faults: [ScheduledFault] = []
   package var seconds = 60.0
   /// Target rate of workload steps per second across all clients. A step consists of one or a few

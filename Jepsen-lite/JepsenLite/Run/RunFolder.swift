@@ -11,8 +11,8 @@ struct RunFolder: Sendable {
   private static let prefixes = ["node-", "faults-", "before-flips-"]
 
   /// Creates the directory or, if `replacing` is true, removes an earlier run's files from it.
-  /// Throws if the directory is not empty and is not from a run, or if it contains the schedule
-  /// that this run uses.
+  /// Throws if the directory is not writable, or is neither empty nor an earlier run that may be
+  /// replaced. Also throws if this run would overwrite its own `schedule`.
   init(
     _ path: String, command: String, replacing: Bool = false, schedule: String? = nil,
     advice: String = ", or overwrite it with --force"

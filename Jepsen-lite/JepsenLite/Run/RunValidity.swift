@@ -6,14 +6,13 @@ struct RunValidity {
   var counts: RecordedCounts
   var seconds: Double
   var requiredRate: Double
-  /// The requested nemeses, excluding `none`.
+  /// The requested nemeses, excluding `none` and those that only change membership.
   var nemeses: [String]
   var faults: [FaultRecord]
   var finalReadsFailed: Int
-  /// Whether the harness was interrupted before the load had run for the requested time.
+  /// Whether the harness was interrupted during the load or the faults.
   var wasInterrupted: Bool
-  /// Whether the load stopped early because the history reached the maximum size that can be
-  /// checked.
+  /// Whether the history reached the maximum size that can be checked, which stops the load.
   var wasFull: Bool
   var otherProblems: [String]
   /// The client operations that started during the load.
@@ -78,7 +77,7 @@ struct RunValidity {
   // MARK: Faults
 
   /// Returns how many faults of one kind may have no effect, out of `tried`, before the run is
-  /// invalid.
+  /// invalid. At least one must take effect regardless.
   static func allowedMisses(of tried: Int) -> Int { max(1, tried / 4) }
 
   /// Reports each nemesis that was never injected, never took effect, or too often had no effect.

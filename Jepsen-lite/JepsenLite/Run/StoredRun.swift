@@ -1,7 +1,7 @@
 internal import JepsenHistory
 
-/// The metadata in a run's directory. Together with the history, it is enough to check or replay
-/// the run.
+/// The metadata in a run's directory. Together with the history and the schedule, it is enough to
+/// check or replay the run.
 struct StoredRun {
   /// The metadata file. Its presence marks a directory as the output of a run.
   static let file = "run.txt"
@@ -9,7 +9,7 @@ struct StoredRun {
   static let schedule = "schedule.txt"
 
   var arguments: RunArguments
-  /// Start time of the final reads, or `nil` if the run ended before them.
+  /// Time at which the final reads were due to start, or `nil` if the run did not finish.
   var finalNanoseconds: UInt64?
   /// Verdicts that required the live nodes and cannot be recomputed from the history.
   var liveVerdicts: [Verdict] = []

@@ -3,7 +3,7 @@ internal import JepsenHistory
 /// Runs a workload's checks on the history of a run.
 struct RunChecker {
   private let history: [HistoryOperation]
-  /// Start time of the final reads. After the load, the harness reads every key once more.
+  /// Start time of the final reads, which follow the load and the healing of the cluster.
   private let finalFrom: UInt64
   private let guarantees: Guarantees
   private var checker = LinearizabilityChecker(bounds: .init())

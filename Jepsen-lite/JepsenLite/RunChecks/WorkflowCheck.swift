@@ -1,8 +1,9 @@
 internal import JepsenHistory
 
 /// Checks that every workflow (saga) is either completed or compensated, exactly once. Each
-/// counter's final value must equal the result of the completed workflows, and no counter may ever
-/// be negative. No read may see a record created by a workflow that was compensated.
+/// counter's final value must equal the result of the completed workflows, unless a workflow with
+/// an unknown outcome uses it. No counter may ever be negative. No read may see a record created by
+/// a workflow that was compensated.
 struct WorkflowCheck {
   static let name = "workflows end whole or undone"
 

@@ -2,7 +2,8 @@
 package struct SelfTestArguments: Hashable, Sendable {
   package enum BackendFilter: String, Hashable, Sendable { case all, sim, run }
 
-  /// Directory of the build with planted faults; `nil` means this program's directory.
+  /// Directory of the build with planted faults. `nil` means this program's directory or, with
+  /// `--build`, the new build.
   package var bin: String?
   package var builds = false
   /// Names of the faults to test; empty means all.

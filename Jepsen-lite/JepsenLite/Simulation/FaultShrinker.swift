@@ -98,8 +98,8 @@ struct FaultShrinker {
     return false
   }
 
-  /// Halves the duration of each fault for as long as the run still fails and the duration exceeds
-  /// 40 ms.
+  /// Halves the duration of each fault for as long as the run still fails, the duration exceeds 40
+  /// ms and the budget lasts.
   private mutating func shorten(_ lengths: (Int) -> UInt64) async {
     for position in kept.indices {
       while isComplete {

@@ -68,7 +68,7 @@ package struct MovesCommand {
 
   /// Tests one membership change in one keyspace mode, and returns the number of failed runs. A
   /// problem in the initial run without a crash, or an empty selection of crash points, counts as
-  /// one failure.
+  /// one failure. `--trace` ignores violations in the initial run.
   private func sweep(_ change: MoveScenario, _ mode: String) throws -> Int {
     let name = "--change \(change.rawValue) --mode \(mode) --seed \(seed)"
     let sweep = try MoveCrashSweep(change, isAp: mode == "ap", seed: seed)

@@ -69,7 +69,8 @@ package enum SimulationCommand {
 
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>
 
-  /// Runs all seeds. Returns the summary and the report of the lowest seed with a violation.
+  /// Runs the seeds; `--first` starts no more after a violation. Returns the summary and the report
+  /// of the lowest seed with a violation.
   private static func runAll(
     _ runner: SimulationRunner
   ) async -> (SimulationSummary, SimulationReport?) {

@@ -15,8 +15,8 @@ package struct SimulationSummary: Sendable {
 
   package init() {}
 
-  /// After this many operations, every profile should have compacted its log, and every profile
-  /// with faults should have installed a snapshot. Otherwise the runs are reported as invalid.
+  /// After this many operations, a profile with nodes should have compacted a log and, if faults
+  /// were injected, installed a snapshot. Otherwise the runs are reported as invalid.
   private static let operationsThatFillALog: UInt64 = 10_000
   /// Number of injections of one fault kind from which at least a third must have taken effect.
   /// Otherwise the runs are invalid. A fault kind that never took effect makes them invalid after
@@ -118,7 +118,7 @@ package struct SimulationSummary: Sendable {
       let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
       lines.append("sagas: " + sagas.joined(separator: ", "))
     }
-    // A profile without clients has no nodes either, so the remaining counters are all zero.
+    // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }
     lines += [
       "operations: \(counts.operations), definite \(counts.definite), refused "

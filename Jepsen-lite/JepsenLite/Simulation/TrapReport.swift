@@ -1,7 +1,8 @@
 internal import Glibc
 
 /// Prints the command that replays the current seed if the process crashes, for example on a failed
-/// precondition. The crash message itself does not include the seed.
+/// precondition. The crash message itself does not include the seed. A `saga-rules` run does not
+/// register its seed, so its command lacks one.
 ///
 /// Each run stays on one thread, so the crashing thread identifies the seed.
 enum TrapReport {

@@ -15,8 +15,8 @@ struct APReports {
     }
   }
 
-  /// Checks the ap replicas after writes have stopped. No hints may be pending, and every write
-  /// must be known to be on all of its replicas.
+  /// Checks the ap replicas after writes have stopped. There must be no alarms and no pending
+  /// hints, and every write must be known to be on all of its replicas.
   func inspection(of nodes: Int) -> Inspection {
     let name = "ap replicas come to rest"
     let silent = nodes - reports.count

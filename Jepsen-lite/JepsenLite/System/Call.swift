@@ -24,7 +24,7 @@ package enum Call: Hashable, Sendable {
 
   /// The version and causal context of a record, as returned by a read.
   package struct Seen: Hashable, Sendable {
-    /// 0 if the record did not exist.
+    /// 0 if the record did not exist, except in an ap keyspace.
     package var version: UInt64
     /// The causal context that the read returned; see `CallResult.context`.
     package var context: [UInt8]
@@ -41,7 +41,8 @@ package enum Call: Hashable, Sendable {
     case session
     /// The local data of any replica, however old.
     case stale
-    /// The local data of a replica that has every write older than this duration.
+    /// The local data of a replica that has every write older than this duration. `KVAPClient`
+    /// ignores the duration.
     case staleWithin(Duration)
   }
 }
@@ -61,14 +62,15 @@ package struct CallResult: Hashable, Sendable {
   }
 
   package var outcome: Outcome
-  /// For `read`: the value, or `nil` if the key is absent.
+  /// For `read`: the value, or `nil` if the key is absent. For `run`: the `WorkflowEnd`.
   package var value: String?
   /// For `read`: additional values from concurrent writes.
   package var siblings: [String] = []
   /// For `read`: the causal context that a write must pass to supersede the returned values. Empty
   /// if the system has no such context.
   package var context: [UInt8] = []
-  /// The record's version after a read or write; higher is newer. 0 if there is no version.
+  /// The record's version after a read or write; higher is newer. 0 if none is reported. An ap read
+  /// reports a timestamp even for an absent key.
   package var version: UInt64 = 0
   /// For `add`: the new value of the counter.
   package var sum: Int64?

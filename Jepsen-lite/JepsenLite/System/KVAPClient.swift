@@ -1,22 +1,22 @@
 internal import KVBase
 internal import KVClient
 
-/// A client for an ap keyspace of `kvnode`. It reads, writes and deletes at a single consistency
-/// level.
+/// A client for an ap keyspace of `kvnode`. It uses the keyspace's consistency level, except for
+/// stale and session reads.
 ///
-/// It holds one library client per node, each restricted to that node, and rotates the coordinator
-/// from call to call. The library would otherwise always pick a key's first replica. One node would
-/// then coordinate nearly all calls for the key, and clock skew between coordinators would hardly
-/// be tested.
+/// It normally holds one library client per node, each restricted to that node, and rotates the
+/// coordinator from call to call. The library would otherwise always pick a key's first replica.
+/// One node would then coordinate nearly all calls for the key, and clock skew between coordinators
+/// would hardly be tested.
 ///
 /// A client can also simulate an application that runs on one node. It then prefers that node
-/// instead of rotating.
+/// instead of rotating. In both cases, a key's replicas are tried before other nodes.
 final class KVAPClient: SystemClient {
   /// Decides the order in which nodes are tried as coordinator.
   private struct Rotation: Sendable {
     var next: Int
     let localNode: Int?
-    /// For each node, the end of its backoff period. Until then, the other nodes are tried first.
+    /// For each node, the end of its backoff period. Until then, `order()` puts it last.
     var avoidedUntil: [ContinuousClock.Instant]
     /// For each node, the number of consecutive calls that it has refused.
     var refusals: [Int]
@@ -35,8 +35,8 @@ final class KVAPClient: SystemClient {
     }
   }
 
-  /// After a node refuses a call, the other nodes are preferred for this long. The period doubles
-  /// with each consecutive refusal, up to 8 seconds.
+  /// After a node refuses a call, it moves to the end of the rotation for this long. The period
+  /// doubles with each consecutive refusal, up to 8 seconds.
   private static let backoff: Duration = .seconds(1)
 
   /// One library client per node, indexed by node number minus one, or a single client for all

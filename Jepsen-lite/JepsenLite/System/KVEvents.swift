@@ -1,7 +1,7 @@
 internal import KVBase
 
 /// Checks the role changes and commits in the nodes' `--events` files against two Raft guarantees:
-/// at most one leader per term, and a commit index that does not decrease while a node runs.
+/// at most one leader per term, and a commit index that does not decrease between role changes.
 struct KVEvents {
   private struct GroupTerm: Hashable {
     var group: Int

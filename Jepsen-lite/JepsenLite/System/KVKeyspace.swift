@@ -5,7 +5,8 @@ internal import KVClient
 /// calls.
 package struct KVKeyspace: Hashable, Sendable {
   package var name: String
-  /// Consistency level of every call to an ap keyspace. `nil` means that this is a cp keyspace.
+  /// Consistency level of calls to an ap keyspace, except stale and session reads. `nil` means that
+  /// this is a cp keyspace.
   package var level: KVBase.QuorumLevel?
   /// Whether concurrent writes are kept as siblings. Otherwise the last write wins.
   package var keepsSiblings: Bool

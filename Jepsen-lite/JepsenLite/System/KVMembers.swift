@@ -105,7 +105,7 @@ final class KVMembers: MemberControl {
   }
 
   var exitsAfterRemoval: [ExpectedExit] {
-    // A node that was down during its removal exits with the second message when it restarts.
+    // A node that was down during its removal may exit with the second message when it restarts.
     [
       ExpectedExit(code: 0, message: "has left the cluster"),
       ExpectedExit(code: 1, message: "\(DirectoryAdvice.notAMember)"),

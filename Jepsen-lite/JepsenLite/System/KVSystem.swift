@@ -53,7 +53,7 @@ package final class KVSystem: SystemUnderTest {
   package var hasFramedLinks: Bool { true }
   /// False if all keyspaces under test are ap keyspaces, which have no leaders.
   package var hasLeaders: Bool { settings.keyspaces.contains { $0.level == nil } }
-  /// Only the write-ahead log counts as data that must survive a power loss. The state is rebuilt
+  /// Only the write-ahead log counts as client data in a power loss. Unflushed state is rebuilt
   /// from the log, and many other files are only diagnostics.
   package func holdsData(_ file: String) -> Bool { file.hasPrefix("log/") }
 

@@ -5,7 +5,8 @@ package protocol MemberControl: Sendable {
   /// Marks the node as removed, so that it is no longer queried.
   func dismiss(_ node: Int)
 
-  /// Asks the cluster to move the node's replicas away and remove it. Idempotent.
+  /// Asks the cluster to move the node's replicas away and remove it. Can be repeated while the
+  /// node is still a member.
   func remove(_ node: Int) async throws
   /// Declares one data directory of the node lost. Idempotent.
   func declareLost(directoryID: UInt64, of node: Int) async throws
@@ -14,7 +15,7 @@ package protocol MemberControl: Sendable {
   func view() async -> MemberView?
   /// Returns the number of replicas that the node itself reports, or `nil` if it does not respond.
   func replicas(on node: Int) async -> Int?
-  /// Returns the nodes that replicate a key, according to the membership last fetched by `view()`.
+  /// Returns the nodes that replicate a key, according to the newest membership fetched so far.
   /// Returns `nil` if none has been fetched.
   func holders(of key: String) -> [Int]?
 

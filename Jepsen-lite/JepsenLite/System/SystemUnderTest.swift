@@ -41,8 +41,8 @@ package protocol SystemUnderTest: Sendable {
   /// Returns the leader of the key's group or of the whole cluster, or `nil` if no leader is known.
   func leader(of key: String) async -> Int?
 
-  /// Queries every node directly, bypassing the proxies. Returns `nil` if all nodes are serving and
-  /// know a leader, and a description of the problem otherwise.
+  /// Queries every node directly, bypassing the proxies. Describes a problem, such as a node that
+  /// is down, lags or knows no leader. Returns `nil` if the cluster is healthy.
   func healthProblem() async -> String?
 
   /// Checks the nodes' internal state after healing, when writes have stopped. For example, the

@@ -11,8 +11,9 @@ struct NodeFinding: Hashable, Sendable {
   var isViolation: Bool
 }
 
-/// An exit code and log message with which a node is allowed to exit under a fault. Each fault
-/// lists its allowed exits. Any other exit is reported as unexpected.
+/// An exit code and log message with which a node is allowed to exit. Each fault and membership
+/// change lists its allowed exits. If a node exits on its own in any other way, the exit is
+/// reported as unexpected.
 package struct ExpectedExit: Hashable, Sendable {
   package var code: Int32
   /// Text that the end of the node's log must contain. An empty string matches any log.
@@ -79,8 +80,7 @@ final class ClusterNode: Sendable {
   var findings: [NodeFinding] { state.withLock { $0.findings } }
   var allowedExitStatus: ExitStatus? { state.withLock { $0.allowedExitStatus } }
 
-  /// Whether the node is a cluster member. An absent node is neither started nor targeted by
-  /// faults.
+  /// Whether the node is a cluster member, or is joining or leaving. An absent node is not started.
   var isPresent: Bool {
     get { state.withLock { $0.isPresent } }
     set { state.withLock { $0.isPresent = newValue } }

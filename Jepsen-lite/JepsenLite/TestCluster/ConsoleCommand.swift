@@ -13,7 +13,7 @@ enum ConsoleCommand: Hashable {
   case help
   case quit
 
-  /// Help text with one line per command.
+  /// Help text that lists the commands by example.
   static let overview = """
     cut n3             isolate n3 and its clients from all other nodes
     cut n1 n2          cut the links between n1 and n2
@@ -30,7 +30,7 @@ enum ConsoleCommand: Hashable {
     quit               stop the nodes and keep their data
     """
 
-  /// Parses a command. Returns `nil` for an empty line.
+  /// Parses a command. Returns `nil` if the line is empty or has only a `#` comment.
   init?(_ line: String, nodes: Int) throws(FaultSchedule.Problem) {
     var words = ScheduleTokenizer(line.prefix { $0 != "#" })
     if words.isEmpty { return nil }

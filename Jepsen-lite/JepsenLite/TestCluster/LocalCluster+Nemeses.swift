@@ -6,7 +6,7 @@ extension LocalCluster {
   /// Maximum time that a run waits for the cluster to recover from a fault before it continues
   /// anyway.
   static let recoveryTimeout: Duration = .seconds(30)
-  /// Minimum fault-free time between a recovery and the next fault.
+  /// Minimum time between the wait for recovery and the next round of generated faults.
   static let minimumGapNanoseconds: UInt64 = 1_000_000_000
 
   var capabilities: ClusterCapabilities {

@@ -33,7 +33,7 @@ final class LocalCluster: Sendable {
     var system: (any SystemUnderTest)?
     var monitor: ClusterMonitor?
     /// One of the workload's keys. A fault that targets "the leader" hits the leader of this key's
-    /// Raft group.
+    /// Raft group, or a random node if the system has no leaders.
     var hotKey = ""
   }
 
@@ -260,7 +260,7 @@ final class LocalCluster: Sendable {
     return await system?.healthProblem()
   }
 
-  /// Waits until the cluster is healthy or the timeout expires.
+  /// Waits until the cluster is healthy, the timeout expires or the task is cancelled.
   ///
   /// - Returns: The elapsed time and, if the cluster is still unhealthy, the last problem.
   func waitUntilHealthy(within timeout: Duration) async -> (seconds: Double, trouble: String?) {

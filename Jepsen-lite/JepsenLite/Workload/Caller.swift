@@ -10,8 +10,8 @@ final class Caller {
   private let client: any SystemClient
   private let recorder: Recorder
   let timeout: Duration
-  /// The total number of clients. After an operation with an unknown outcome, a client adds this to
-  /// its Jepsen process number, which keeps the numbers unique.
+  /// The number of callers, including the harness's own. After an operation with an unknown
+  /// outcome, a client adds this to its Jepsen process number, which keeps the numbers unique.
   private let clients: Int
   private(set) var process: Int
   private var values = 0
@@ -124,7 +124,7 @@ final class Caller {
 
   /// Performs a read-modify-write, retrying if another client changed the record in between.
   /// `change` receives the value and its siblings, and returns `nil` to abort. Returns the result
-  /// of the last call. A failure before any write counts as refused.
+  /// of the last write. An abort, a failed read or a timeout between attempts counts as refused.
   func readAndReplace(_ key: String, _ change: ([String]) -> String?) async -> CallResult {
     let deadline = ContinuousClock.now + timeout
     while true {

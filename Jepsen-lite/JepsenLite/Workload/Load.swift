@@ -22,7 +22,7 @@ struct Load {
   /// A client that falls this far behind schedule skips the missed steps, because a burst of them
   /// would only measure the backlog.
   private static let maximumLag = Duration.milliseconds(500)
-  /// Timeout for the final reads.
+  /// Timeout for the initial writes and the final reads.
   private static let finalTimeout = Duration.seconds(10)
 
   /// Number of callers, including the extra one that does the initial writes and the final reads.
@@ -35,8 +35,8 @@ struct Load {
       random: SeededRandom(seed: seed &* 1_000_003 &+ UInt64(number)))
   }
 
-  /// Runs until the recorder's clock reaches `end` (in nanoseconds), `stop` is set, or the recorder
-  /// is full. Then waits for the steps in progress.
+  /// Runs until the recorder's clock reaches `end` (in nanoseconds), `stop` is set, the recorder is
+  /// full, or a call is unsupported. Then waits for the steps in progress.
   func run(
     _ workload: any Workload, _ connections: [any SystemClient], _ recorder: Recorder,
     until end: UInt64, _ stop: StopFlag

@@ -5,7 +5,7 @@ internal import KVBase
 /// once.
 struct ScanWorkload: Workload {
   private let activePrefixes: RotatingKeys
-  /// For each prefix, the keys that have been written and not yet deleted.
+  /// For each prefix, the keys whose write was acknowledged and whose delete has not started.
   private let present = Locked([String: [String]]())
 
   init(keys: Int) { activePrefixes = RotatingKeys("scan", keys: keys, usesPerKey: 60) }

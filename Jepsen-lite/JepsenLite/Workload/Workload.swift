@@ -3,7 +3,7 @@ internal import JepsenHistory
 /// Defines the operations that clients perform and the checks that the resulting history must pass.
 protocol Workload: Sendable {
   /// One of the workload's keys. A nemesis that targets the leader hits the leader of this key's
-  /// group.
+  /// group, or a random node if the system has no leaders.
   var hotKey: String { get }
 
   /// Writes the initial data before the load starts. These writes are recorded in the history too.

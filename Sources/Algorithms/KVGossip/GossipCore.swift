@@ -9,8 +9,8 @@ package import KVBase
 /// piggybacking on probes and in dedicated datagrams. Membership comes only from the cluster map
 /// (`set`), and liveness never affects which node owns which data.
 ///
-/// The host calls `receive` for each gossip message and `tick` at `nextDeadline`, and then executes
-/// the `GossipOutputs`. The components are `MemberTable` (member states), `Prober` (probes),
+/// The host calls `receive` for each gossip message and `tick` to run timers, and then executes the
+/// `GossipOutputs`. The components are `MemberTable` (member states), `Prober` (probes),
 /// `UpdateQueue` (dissemination) and `OwnIncarnation` (this node's incarnation number).
 package struct GossipCore: Sendable {
   private let node: NodeID
@@ -101,7 +101,7 @@ package struct GossipCore: Sendable {
     exchange(now: now.instant, &outputs)
   }
 
-  /// The next time at which `tick` has work to do.
+  /// The next time at which a timer expires.
   package var nextDeadline: Instant {
     guard clusterID != 0 else { return .distantFuture }
     let gossip = queue.isEmpty ? Instant.distantFuture : nextGossip
@@ -126,7 +126,7 @@ package struct GossipCore: Sendable {
     package var software: String
     package var load: UInt16
     /// How far the member's clock is ahead of the local one. `nil` until it has responded to a
-    /// probe.
+    /// direct probe.
     package var clockAheadMilliseconds: Int64?
     package var roundTrip: TimeAmount
     /// Whether several consecutive probes were acknowledged only over TCP, which suggests UDP loss.
@@ -176,7 +176,7 @@ package struct GossipCore: Sendable {
   ) {
     guard update.node != node else { return refute(update, &outputs) }
     var update = update
-    // Downgrade a possibly outdated "down" to a suspicion, so that the member can refute it.
+    // A "down" from another member may be outdated. Make it a suspicion, which can be refuted.
     if isFullState, case .down(let by) = update.claim, by != update.node {
       update.claim = .suspect(by: [by])
     }
@@ -276,8 +276,8 @@ package struct GossipCore: Sendable {
     if table.members[at].losesDatagrams { outputs.losingDatagrams.append(answerer) }
   }
 
-  /// Sends a message with piggybacked updates. If the receiver is suspected or down, that update
-  /// goes first, so that the receiver can refute it (Lifeguard's buddy system, §IV.C).
+  /// Sends a message with piggybacked updates. With Lifeguard, an update that the receiver is
+  /// suspected or down goes first, so that the receiver can refute it (buddy system, §IV.C).
   private mutating func send(
     _ body: GossipMessage.Body, to at: Int, by transport: GossipOutputs.Transport,
     _ outputs: inout GossipOutputs
@@ -356,8 +356,8 @@ package struct GossipCore: Sendable {
     apply(update, isFullState: false, now: now, &outputs)
   }
 
-  /// Extends the deadlines if this process was paused, because it could not receive responses
-  /// during the pause and must not suspect members for that.
+  /// With Lifeguard, extends the deadlines if this process was paused. It could not receive
+  /// responses during the pause and must not suspect members for that.
   private mutating func compensateForPause(now: Instant) {
     let late = now - max(nextDeadline, lastInput)
     lastInput = now

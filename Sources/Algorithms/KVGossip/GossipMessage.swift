@@ -11,7 +11,8 @@ package struct GossipMessage: Hashable, Sendable {
     /// matches any data directory.
     case ping(sequence: UInt32, target: NodeID, directoryID: UInt64)
     /// Requests an indirect probe of `target`. The receiver sends `ack` if the target responds, and
-    /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A).
+    /// `nack` otherwise (SWIM §3.1, Lifeguard §IV.A). It ignores the request if it does not know
+    /// the target or has too many probes in flight.
     case pingRequest(sequence: UInt32, target: NodeID, directoryID: UInt64)
     case ack(sequence: UInt32, Vitals)
     /// The response to `pingRequest` if the target did not respond. It shows the requester that the
@@ -19,14 +20,14 @@ package struct GossipMessage: Hashable, Sendable {
     case nack(sequence: UInt32)
     /// Carries only the piggybacked updates.
     case updates
-    /// The sender's full member table. The receiver responds with its own. Sent only over TCP,
-    /// because it does not fit in a datagram.
+    /// The sender's full member table. Unless `isResponse` is set, the receiver responds with its
+    /// own. Sent only over TCP, because it may not fit in a datagram.
     case exchange(isResponse: Bool)
 
     var isExchange: Bool { if case .exchange = self { true } else { false } }
   }
 
-  /// Status that a member includes in every `ack`.
+  /// The status of the probed member, included in every `ack`.
   package struct Vitals: Hashable, Sendable {
     /// The member's wall clock, in milliseconds since 1970.
     package var wallMilliseconds: UInt64

@@ -3,15 +3,18 @@ package import KVBase
 /// Parameters of the failure detector. See SWIM (Das, Gupta and Motivala, 2002) and Lifeguard
 /// (Dadgar, Phillips and Currey, 2018).
 package struct GossipSettings: Sendable {
-  /// Interval between probes (SWIM's protocol period).
+  /// Interval between probes (SWIM's protocol period). `LocalHealth` lengthens it and the next two
+  /// timeouts while this node appears to be slow.
   package var probeInterval: TimeAmount = .milliseconds(200)
   /// A member that has not responded within this time is also probed indirectly.
   package var probeTimeout: TimeAmount = .milliseconds(100)
-  /// A member that has not responded within this time is suspected.
+  /// A member that has not responded within this time is suspected, unless it is already down or
+  /// was probed on another member's behalf.
   package var probeDeadline: TimeAmount = .milliseconds(400)
-  /// Number of members that are asked to probe an unresponsive member indirectly.
+  /// Maximum number of members that are asked to probe an unresponsive member indirectly.
   package var helpers = 3
-  /// Interval between gossip rounds, and the number of members that each round sends updates to.
+  /// Interval between gossip rounds, and the maximum number of members that each round sends
+  /// updates to.
   package var gossipInterval: TimeAmount = .milliseconds(100)
   package var gossipFanout = 3
   /// Retransmission multiplier. The number of times that an update is sent is this value multiplied
@@ -30,7 +33,8 @@ package struct GossipSettings: Sendable {
   /// Interval between probes of down members, to detect a restart or a healed network partition.
   package var downProbeInterval: TimeAmount = .seconds(2)
   /// Interval between full state exchanges in a cluster of fewer than 64 members. From 64 members
-  /// on, the interval grows by this amount with each doubling of the cluster size.
+  /// on, the interval grows by this amount with each doubling of the cluster size. While any
+  /// member's state is unknown, a shorter interval applies.
   package var exchangeInterval: TimeAmount = .seconds(15)
   /// Enables Lifeguard: a node that appears to be slow itself waits longer before it suspects
   /// others, and a suspicion times out sooner as more members confirm it. Disable only to measure

@@ -1,6 +1,6 @@
 package import KVBase
 
-/// A member as recorded in the cluster map.
+/// A member as recorded in the cluster map and in this node's configuration.
 package struct GossipMember: Hashable, Sendable {
   package var node: NodeID
   /// The member's data directory ID. Zero if it is not known yet, in which case any ID is accepted.
@@ -46,17 +46,19 @@ struct MemberTable: Sendable {
     }
 
     var configured: GossipMember
-    /// The data directory ID last received for the member, or zero if there is none yet. The
-    /// liveness state applies only to that data directory.
+    /// The member's data directory ID, or zero if it is not known yet. An ID from the member itself
+    /// replaces one learned by gossip. The liveness state applies only to that data directory.
     var observedDirectoryID: UInt64 = 0
     var incarnation: UInt64 = 0
-    /// The address that the member advertises, or empty if none has been received.
+    /// The address that the member advertises, or empty if none has been received. A later change
+    /// of the configured address overwrites it.
     var announcedAddress = ""
     var software = ""
     var state = State.unknown
     var since: Instant
     var vitals = GossipMessage.Vitals()
-    /// How far the member's clock is ahead of this node's. `nil` until it has responded to a probe.
+    /// How far the member's clock is ahead of this node's. `nil` until the member has responded
+    /// directly to one of this node's own probes.
     var clockAheadMilliseconds: Int64?
     var roundTrip = TimeAmount.zero
     /// Number of probes acknowledged over TCP since the last one acknowledged by datagram.
@@ -70,8 +72,8 @@ struct MemberTable: Sendable {
       configured.isAddressFixed || announcedAddress.isEmpty ? configured.address : announcedAddress
     }
 
-    /// Returns the addresses to send to. Datagrams also go to the seed address while the member is
-    /// unknown or down.
+    /// Returns the addresses to send to. Unless the address is fixed, datagrams also go to the seed
+    /// address while the member is unknown or down.
     func addresses(for transport: GossipOutputs.Transport) -> [String] {
       let isFound = liveness == .up || liveness == .suspect
       let triesSeed =
@@ -101,8 +103,8 @@ struct MemberTable: Sendable {
       }
     }
 
-    /// The update that describes this member to others, or `nil` if its state or advertised address
-    /// is unknown.
+    /// The update that describes this member to others. `nil` if its state is unknown, or if it is
+    /// up but has not advertised an address.
     var update: MemberUpdate? {
       let claim: MemberUpdate.Claim
       switch state {
@@ -119,7 +121,7 @@ struct MemberTable: Sendable {
   }
 
   enum Outcome {
-    /// The update is outdated or already known.
+    /// The update is outdated, already known or rejected.
     case known
     /// The update changed the table and must be gossiped to other members.
     case changed
@@ -162,7 +164,8 @@ struct MemberTable: Sendable {
     }
   }
 
-  /// Returns the member's index if the node and data directory ID match the cluster map.
+  /// Returns the member's index, or `nil` if the cluster map lacks the node or names a different
+  /// data directory ID for it.
   func knows(_ node: NodeID, directoryID: UInt64) -> Int? {
     guard let at = positions[node] else { return nil }
     let known = members[at].configured.directoryID
@@ -225,7 +228,7 @@ struct MemberTable: Sendable {
   }
 
   /// Records a message received directly from the member. This marks an unknown member as up. It
-  /// does not clear a suspicion, which only a higher incarnation number can refute.
+  /// does not clear a suspicion, unless the member's data directory ID has changed.
   mutating func recordContact(_ at: Int, directoryID: UInt64, now: Instant) {
     note(directoryID, at, now: now)
     if case .unknown = members[at].state { enter(.up, at, now: now) }
@@ -285,8 +288,8 @@ struct MemberTable: Sendable {
   {
     var chosen: [Int] = []
     guard !members.isEmpty else { return [] }
-    // In a small cluster, try every member. In a large one, sample often enough to almost certainly
-    // find `count` members if that many are available.
+    // In a small cluster, try every member. In a large one, sample at random, which may find fewer
+    // than `count` members if most are down.
     let start = Int(random.below(UInt64(members.count)))
     for attempt in 0..<max(members.count, 3 * count) where chosen.count < count {
       let at =

@@ -26,7 +26,7 @@ package struct MemberUpdate: Hashable, Sendable {
   package var node: NodeID
   /// The member's data directory ID. A claim is ignored if its ID conflicts with the cluster map.
   package var directoryID: UInt64
-  /// SWIM's incarnation number. Only the member itself raises it, to refute claims about it.
+  /// SWIM's incarnation number. Only the member itself raises it, at startup and to refute claims.
   package var incarnation: UInt64
   package var claim: Claim
 

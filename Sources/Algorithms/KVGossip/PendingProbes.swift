@@ -3,8 +3,11 @@ internal import KVBase
 /// A ping that has not been acknowledged yet.
 struct Probe: Sendable {
   enum Purpose: Sendable {
-    /// Checks whether the member is up. `help` is the time at which to start indirect probes, or
-    /// `nil` if they have been started.
+    /// Checks whether the member is up.
+    ///
+    /// - `help`: The time at which to ask other members to probe it too. `nil` after they are
+    ///   asked.
+    /// - `missingNacks`: How many of the members that were asked have not responded yet.
     case detection(help: Instant?, missingNacks: Int)
     /// Checks whether a down member is back. A timeout changes nothing.
     case revival
@@ -30,9 +33,8 @@ struct PendingProbes: Sendable {
 
   var nextDue: Instant { probes.map(\.due).min() ?? .distantFuture }
 
-  /// Number of indirect probes in flight that other members requested. They may use only a quarter
-  /// of `Limits.openProbes`, so that this node can still start probes for its own failure
-  /// detection.
+  /// Number of probes in flight on behalf of other members. They are limited to a quarter of
+  /// `Limits.openProbes`, which leaves room for this node's own probes.
   private var requests: Int {
     probes.count { if case .request = $0.purpose { true } else { false } }
   }
@@ -55,8 +57,8 @@ struct PendingProbes: Sendable {
     return probes.remove(at: at)
   }
 
-  /// Records a `nack`: a member tried an indirect probe and could not reach the target either.
-  /// Receiving the `nack` shows that this node is not the cause of the missing response.
+  /// Records a `nack`: a member that was asked to probe the target could not reach it either. The
+  /// `nack` shows that this node still receives messages, so it is probably not at fault.
   mutating func nack(_ sequence: UInt32) {
     guard let at = probes.firstIndex(where: { $0.sequence == sequence }),
       case .detection(nil, let missing) = probes[at].purpose
@@ -64,8 +66,8 @@ struct PendingProbes: Sendable {
     probes[at].purpose = .detection(help: nil, missingNacks: missing - 1)
   }
 
-  /// Returns the probes that are due for indirect probing. The caller must then call
-  /// `expectResponses`.
+  /// Returns the probes for which other members must now be asked to probe the target. The caller
+  /// then reports with `expectResponses` how many members it asked.
   mutating func dueForIndirectProbe(now: Instant) -> [Probe] {
     var due: [Probe] = []
     for at in probes.indices {

@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// Chooses the next member to probe. Each pass visits every member once in random order, which
-/// bounds the time until a member is probed (SWIM §4.3). New members are inserted at random
-/// positions.
+/// Chooses the next member to probe. While the membership is unchanged, each pass visits every
+/// member once in random order, which bounds the time until a member is probed (SWIM §4.3). New
+/// members are inserted at random positions.
 struct ProbeSchedule: Sendable {
   private var order: [NodeID] = []
   private var next = 0

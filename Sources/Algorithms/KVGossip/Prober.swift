@@ -74,7 +74,7 @@ struct Prober: Sendable {
     return nil
   }
 
-  /// Starts a probe to check whether a member is up.
+  /// Starts a probe to check whether a member is up, unless too many probes are in flight.
   mutating func detect(_ target: NodeID, now: Instant, into actions: inout [Action]) {
     let help = now + health.scaled(settings.probeTimeout)
     open(
@@ -82,7 +82,7 @@ struct Prober: Sendable {
       deadline: now + health.scaled(settings.probeDeadline), now: now, into: &actions)
   }
 
-  /// Starts an indirect probe on behalf of `asker`.
+  /// Starts an indirect probe on behalf of `asker`, unless too many probes are in flight.
   mutating func probe(
     _ target: NodeID, for asker: NodeID, sequence: UInt32, by transport: GossipOutputs.Transport,
     now: Instant, into actions: inout [Action]

@@ -14,7 +14,7 @@ struct Suspicion: Sendable {
   private var startedAt: Instant
   private let minTimeout: TimeAmount
   private let maxTimeout: TimeAmount
-  /// The members that independently suspect the target, sorted by ID.
+  /// Up to `sourceLimit` members that independently suspect the target, sorted by ID.
   private(set) var sources: [NodeID]
 
   /// `members` is the cluster size. If the cluster is too small to provide the confirmations, the
@@ -36,7 +36,8 @@ struct Suspicion: Sendable {
           - (maxTimeout.nanoseconds - minTimeout.nanoseconds) / 1000 * share)
   }
 
-  /// Adds confirmations from other members. Returns true if any was new and should be gossiped.
+  /// Adds new confirmations from other members, up to `sourceLimit`. Returns true if any was added
+  /// and should be gossiped.
   mutating func confirm(by others: [NodeID]) -> Bool {
     let before = sources.count
     for other in others where sources.count < Self.sourceLimit && !sources.contains(other) {

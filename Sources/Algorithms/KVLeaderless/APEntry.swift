@@ -12,8 +12,8 @@ package enum APEntry: Hashable, Sendable {
   /// - `hints`: The replicas that were unreachable or busy and need a hint. Empty except in the
   ///   coordinator's own log.
   case update(KeyedRecord, floor: HybridTime, hints: [ReplicaID])
-  /// Records received through hinted handoff, read repair or anti-entropy. `floor` is the sender's
-  /// stable time: the sender counts every version at or below it as seen.
+  /// Records received through hinted handoff, read repair, anti-entropy or a replica move. `floor`
+  /// is the sender's stable time: the sender counts every version at or below it as seen.
   case merge([KeyedRecord], floor: HybridTime)
   /// A write fence (a barrier for old writes). From this entry on, the replica rejects updates from
   /// coordinators with a timestamp at or below this time.

@@ -22,7 +22,8 @@ package enum APQuery: Hashable, Sendable {
   /// so replicas with nearly the same data produce nearly the same ranges.
   case digests(ScrubRange)
 
-  /// Returns a copy with its own buffers, for a client query that has to wait.
+  /// Returns a copy with its own buffers, for a `record` or `page` query that has to wait. Other
+  /// queries are returned unchanged.
   package func detached() -> APQuery {
     switch self {
     case .record(let name, let policy): return .record(name.detached(), policy)
@@ -62,7 +63,8 @@ package struct ScrubRange: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var after: Bytes?
   package var through: Bytes?
-  /// Average number of records that one checksum covers. With 1, every record gets its own.
+  /// Average number of records that one checksum covers. With 1, each record gets its own until the
+  /// response reaches its size limit.
   package var recordsPerSum: UInt16
   package var limit: Int
 
@@ -135,8 +137,8 @@ package struct RecordSum: Hashable, Sendable {
   }
 }
 
-/// A hash (XXH3-128) of a key and its record, used to compare replicas. It covers only the versions
-/// above a given stable time.
+/// A hash (XXH3-128) of a key and its record's versions, used to compare replicas. Anti-entropy
+/// rounds hash only the versions above the stable time. A scrub hashes all live versions.
 package struct RecordDigest: Hashable, Sendable {
   package var low: UInt64
   package var high: UInt64
@@ -209,8 +211,8 @@ package enum APQueryResult: Hashable, Sendable {
   /// One checksum per anti-entropy bucket, sorted by bucket.
   ///
   /// `nil` means that the replica's table of recently written keys (`RecentKeys`) is incomplete, or
-  /// that the checksums do not fit in one message. A scrub must then compare all records instead.
-  /// An `outlines` query also returns `.sums(nil)` if its keys do not fit in one message.
+  /// that the result does not fit in one message. A scrub must then compare all records instead. An
+  /// `outlines` query returns `.sums(nil)` in the same two cases.
   case sums([SlotSum]?)
   case outlines([KeyDigest])
   case hints([KeyName], more: Bool)

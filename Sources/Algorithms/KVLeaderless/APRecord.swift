@@ -5,7 +5,7 @@ package struct VersionedValue: Hashable, Sendable {
   package var version: Version
   /// `nil` for a tombstone. Only `lastWriteWins` records contain tombstones.
   package var value: Bytes?
-  /// The time from which the key counts as deleted. Zero means that the value never expires.
+  /// The time from which the value counts as deleted. Zero means that the value never expires.
   package var expiry: HybridTime
 
   package init(_ version: Version, _ value: Bytes?, expiry: HybridTime = .zero) {
@@ -22,7 +22,7 @@ package struct VersionedValue: Hashable, Sendable {
 
 /// A replica's record of one key in an ap keyspace.
 ///
-/// - `lastWriteWins`: `live` has one element, a value or a tombstone, and `seen` is empty.
+/// - `lastWriteWins`: `live` has at most one value or tombstone, and `seen` is empty.
 /// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
 ///   but not in `live` is superseded.
 ///

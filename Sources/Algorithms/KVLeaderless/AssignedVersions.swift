@@ -15,13 +15,13 @@ package import KVBase
 package struct AssignedVersions: Sendable {
   private var younger: [UInt64: HybridTime] = [:]
   private var older: [UInt64: HybridTime] = [:]
-  /// The latest timestamp assigned to any key in `older`.
+  /// An upper bound on the timestamps in `older`.
   private var olderThrough: HybridTime
   /// The two tables are complete only after this time. Earlier assignments may have been discarded.
   private var since: HybridTime
 
-  /// - Parameter since: The node's clock when the replica is opened. It is later than every
-  ///   timestamp assigned before the restart.
+  /// - Parameter since: The node's clock when the replica is opened. It is at least as late as
+  ///   every timestamp assigned before the restart.
   package init(since: HybridTime) {
     self.since = since
     olderThrough = since

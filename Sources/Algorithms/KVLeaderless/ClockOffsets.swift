@@ -8,9 +8,9 @@ package import KVBase
 package struct ClockOffsets: Sendable {
   /// Assumed maximum drift between two clocks, in parts per thousand.
   private static let driftPerMille: Int64 = 1
-  /// A peer that has not responded for this long, while another peer has, is considered down or
-  /// removed, and its measurement is discarded. If no peer responds, this node is isolated and
-  /// keeps all of its measurements.
+  /// A measurement older than this is discarded when any peer responds, because the measured peer
+  /// may be down or removed. If no peer responds, this node is isolated and keeps all of its
+  /// measurements.
   private static let silenceLimit = TimeAmount.seconds(60)
 
   private struct Peer: Sendable {

@@ -16,14 +16,15 @@ package struct HybridClock: Sendable {
   /// log, so that an idle node does not write to its disk.
   private static let idleMilliseconds: UInt64 = 60_000
 
-  /// At least as late as every timestamp that this clock has returned, observed or assigned.
+  /// At least as late as every timestamp that this clock has assigned, accepted in `observe` or
+  /// returned from `read`.
   package private(set) var time: HybridTime
   private var ceiling: HybridTime
   /// The next upper bound on assigned timestamps, while it is being written to the log.
   private var pendingCeiling: HybridTime?
   /// The hybrid clock's value at startup, which may be ahead of the physical clock. No timestamp is
-  /// assigned while the physical clock is far behind this value. `nil` once the physical clock has
-  /// come close enough.
+  /// assigned until the physical clock is at most half of `Limits.clockAheadMilliseconds` behind
+  /// this value. `nil` once `assignTimestamp` has found that to be so.
   private var start: HybridTime?
 
   /// Whether this hybrid clock follows the node's physical clock. False while the physical clock
@@ -57,7 +58,7 @@ package struct HybridClock: Sendable {
 
   /// Advances the clock to a timestamp received from another node or a client. Returns false, and
   /// changes nothing, if the timestamp is more than `Limits.clockAheadMilliseconds` ahead of the
-  /// physical clock. The caller must then reject the data that carried the timestamp.
+  /// physical clock. The caller must then reject any record with that timestamp.
   package mutating func observe(_ other: HybridTime, physical: UInt64) -> Bool {
     guard other <= latestAccepted(physical) else { return false }
     time = max(time, other)
@@ -76,13 +77,14 @@ package struct HybridClock: Sendable {
     followsPhysical ? max(time, HybridTime(milliseconds: physical)) : time
   }
 
-  /// Assigns a timestamp for a new version, later than every timestamp returned, observed or
-  /// assigned so far.
+  /// Assigns a timestamp for a new version, later than `time`. Returns `nil` if:
   ///
-  /// Returns `nil` if the timestamp would exceed the durable upper bound (`ceiling`), or would be
-  /// too far ahead for other nodes to accept. After a restart, the clock may be ahead by only half
-  /// of `Limits.clockAheadMilliseconds`, because the other nodes' physical clocks may be behind
-  /// this node's.
+  /// - The timestamp would exceed the durable upper bound (`ceiling`).
+  /// - The timestamp would be more than `Limits.clockAheadMilliseconds` ahead of the physical
+  ///   clock. Other nodes would reject it.
+  /// - The node has restarted, and the physical clock is still more than half of that limit behind
+  ///   `start`. A restart moves the hybrid clock forward to the stored ceiling. Waiting leaves a
+  ///   margin for nodes whose physical clocks are behind this node's.
   package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
     #if PlantedFaults

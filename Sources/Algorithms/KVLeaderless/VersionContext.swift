@@ -11,7 +11,7 @@ package struct VersionContext: Hashable, Sendable {
   package var live: [Version]
   package var seen: SeenVersions
   /// Every version at or below this time counts as seen. It is the stable time of the replicas that
-  /// served the read.
+  /// served the read, or zero if the reply had room for only some of the siblings.
   package var floor: HybridTime
 
   package init(live: [Version], seen: SeenVersions, floor: HybridTime) {

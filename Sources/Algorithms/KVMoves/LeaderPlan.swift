@@ -17,8 +17,8 @@ extension ClusterMap {
     }
   }
 
-  /// Returns the node that should lead `group`, given its current `leader`, or `nil` if the leader
-  /// should stay.
+  /// Returns the node that should lead `group`, which may be its current `leader`. `nil` also means
+  /// that the leader stays.
   ///
   /// Normally this is the preferred leader. A group keeps its leader during a replica move, because
   /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or

@@ -2,8 +2,8 @@ package import KVBase
 package import KVCommand
 internal import KVPlacement
 
-/// Predicts all replica moves that remain until the cluster map reaches its target placement,
-/// assuming that all expected nodes join.
+/// Predicts the moves of partition replicas that remain until the cluster map reaches its target
+/// placement, assuming that all expected nodes join.
 package struct MoveForecast: Sendable {
   package struct Move: Hashable, Sendable {
     package let group: GroupID

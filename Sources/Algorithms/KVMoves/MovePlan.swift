@@ -8,8 +8,8 @@ internal import KVPlacement
 /// The target placement depends only on the cluster map, so a new leader continues where the
 /// previous one stopped. Reachability affects only when a move runs.
 package struct MovePlan: Sendable {
-  /// The target placement, cached while the members are unchanged. It is expensive to compute, and
-  /// caching keeps the moves consistent with the prediction of `MoveForecast`.
+  /// The target placement, cached until it is reached or the members change. It is expensive to
+  /// compute, and caching keeps the moves consistent with the prediction of `MoveForecast`.
   private var target: (members: [MemberRecord], placement: Placement)?
 
   package init() {}

@@ -4,7 +4,8 @@ internal import KVPlacement
 
 extension ClusterMap {
   /// The placement that the cluster should reach, assuming that the running moves complete. Nodes
-  /// with less than their fair share gain replicas, and leaving nodes lose all of theirs.
+  /// with less than their fair share gain replicas. A leaving node loses all of its replicas,
+  /// unless no other node remains.
   var targetPlacement: Placement {
     func placed(_ record: MemberRecord) -> PlacementMember {
       PlacementMember(node: record.node, zone: record.zone)

@@ -20,9 +20,9 @@ extension Placement {
     return change.placement()
   }
 
-  /// Returns the placement after a node leaves. Each of its replicas goes to one of the failure
-  /// zones in which the partition has the fewest replicas. Within those zones, the node furthest
-  /// below its fair share is preferred.
+  /// Returns the placement after a node leaves. Each of its replicas goes to a node that has no
+  /// replica of that partition, in a failure zone with as few of the partition's replicas as
+  /// possible. Among those nodes, the one furthest below its fair share is preferred.
   ///
   /// If fewer nodes than `replication` remain, the replicas are not replaced.
   package func removing(

@@ -2,8 +2,8 @@ package import KVBase
 
 /// The assignment of partitions to nodes. The first node of each partition is its preferred leader.
 ///
-/// A placement is a pure function of the members, the partition count and the replication factor,
-/// so every node computes the same one.
+/// The initial placement is a pure function of the members, the partition count and the replication
+/// factor, so every node computes the same one. Later placements also depend on the previous one.
 package struct Placement: Hashable, Sendable {
   /// The nodes of each partition, indexed by partition. A node appears at most once in each list.
   package private(set) var replicas: [[NodeID]]

@@ -117,8 +117,9 @@ struct PlacementChange {
     for (number, list) in zip(lacking, takers) { lists[number].append(list[0]) }
   }
 
-  /// Returns the nodes that can take a replica of the partition: those in the failure zones where
-  /// it has the fewest replicas. The node furthest below its target replica count comes first.
+  /// Returns the nodes that can take a replica of the partition. Among the nodes without one, these
+  /// are the nodes whose failure zones have the fewest of its replicas. The node furthest below its
+  /// target replica count comes first.
   private func candidates(for number: Int) -> [Int] {
     let list = lists[number]
     let free = table.nodes.indices.filter { !list.contains($0) }

@@ -24,8 +24,8 @@ struct PersistentState: Sendable {
   private(set) var configuration: GroupConfiguration
   private(set) var configurationIndex: LogIndex
   private(set) var isVoter: Bool
-  /// The entries of the last append request, if all of them were new and no other entries were
-  /// waiting to be written. The next persist request reuses this array to avoid a copy.
+  /// The entries of an append request that await the next persist request, which reuses this array
+  /// to avoid a copy. Set only if all of them were new and no other entries were waiting.
   private var received: [LogEntry] = []
 
   init(_ recovery: RaftRecovery, id: ReplicaID) {

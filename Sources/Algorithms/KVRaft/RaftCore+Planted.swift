@@ -14,7 +14,7 @@ extension RaftCore {
     return persistent.emitPersist(into: &outputs)
   }
 
-  /// Whether the latest term and vote are durable. Until they are, this replica neither campaigns
+  /// Whether the latest term and vote are durable. Until they are, this replica neither requests
   /// nor grants pre-votes.
   var isVoteDurable: Bool {
     #if PlantedFaults

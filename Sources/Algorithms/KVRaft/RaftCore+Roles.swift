@@ -105,9 +105,9 @@ extension RaftCore {
 
   // MARK: Terms
 
-  /// Returns false if a message's term is implausibly far above the local term. Such a term is a
-  /// protocol violation: after adopting the largest possible term, a replica could never start
-  /// another election.
+  /// Returns false if a message's term is implausibly high, in itself or relative to the local
+  /// term. Such a term is a protocol violation: after adopting the largest possible term, a replica
+  /// could never start another election.
   package func admits(_ term: Term) -> Bool {
     guard term > persistent.term else { return true }
     return term.rawValue - persistent.term.rawValue <= Limits.termJump
@@ -127,7 +127,8 @@ extension RaftCore {
     case .voteResponse(let response) where response.isPreVote && response.granted:
       return true
     case .voteRequest(let request) where !request.isTransfer && isWithinLeaderLease(now: now):
-      // Neither the term nor the vote may change while a lease may be valid (dissertation §4.2.3).
+      // This request must not change the term or the vote while a lease may be valid (dissertation
+      // §4.2.3).
       return false
     case .voteRequest, .voteResponse, .appendResponse, .heartbeatResponse, .timeoutNow:
       becomeFollower(term: message.term, leader: nil, now: now, into: &outputs)
@@ -138,7 +139,8 @@ extension RaftCore {
     }
   }
 
-  /// Responds to a message with a lower term, so that its sender learns the current term.
+  /// Responds to an append, heartbeat or vote request with a lower term, so that its sender learns
+  /// the current term. Ignores other messages.
   func respondToStaleTerm(
     _ message: RaftMessage, from: ReplicaID, into outputs: inout RaftOutputs
   ) {
@@ -156,8 +158,8 @@ extension RaftCore {
     }
   }
 
-  /// Returns whether votes must be withheld: either this replica is the leader, or it heard from a
-  /// leader whose lease may still be valid. Leadership transfers are exempt, because the leader has
+  /// Returns whether votes must be withheld: either this replica is the leader, or it may have
+  /// confirmed a lease that is still valid. Leadership transfers are exempt, because the leader has
   /// revoked its lease.
   func isWithinLeaderLease(now: Instant) -> Bool {
     roleState.isLeader || election.isWithinLeaderLease(now: now)

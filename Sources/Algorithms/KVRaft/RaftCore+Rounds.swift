@@ -16,9 +16,11 @@ extension RaftCore {
     confirmRounds(into: &outputs)
   }
 
-  /// Starts one heartbeat round that confirms leadership for all reads received in this event loop
-  /// iteration. The round must start after the reads arrived. It uses heartbeats because heartbeat
-  /// responses, unlike append responses, do not wait for entries to be written.
+  /// Starts one heartbeat round that confirms leadership for all reads that await a round. The
+  /// reads keep waiting if too many rounds are unconfirmed or no entry of this term is committed.
+  ///
+  /// The round must start after the reads arrived. It uses heartbeats because heartbeat responses,
+  /// unlike append responses, do not wait for entries to be written.
   mutating func startReadRound(now: Instant, into outputs: inout RaftOutputs) {
     guard rounds.hasUnassignedTickets, rounds.hasRoom, let index = readIndexForNewRound else {
       return

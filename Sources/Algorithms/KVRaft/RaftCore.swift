@@ -59,7 +59,7 @@ package struct RaftCore: Sendable {
   var persistent: PersistentState
   var volatile: VolatileState
   var election: ElectionState
-  // Leader-only state; empty in any other role.
+  // Leader-only state.
   var replication: Replication
   var rounds: ReadRounds
   var leadership: Leadership = .none
@@ -114,7 +114,7 @@ package struct RaftCore: Sendable {
   package var baseIndex: LogIndex { persistent.log.baseIndex }
   /// The current configuration: the latest one in the log, whether or not it is committed.
   package var configuration: GroupConfiguration { persistent.configuration }
-  /// Returns the term of the entry at `index`, or `nil` if the index is outside the log.
+  /// Returns the term at `index`, or `nil` if `index` is outside `baseIndex...lastIndex`.
   package func term(at index: LogIndex) -> Term? { persistent.log.term(at: index) }
 
   /// The time at which `tick` next has work to do. It may also be called earlier or later.

@@ -3,13 +3,13 @@ package import KVBase
 /// Timeouts and size limits of a replica. All replicas of a group must use the same lease length
 /// and drift bound.
 package struct RaftSettings: Sendable {
-  /// A follower requests pre-votes after a random time in [timeout, 2 × timeout) without contact
-  /// with a leader. A leader steps down after this long without contact with a majority
+  /// A follower normally requests pre-votes after a random time in [timeout, 2 × timeout) without
+  /// contact with a leader. A leader steps down after this long without contact with a majority
   /// (check-quorum).
   package var electionTimeout: TimeAmount = .milliseconds(300)
   package var heartbeatInterval: TimeAmount = .milliseconds(30)
   /// How long the leader may serve lease reads, measured from when it sent a heartbeat round that a
-  /// majority confirmed. Must be less than the election timeout.
+  /// majority confirmed. This plus `leaseDriftBound` must be less than the election timeout.
   package var leaseLength: TimeAmount = .milliseconds(100)
   /// Maximum clock drift during a lease. Voters withhold their votes this much longer than the
   /// lease.

@@ -12,8 +12,8 @@ struct EndedSagaIndex: Sendable {
   /// The sagas, earliest end first. Elements before index `first` have been purged.
   private var sagas: [EndedSaga] = []
   private var first = 0
-  /// Maps a saga's name to its sequence number among all sagas ever added, including purged ones.
-  /// Never iterated, because dictionary order is not deterministic.
+  /// Maps a remembered saga's name to its index in `sagas` plus `dropped`. Never iterated, because
+  /// dictionary order is not deterministic.
   private var positions: [Bytes: Int] = [:]
   /// The number of elements removed from the front of `sagas`.
   private var dropped = 0

@@ -1,6 +1,5 @@
-/// Deliberate bugs in the saga rules, which prove that the checks would detect them. They are
-/// compiled in only if the package trait `PlantedFaults` is set, and are never enabled in a release
-/// build.
+/// Deliberate bugs in the saga rules, which prove that the checks would detect them. They can be
+/// enabled only in a build with the package trait `PlantedFaults`, which is off by default.
 package enum SagaFault: String, Sendable, CaseIterable {
   /// Bug: a compensation takes effect every time that it is delivered.
   case undoneTwice

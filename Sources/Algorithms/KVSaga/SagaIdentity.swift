@@ -23,8 +23,8 @@ package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
 }
 
 /// Identifies one run of a saga, that is, one attempt to execute all of its steps. A saga that
-/// conflicts with another saga's write intent is compensated and restarts as a new run. Late
-/// messages for the earlier run do not affect the new one.
+/// conflicts with another saga's write intent is compensated and normally restarts as a new run.
+/// Late messages for the earlier run do not affect the new one.
 package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// The group that coordinates the saga and has it in its log.
   package var coordinator: GroupID
@@ -44,8 +44,8 @@ package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible 
 }
 
 /// A saga's priority in conflicts: the older saga has priority. A saga keeps its age when it
-/// restarts, so it eventually becomes the oldest, and younger sagas can then no longer take a key
-/// ahead of it.
+/// restarts. If it keeps restarting, it becomes the oldest, and younger sagas can then no longer
+/// take a key ahead of it.
 package struct SagaAge: Hashable, Comparable, Sendable {
   /// The timestamp of the coordinator's log entry that first started the saga.
   package var milliseconds: UInt64

@@ -170,7 +170,7 @@ package struct ClientID: Hashable, Comparable, Sendable, CustomStringConvertible
     self.createdMilliseconds = createdMilliseconds
     self.random = random
   }
-  /// The ID used for internal commands that need no client session.
+  /// The ID used without a client session: for internal commands and ap writes.
   @inlinable package static var none: ClientID { ClientID(createdMilliseconds: 0, random: 0) }
   @inlinable package static func < (a: Self, b: Self) -> Bool {
     a.createdMilliseconds != b.createdMilliseconds

@@ -11,8 +11,8 @@ package enum Limits {
   @inlinable package static var keyspaceNameBytes: Int { 64 }
   /// Maximum number of keyspaces. Creating another fails with RESOURCE_EXHAUSTED.
   @inlinable package static var keyspaces: Int { 1024 }
-  /// Maximum number of ID ranges in the set of dropped keyspaces; further drops then fail with
-  /// RESOURCE_EXHAUSTED. Each keyspace that is live, or not yet deleted locally, can split a range.
+  /// Maximum number of ID ranges in a group's set of dropped keyspaces. A drop that needs another
+  /// gets RESOURCE_EXHAUSTED. Each keyspace that is not yet deleted locally can split a range.
   @inlinable package static var droppedKeyspaceRanges: Int { 65_536 }
   /// Maximum number of keyspace deletions that a group's leader has in flight. The rest wait.
   @inlinable package static var dropsInFlight: Int { 64 }
@@ -28,21 +28,22 @@ package enum Limits {
   @inlinable package static var partitions: Int { 4096 }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
   @inlinable package static var metaVoters: Int { 5 }
-  /// Default maximum number of concurrent partition moves; the rest wait. A cluster that has had an
-  /// ap keyspace uses `stagedMovesAtOnce`, because ap moves mostly wait between their stages.
+  /// Default maximum number of concurrent partition moves; the rest wait unless they replace a lost
+  /// replica. A cluster that has had an ap keyspace uses `stagedMovesAtOnce`, because ap moves
+  /// mostly wait between their stages.
   @inlinable package static var movesAtOnce: Int { 4 }
   @inlinable package static var stagedMovesAtOnce: Int { 12 }
-  /// Allowed range of a node's transfer rate limit, in bytes per second. Other values are clamped.
+  /// Range to which a node clamps its configured transfer rate limit, in bytes per second.
   @inlinable package static var transferRates: ClosedRange<Int> { (1 << 20)...(1 << 32) }
-  /// A replica move is aborted if its target node is unreachable for this long. The move starts
-  /// again when the node returns.
+  /// A partition move is aborted if its target node is unreachable for this long, unless a current
+  /// voter is lost. The move starts again when the node returns.
   @inlinable package static var moveTargetTimeout: TimeAmount { .seconds(30) }
 
   // Maximum bytes of a frame. A larger frame closes the connection with a GOAWAY that explains why.
   @inlinable package static var frameBytes: Int { 4 << 20 }
-  /// Maximum bytes of a frame before HELLO. A larger frame closes the connection.
+  /// Maximum bytes of a frame on an inbound connection before HELLO. A larger frame closes it.
   @inlinable package static var helloFrameBytes: Int { 4096 }
-  /// Maximum time to wait for HELLO on a new connection. The connection is then closed.
+  /// Maximum time to wait for HELLO on an inbound connection. The connection is then closed.
   @inlinable package static var helloTimeout: TimeAmount { .seconds(10) }
   /// When the connection limit is reached, the oldest connection that has not sent HELLO is closed
   /// to make room for a new one, provided that it has been open for at least this long.
@@ -74,10 +75,10 @@ package enum Limits {
   @inlinable package static var connectionReadBytes: Int { 8 << 20 }
   /// Maximum bytes of a PING payload. A larger PING is a protocol violation.
   @inlinable package static var pingBytes: Int { 64 }
-  /// Maximum records and bytes of a scan page. The page then ends with a continuation token.
+  /// Maximum records and bytes of a scan page. The first record is included regardless of its size.
   @inlinable package static var pageRecords: Int { 1024 }
   @inlinable package static var pageBytes: Int { 1 << 20 }
-  /// Maximum bytes of one metadata value in a request. A longer value is rejected.
+  /// Maximum bytes of a request's metadata value, except a causal context. More is rejected.
   @inlinable package static var metadataBytes: Int { 4096 }
   /// Maximum bytes of an error message on the wire. A longer message is truncated.
   @inlinable package static var errorMessageBytes: Int { 1024 }
@@ -89,14 +90,14 @@ package enum Limits {
   /// recently used sessions are evicted.
   @inlinable package static var resultsPerGroup: Int { 1 << 18 }
   /// Maximum number of client sessions per partition. At the limit, an ended session is evicted, or
-  /// the least recently used one if none has ended. A client without a session is then rejected
-  /// unless it was created later than the evicted client.
+  /// the least recently used one if none has ended. Clients created ahead of the log's clock are
+  /// spared. A client without a session is then rejected unless it is newer than the evicted one.
   @inlinable package static var sessionsPerGroup: Int { 4096 }
   /// Maximum number of a partition's client sessions whose client ID has a timestamp later than the
   /// log's clock. Further such clients are rejected without effect and sent a timestamp to use.
   @inlinable package static func sessionsAhead(of sessions: Int) -> Int { max(1, sessions / 4) }
-  /// Maximum milliseconds by which the timestamp in a client ID may be ahead of the leader's clock.
-  /// Beyond this, the leader proposes nothing and sends the client a timestamp to use instead.
+  /// Maximum milliseconds by which a client ID's timestamp may be ahead of both the leader's clock
+  /// and the log's. Beyond this, the leader proposes nothing and sends a timestamp to use instead.
   @inlinable package static var creationAheadMilliseconds: UInt64 { 10_000 }
 
   // Raft.
@@ -106,9 +107,9 @@ package enum Limits {
   /// Highest term that a replica adopts from a message, so that a next term always exists. A
   /// message with a higher term is a protocol violation.
   @inlinable package static var highestTerm: UInt64 { 1 << 63 }
-  /// Maximum bytes of entries in one append message. The rest go in later messages.
+  /// Maximum bytes of entries in one append message, unless it has one entry. The rest follow.
   @inlinable package static var appendBytes: Int { 1 << 20 }
-  /// Maximum unacknowledged bytes of entries per follower. Replication to the follower then pauses.
+  /// Unacknowledged bytes of entries per follower at which replication to that follower pauses.
   @inlinable package static var inflightBytes: Int { 4 << 20 }
   /// Maximum number of unacknowledged appends per follower. Replication to it then pauses.
   @inlinable package static var inflightAppends: Int { 1024 }
@@ -129,8 +130,8 @@ package enum Limits {
   /// Maximum bytes of a node's log that are not yet durable. Above this, the node accepts no
   /// entries from other leaders, which resend them later.
   @inlinable package static var undurableBytes: Int { 64 << 20 }
-  /// Maximum bytes of applied entries cached by all groups of a node; older ones are read from
-  /// disk. Each group gets an equal share, between `minimumTailBytes` and `logTailBytes`.
+  /// Bytes of applied entries that a node's groups may cache; older ones are read from disk. Each
+  /// group gets an equal share, clamped to `minimumTailBytes...logTailBytes`.
   @inlinable package static var nodeTailBytes: Int { 64 << 20 }
   @inlinable package static var minimumTailBytes: Int { 64 << 10 }
   /// Maximum bytes of committed but unapplied entries on a follower, which then accepts no entries
@@ -153,7 +154,7 @@ package enum Limits {
   @inlinable package static var updatesPerDatagram: Int { 64 }
   /// Maximum bytes of a gossip datagram. A larger datagram is ignored.
   @inlinable package static var datagramBytes: Int { 1400 }
-  /// An update that raises a member's incarnation number by this much or more is ignored.
+  /// An update that raises a member's known incarnation number by this much or more is ignored.
   @inlinable package static var incarnationJump: UInt64 { 1 << 32 }
   /// Maximum number of unanswered gossip pings. At the limit, no further member is probed.
   @inlinable package static var openProbes: Int { 256 }
@@ -174,13 +175,13 @@ package enum Limits {
   @inlinable package static var persistsInFlight: Int { 64 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
   @inlinable package static var waitingReads: Int { 16_384 }
-  /// Maximum bytes of entries in one apply batch of a group. The rest go in later batches.
+  /// Maximum bytes of a group's apply batch, unless it has one entry. The rest go in later batches.
   @inlinable package static var applyBytes: Int { 256 << 10 }
-  /// Maximum bytes of entries that all groups apply in one event loop iteration. The rest wait for
-  /// the next iteration, so that the backlog from a stall does not delay heartbeats.
+  /// Bytes of entries after which a node's groups apply no more in one event loop iteration. The
+  /// rest wait, so that the backlog from a stall does not delay heartbeats.
   @inlinable package static var applyTurnBytes: Int { 512 << 10 }
   /// When entries need records from disk before they can be applied: the maximum number of records
-  /// fetched per group at a time, and the maximum bytes per read job. The rest are fetched later.
+  /// fetched per group at a time, and the bytes after which a read job stops. The rest follow.
   @inlinable package static var applyLookups: Int { 64 }
   @inlinable package static var applyLookupBytes: Int { 256 << 10 }
   /// Maximum groups that fetch records from disk at once, and total bytes fetched. Others wait.
@@ -198,13 +199,13 @@ package enum Limits {
   @inlinable package static var waitingReports: Int { 1024 }
   /// Maximum time a congested client may read none of its replies. It is then disconnected.
   @inlinable package static var longestCongestion: TimeAmount { .seconds(30) }
-  /// Maximum bytes of replies per event loop iteration. Further reads wait for the next iteration.
+  /// Bytes of replies in one event loop iteration after which further reads wait for the next.
   @inlinable package static var turnReplyBytes: Int { 4 << 20 }
   /// Maximum number of concurrent client reads from disk; others wait. The first limit is for
   /// single records. The second is for scans and multi-gets, whose replies can be megabytes each.
   @inlinable package static var recordReads: Int { 32 }
   @inlinable package static var pageReads: Int { 8 }
-  /// Maximum bytes of one snapshot chunk. The remaining data goes in later chunks.
+  /// Approximate bytes of one snapshot chunk. A single large record can exceed this.
   @inlinable package static var snapshotChunkBytes: Int { 256 << 10 }
 
   // Leaderless replication (ap keyspaces).
@@ -213,7 +214,7 @@ package enum Limits {
   @inlinable package static var apOperations: Int { 32_768 }
   /// Maximum bytes of a node's unsent ap writes that wait for peers. More gets RESOURCE_EXHAUSTED.
   @inlinable package static var waitingWriteBytes: Int { 64 << 20 }
-  /// Limits on a node's pending ap storage queries. At `clientQueries`, clients get
+  /// Limits on a node's pending ap storage queries. Near `clientQueries`, clients get
   /// RESOURCE_EXHAUSTED. At `readQueries`, reads from other nodes are dropped, so those nodes try
   /// another replica. At `queries`, hint delivery and anti-entropy rounds have to restart.
   @inlinable package static var clientQueries: Int { 32_768 }
@@ -224,10 +225,10 @@ package enum Limits {
   @inlinable package static var apReadBytes: Int { 16 << 20 }
   /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
   @inlinable package static var outstandingUpdateBytes: Int { 8 << 20 }
-  /// Maximum number of siblings of one key, including writes in progress. The coordinator rejects a
-  /// write that would add another. A merge never rejects siblings.
+  /// Maximum number of siblings of one key, including writes in progress. A write that would add
+  /// another is rejected, unless it shrinks an oversized record. A merge never rejects siblings.
   @inlinable package static var siblings: Int { 100 }
-  /// Maximum bytes of a key's siblings. Writes beyond `siblingBytes(ofReplicas:)` are rejected.
+  /// Maximum bytes of a key's siblings. Writes are checked against `siblingBytes(ofReplicas:)`.
   @inlinable package static var siblingBytes: Int { 1 << 20 }
   /// Maximum bytes of a key's siblings after all replicas have merged them. Replicas that are cut
   /// off from each other accept writes independently, so each may accept only an equal share.
@@ -246,7 +247,7 @@ package enum Limits {
   /// Maximum number of tombstones and expired values that one background step selects for purging.
   /// The next apply purges them, and a later step selects the rest.
   @inlinable package static var dueRows: Int { 1024 }
-  /// Maximum records and bytes read by one step of a background scan or scrub. The rest follow.
+  /// Records or bytes after which one step of a background scan or scrub stops. The rest follow.
   @inlinable package static var scannedRecords: Int { 8192 }
   @inlinable package static var scannedBytes: Int { 4 << 20 }
   /// Maximum rate of a scrub (a full comparison of a partition's replicas): records hashed per
@@ -255,7 +256,7 @@ package enum Limits {
   @inlinable package static var scrubBytesPerSecond: UInt64 { 32 << 20 }
   /// Maximum number of unresolved differences listed in a repair reply. The rest are only counted.
   @inlinable package static var undecidedRecords: Int { 64 }
-  /// Maximum bytes of hints kept for one other node, and their maximum age in milliseconds. Above
+  /// Default maximum bytes of hints kept for one node, and their maximum age in milliseconds. Above
   /// either, all hints for an affected replica are dropped, and anti-entropy repairs that replica.
   @inlinable package static var hintBytes: Int { 1 << 30 }
   @inlinable package static var hintAgeMilliseconds: UInt64 { 3 * 3_600_000 }
@@ -281,13 +282,13 @@ package enum Limits {
   @inlinable package static var transferLogBytes: Int { 1 << 30 }
   /// Maximum bytes of one log batch. A larger batch is a bug in the caller and stops the node.
   @inlinable package static var logBatchBytes: Int { 1 << 30 }
-  /// A Raft group without a leader cannot compact its entries, so they are copied to the end of the
-  /// shared log to free old segments. A group with more bytes than this is not copied, and keeps
-  /// its segments in use until it has a leader again.
+  /// A Raft group without a leader cannot compact its entries, so they may be copied to the end of
+  /// the shared log to free old segments. A group with more bytes than this is not copied, and
+  /// keeps its segments in use until it has a leader again.
   @inlinable package static var logRewriteBytes: Int { 64 << 20 }
   /// Maximum bytes of one log write, unless it is a single record. More is split into several.
   @inlinable package static var logWriteBytes: Int { 4 << 20 }
-  /// Maximum bytes written to the log before a sync is forced, even if more writes are queued. The
+  /// Unsynced bytes in the log after which a sync is forced, even if more writes are queued. The
   /// limit is small so that a busy disk is not mistaken for a stalled disk.
   @inlinable package static var logSyncBytes: Int { 4 << 20 }
   /// Maximum payload bytes of a data record. A larger one is a caller bug and stops the node.
@@ -334,8 +335,8 @@ package enum Limits {
   /// Maximum bytes of old values that a partition keeps for sagas. New compensatable steps then
   /// wait.
   @inlinable package static var sagaSavedValueBytes: Int { 16 << 20 }
-  /// Maximum number of running sagas per partition; further sagas are rejected. Up to the same
-  /// number of additional sagas may be stuck, waiting for an operator.
+  /// Maximum number of running sagas per partition; further sagas are rejected. Stuck sagas, which
+  /// wait for an operator, do not count, but the total is capped at twice this number.
   @inlinable package static var liveSagas: Int { 1024 }
   /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The
   /// oldest are then purged. Submitting a remembered ID does not start a new saga.
@@ -376,13 +377,13 @@ package enum Limits {
   @inlinable package static var connectionOutputBytes: Int { 64 << 20 }
   /// Maximum number of connections waiting to be accepted. The kernel turns further ones away.
   @inlinable package static var listenBacklog: Int { 1024 }
-  /// Number of file descriptors reserved for files, logs and peers. A connection that would use one
-  /// is accepted and closed immediately, at most once every `refusalPauseMilliseconds`.
+  /// Number of file descriptors kept free of clients, for files, logs and peers. A connection with
+  /// no room is accepted and closed immediately, at most once every `refusalPauseMilliseconds`.
   @inlinable package static var reservedFileDescriptors: Int { 256 }
   @inlinable package static var refusalPauseMilliseconds: UInt64 { 10 }
-  /// Maximum time to establish a connection. The attempt then fails with `timedOut`.
+  /// Default maximum time to establish a connection. The attempt then fails with `timedOut`.
   @inlinable package static var connectTimeout: TimeAmount { .seconds(5) }
-  /// Maximum time a closing connection spends sending its remaining output. It then closes anyway.
+  /// Default time that a closing connection has to send its remaining output before it closes.
   @inlinable package static var closeFlushTimeout: TimeAmount { .seconds(2) }
   /// TCP keepalive: idle seconds before the first probe, seconds between probes, and the maximum
   /// number of unanswered probes. The connection then fails, after 30 s in total.

@@ -29,11 +29,11 @@
     case commitOldTermByCounting
     /// A leader commits up to the highest match index instead of the majority's match index.
     case commitAtHighestMatch
-    /// A write is acknowledged to the client as soon as it is proposed.
+    /// An unconditional put is acknowledged to the client as soon as it is proposed.
     case acknowledgeBeforeCommit
     /// A follower acknowledges entries before they are durable in its log.
     case acknowledgeBeforeDurable
-    /// A follower truncates its log after every append, even if there is no conflict.
+    /// A follower truncates uncommitted entries that an append overlaps, even without a conflict.
     case truncateOnEveryAppend
     /// When a leader appends an entry, it writes the preceding entry to its log a second time.
     case leaderRewritesEntry
@@ -104,9 +104,9 @@
 
     // State machine.
 
-    /// The condition of a conditional write is ignored.
+    /// The condition of a conditional put is ignored.
     case conditionIgnored
-    /// A retry is executed again: client sessions are recorded but never checked.
+    /// A retry is executed again, because client sessions are neither recorded nor checked.
     case sessionsIgnored
     /// A client session is evicted without recording the eviction. If that client retries, it is
     /// treated as a new client instead of being rejected as expired.
@@ -242,8 +242,8 @@
       self == .copyJudgedByStartCount || self == .positionsForgotten
     }
 
-    /// Whether the fault is active on `node`. Faults that make replicas diverge are planted on only
-    /// one node, so that it differs from the others.
+    /// Whether the fault is active on `node`. The two faults that skip entries on one replica are
+    /// planted only on node 2, so that it differs from the others.
     package func isPlanted(in node: NodeID) -> Bool {
       switch self {
       case .entrySkippedOnOneReplica, .oneEffectLost: node.rawValue == 2

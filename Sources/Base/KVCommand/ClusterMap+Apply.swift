@@ -60,8 +60,8 @@ extension ClusterMap {
     return .keyspace(descriptor)
   }
 
-  /// Records a member's data directory ID and address. If the node is not a member, the result is
-  /// `directoryIDConflict(recorded: 0)`.
+  /// Records a member's data directory ID and address. Returns `directoryIDConflict` if the ID was
+  /// declared lost, another ID is recorded, or the node is not a member.
   private mutating func register(_ member: MemberRecord) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == member.node }) else {
       return .directoryIDConflict(recorded: 0)

@@ -14,7 +14,7 @@ extension ClusterMap {
 
   mutating func add(_ member: MemberRecord) -> CommandResult {
     if let known = self.member(member.node) {
-      // The request is a duplicate, or comes from a node that was replaced.
+      // Accept a repeated request, as long as no data directory is recorded for the node.
       return known.directoryID == 0 && known.address == member.address
         ? .done : .memberRefused(.exists)
     }

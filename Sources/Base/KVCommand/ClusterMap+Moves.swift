@@ -2,8 +2,8 @@ internal import KVBase
 
 /// Replica moves: starting, advancing, completing and aborting them, and the operator's controls.
 extension ClusterMap {
-  /// Starts moving the group to the given nodes, superseding any unfinished move. Replicas that
-  /// stay keep their IDs; added replicas get new IDs.
+  /// Starts moving the group to the given nodes, superseding any unfinished move. A node without a
+  /// reusable replica gets a new replica ID. Does nothing if the group or a node is unknown.
   mutating func move(
     _ group: GroupID, _ voters: [NodeID], _ learners: [NodeID]
   ) -> CommandResult {

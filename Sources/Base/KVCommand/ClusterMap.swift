@@ -4,8 +4,8 @@ package import KVBase
 ///
 /// The map is the replicated state of the meta group, and only that group's log entries change it.
 /// The first version is also installed by an entry (`MetaCommand.bootstrap`). Nodes and clients
-/// receive each version as an input and route requests by the map alone. Before bootstrap the map
-/// is `empty` and has epoch 0.
+/// receive the map as an input and route requests by it. Before bootstrap the map is `empty` and
+/// has epoch 0.
 package struct ClusterMap: Hashable, Sendable {
   /// Incremented on every change. 0 means that the cluster is not bootstrapped.
   package var epoch: Epoch
@@ -19,8 +19,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var replication: UInt8 = 3
   /// Number of the most recently planned replica move. Moves are numbered from 1.
   package var lastMove: UInt32 = 0
-  /// Whether an ap keyspace exists or has ever existed. If so, replica moves go through every
-  /// `MoveStage`, because a new ap replica must uphold the guarantees that the old replicas gave.
+  /// Whether an ap keyspace exists or has ever existed. If so, partition moves other than aborts go
+  /// through every `MoveStage`, because a new ap replica must uphold the old replicas' guarantees.
   package var hasHadAPKeyspace = false
   package var movePolicy = MovePolicy()
   package var leaderChoices = LeaderChoices()

@@ -17,7 +17,7 @@ package struct SessionStamp: Hashable, Sendable {
     self.lowestUnacknowledged = lowestUnacknowledged
   }
 
-  /// The stamp of commands that the system proposes internally, which are safe to repeat.
+  /// The stamp of ap writes and of internal commands, which are not deduplicated.
   package static var none: SessionStamp {
     SessionStamp(client: .none, sequence: 0, lowestUnacknowledged: 0)
   }

@@ -1,10 +1,11 @@
 package import KVBase
 
-/// The result of applying a command. It depends only on the log entry and the group's state. The
-/// result is stored in the client session, so that a retry gets the same result as the first
-/// attempt.
+/// The result of applying a command. It depends only on the log entry and the group's state. If a
+/// client's command is executed, the result is stored in the client session, so that a retry gets
+/// the same result.
 package enum CommandResult: Hashable, Sendable {
-  /// A put took effect; the record's new version is the entry's index.
+  /// A put took effect, and the record's new version is the entry's index. Also returned for an
+  /// accepted saga.
   case written(version: LogIndex)
   /// A delete took effect, or there was nothing to delete.
   case deleted(existed: Bool, version: LogIndex)
@@ -46,13 +47,14 @@ package enum CommandResult: Hashable, Sendable {
   case noSuchKeyspace
   case tooManyKeyspaces
   case invalidName
-  /// The cluster map records a different data directory ID for the node.
+  /// The node's data directory ID was declared lost or differs from the recorded one, or the node
+  /// is not a member.
   case directoryIDConflict(recorded: UInt64)
   /// A saga has locked the key; nothing changed.
   case locked(saga: Bytes)
-  /// A saga or a saga step was rejected; nothing changed.
+  /// A saga, a saga step or an operator command for a saga was rejected.
   case sagaRefused(SagaRefusal)
-  /// A membership change was rejected; nothing changed.
+  /// A membership change or a related cluster map change was rejected; nothing changed.
   case memberRefused(MemberRefusal)
   /// The saga was not started because the creation time in its ID is in the future. `milliseconds`
   /// is the current time according to the coordinator partition's log.
@@ -134,8 +136,8 @@ package enum Conclusion: Hashable, Sendable {
   /// The mutation cannot be applied to the record's current value; nothing changed. The string
   /// gives the reason.
   case outOfRange(String)
-  /// This attempt had no effect, and the group can no longer determine whether an earlier attempt
-  /// did.
+  /// The client session check rejected this attempt without effect. An earlier attempt may have
+  /// taken effect.
   case sessionRefused
   /// The client reused the sequence number of a different command; nothing changed.
   case misuse
@@ -149,8 +151,7 @@ package enum Conclusion: Hashable, Sendable {
 }
 
 extension CommandResult {
-  /// Classifies the result. Code that handles mutations uses this instead of matching on individual
-  /// cases, so that results are classified in one place.
+  /// Classifies the result, so that callers need not match on individual cases.
   package var conclusion: Conclusion {
     switch self {
     case .written(let version), .deleted(_, let version), .added(_, let version),

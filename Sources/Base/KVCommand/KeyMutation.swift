@@ -4,11 +4,11 @@ package import KVBase
 ///
 /// Each kind of mutation is defined in its own file (`KeyMutation+Put.swift`, …), which contains
 /// its fields, encoding, limits, requirements and effect. This file lists the kinds and dispatches
-/// to them. The higher layers treat a `KeyMutation` as opaque: `ClientOperation.mutate`,
-/// `CommandBody.mutate`, the node's router (`Command.target`) and `StateMachines.apply`.
-/// `StateMachines.apply` reads the record if `needsRecord` is true, computes the `effect` and
-/// writes it. The mutation's result is a case of `CommandResult`, and the result's `conclusion`
-/// classifies it for the client.
+/// to them. For ordinary cp writes, the higher layers treat a `KeyMutation` as opaque:
+/// `ClientOperation.mutate`, `CommandBody.mutate`, the node's router (`Command.target`) and
+/// `StateMachines.apply`. `StateMachines.apply` reads the record if `needsRecord` is true, computes
+/// the `effect` and writes it. The mutation's result is a case of `CommandResult`, and the result's
+/// `conclusion` classifies it for the client.
 ///
 /// docs/internals/adding-a-mutation.md lists the files to change for a new kind.
 package enum KeyMutation: Hashable, Sendable {

@@ -33,8 +33,8 @@ package struct LeaderChoice: Hashable, Sendable {
 /// Preferred leaders that override the default, which is each group's first voter.
 ///
 /// The overrides are stored separately instead of reordering the voters, because the first voter
-/// also drives the partition's anti-entropy rounds. That role may only change together with the
-/// epoch of the replica set.
+/// also drives the partition's anti-entropy rounds. Unless that voter is declared lost, the role
+/// may only change together with the epoch of the replica set.
 package struct LeaderChoices: Hashable, Sendable {
   /// Sorted by group ID.
   private var choices: [LeaderChoice] = []

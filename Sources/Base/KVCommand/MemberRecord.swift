@@ -14,7 +14,7 @@ package struct MemberRecord: Hashable, Sendable {
 
   package var node: NodeID
   /// The data directory ID, chosen at random when the directory is created, so a wiped disk gets a
-  /// different ID. 0 until the node has registered.
+  /// different ID. 0 until the node has registered, and again after its disk is declared lost.
   package var directoryID: UInt64
   /// The `host:port` at which the node serves.
   package var address: String
@@ -38,8 +38,8 @@ package struct MemberRecord: Hashable, Sendable {
   }
 
   package var isLeaving: Bool { state == .leaving }
-  /// Whether the cluster is waiting for this node to register a data directory. That is the case
-  /// after the node was added or its disk was declared lost.
+  /// Whether the node was added or its disk was declared lost, and it has not registered a data
+  /// directory since.
   package var isExpected: Bool { directoryID == 0 && firstMove > 0 }
 
   /// Whether `replica` was on a disk of this node that was declared lost.

@@ -6,8 +6,8 @@ package enum MetaCommand: Hashable, Sendable {
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
-  /// Records a member's data directory ID and address at first contact. Rejected if a different
-  /// data directory ID is already recorded.
+  /// Records a member's data directory ID and address, at first contact or after an address change.
+  /// Rejected if the node is not a member, the ID was declared lost, or a different ID is recorded.
   case registerMember(MemberRecord)
   /// Allows the node with the given ID, address and zone to join.
   case addMember(MemberRecord)
@@ -16,7 +16,8 @@ package enum MetaCommand: Hashable, Sendable {
   /// Declares the node's data directory with the given ID permanently lost. A new data directory
   /// may then join under the same node ID.
   case replaceMember(NodeID, directoryID: UInt64)
-  /// Makes the node transfer leadership of all groups that it leads.
+  /// Makes the node transfer leadership of its groups where possible. Rejected if the node is
+  /// leaving.
   case drainMember(NodeID)
   /// Makes a drained or leaving node active again.
   case undrainMember(NodeID)
@@ -27,12 +28,12 @@ package enum MetaCommand: Hashable, Sendable {
   case pauseMoves(Bool)
   /// Sets the limits in `MovePolicy`; 0 selects the default.
   case limitMoves(atOnce: UInt16, bytesPerSecond: UInt64)
-  /// Pauses moves and aborts the partition moves that are in progress. A move continues if one of
-  /// the partition's current voters is lost (`ClusterMap.canAbortMove`).
+  /// Pauses moves and aborts the partition moves for which `ClusterMap.canAbortMove` holds.
   case abortMoves
-  /// Aborts the move with this number, so that the group returns to its previous replicas.
+  /// Aborts the move with this number, so that the group returns to its previous replicas. Has no
+  /// effect unless `ClusterMap.canAbortMove` holds.
   case abortMove(GroupID, number: UInt32)
-  /// Moves the group to the given nodes. The preferred leader comes first.
+  /// Moves the group to the given nodes. The first voter is the default preferred leader.
   case move(GroupID, voters: [NodeID], learners: [NodeID])
   /// Advances the partition's move with this number to the given stage. Proposed when the
   /// partition's ap replicas are ready for that stage.

@@ -2,8 +2,7 @@ internal import KVBase
 
 /// The operator's settings for replica moves.
 package struct MovePolicy: Hashable, Sendable {
-  /// While true, no new partition move starts. The exception is a move that rebuilds a lost replica
-  /// on the same node.
+  /// While true, a partition move starts only to abort another move or to handle a lost replica.
   package var isPaused = false
   /// Maximum number of partitions that move concurrently; 0 selects the default.
   package var atOnce: UInt16 = 0

@@ -3,7 +3,7 @@ package import KVBase
 /// A read of one group's state.
 package enum ReadCommand: Hashable, Sendable {
   case get(keyspace: KeyspaceID, key: Bytes)
-  /// Reads all keys from one snapshot. The results are in the order of the keys.
+  /// Reads several keys, from one snapshot in a cp keyspace. The results are in key list order.
   case multiGet(keyspace: KeyspaceID, keys: [Bytes])
   case scan(ScanCommand)
   /// Performs the wrapped read, but also returns the uncommitted values that running sagas have
@@ -52,8 +52,8 @@ package struct ScanCommand: Hashable, Sendable {
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
-  /// Maximum number of records, at most `Limits.pageRecords`. A page also ends when it reaches
-  /// `Limits.pageBytes`.
+  /// Maximum number of records, at most `Limits.pageRecords`. A page may end earlier, for example
+  /// when it reaches `Limits.pageBytes`.
   package var limit: Int
 
   package init(
@@ -101,6 +101,6 @@ package enum ReadResult: Hashable, Sendable {
   /// `more` is true if further records follow this page.
   case page([ScannedRecord], more: Bool)
   case keyspaceDropped
-  /// The values of a multi-get exceed `Limits.multiGetBytes` in total.
+  /// The values of a multi-get and their record headers exceed `Limits.multiGetBytes` in total.
   case tooLarge
 }

@@ -23,7 +23,8 @@ package struct ReplicaSet: Hashable, Sendable {
   package var nextVoters: [ReplicaID] { move?.voters ?? voters }
   /// The voters that the move adds.
   package var incoming: [ReplicaID] { nextVoters.filter { !voters.contains($0) } }
-  /// Whether a move was aborted and the group still has to drop the replicas that the move added.
+  /// Whether the move leads back to the current replicas, as it does after an abort. The group then
+  /// only has to drop the replicas that an earlier move added.
   package var isMovingBack: Bool {
     move.map { $0.voters == voters && $0.learners == learners } ?? false
   }
@@ -113,12 +114,12 @@ package enum MoveStage: UInt8, Sendable {
 /// the new replicas as learners, waits for them to catch up, and then changes the voters.
 package struct ReplicaMove: Hashable, Sendable {
   /// Cluster-wide sequence number of the move. It becomes part of the ID of each replica that the
-  /// move adds (`ReplicaID.ordinal`).
+  /// move creates (`ReplicaID.ordinal`).
   package var number: UInt32
   package var voters: [ReplicaID]
   package var learners: [ReplicaID]
-  /// Replicas that an earlier, superseded move added and that this move drops. They may still vote
-  /// until this move completes.
+  /// Replicas of an earlier, superseded move that this move drops, other than current voters. They
+  /// may still vote until this move completes.
   package var leaving: [ReplicaID]
   package var stage = MoveStage.ready
   /// The cluster map epoch at which the move was created. It is updated once, to the current epoch,

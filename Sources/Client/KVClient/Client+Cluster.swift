@@ -62,7 +62,7 @@ extension Client {
   ///
   /// - Parameter options: Options for the call. The timeout applies separately to fetching the
   ///   cluster map and to each node.
-  /// - Returns: One element per member. `health` is `nil` for a node that did not respond.
+  /// - Returns: One element per member. `health` is `nil` if the request to that node failed.
   /// - Throws: `KVError`: a common error (see `Client`) if the cluster map cannot be fetched. The
   ///   call changes nothing and is safe to repeat.
   public func health(

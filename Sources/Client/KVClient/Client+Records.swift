@@ -44,11 +44,11 @@ extension Client {
 
   /// The result of a read.
   public struct Found: Hashable, Sendable {
-    /// The value, or `nil` if the key does not exist. If the key has several concurrent values
-    /// (siblings), this is the value with the latest version.
+    /// The value, or `nil` if the key does not exist. If the key has several concurrent values,
+    /// this is the last element of `siblings`.
     public var value: Value?
-    /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can
-    /// return more than one.
+    /// The values of the key, ordered by version. Only an ap keyspace that keeps siblings can
+    /// return more than one. If they do not fit in one response, only the oldest are returned.
     public var siblings: [Value]
     /// The context to pass to a later write, so that the write supersedes the values that this read
     /// found. Pass it even if no value was found. `nil` unless the keyspace is an ap keyspace that

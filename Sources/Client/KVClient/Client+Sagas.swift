@@ -25,10 +25,10 @@ extension Client {
   ///     ignored.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
-  ///   message gives the location); `aborted` if a different saga has the ID, a generated ID is too
-  ///   old to be reused, or too many sagas are unfinished; or a common error (see `Client`). If the
-  ///   outcome is `unknown`, the saga may have started. Repeating the call is then safe only if you
-  ///   passed an `id`.
+  ///   message gives the location); `aborted` if a different saga has the ID, a generated ID's
+  ///   timestamp is too old or in the future, or too many sagas are unfinished; or a common error
+  ///   (see `Client`). If the outcome is `unknown`, the saga may have started. Repeating the call
+  ///   is then safe only if you passed an `id`.
   @discardableResult
   public func startSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
@@ -47,9 +47,9 @@ extension Client {
   ///     ignored.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if a step is invalid; `aborted` if a different saga has
-  ///   the ID, a generated ID is too old to be reused, or too many sagas are unfinished; or a
-  ///   common error (see `Client`). If the outcome is `unknown`, the saga may have started.
-  ///   Repeating the call is then safe only if you passed an `id`.
+  ///   the ID, a generated ID's timestamp is too old or in the future, or too many sagas are
+  ///   unfinished; or a common error (see `Client`). If the outcome is `unknown`, the saga may have
+  ///   started. Repeating the call is then safe only if you passed an `id`.
   @discardableResult
   public func startSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
@@ -124,11 +124,11 @@ extension Client {
       outcome = await submit(.start(plan), of: name, options)
       switch outcome {
       case .applied(.written, _): return name
-      // This machine's clock is ahead of the cluster's. Retry with the cluster's time.
+      // The timestamp is ahead of the cluster's time. Retry with the cluster's time.
       case .applied(.sagaAhead(let milliseconds), _): plan.createdMilliseconds = milliseconds
-      // This machine's clock is behind, so the cluster takes the new saga for an expired one. To
-      // learn the cluster's time, retry with a timestamp far in the future. The cluster rejects
-      // that with `sagaAhead`, which carries its current time.
+      // The cluster takes the new saga for an expired one, usually because this machine's clock is
+      // behind. To learn the cluster's time, retry with a timestamp far in the future. The cluster
+      // rejects that with `sagaAhead`, which carries its current time.
       case .applied(.sagaRefused(.expired), _): plan.createdMilliseconds = .max
       default: throw KVError(outcome)
       }
@@ -185,8 +185,8 @@ extension Client {
     }
   }
 
-  /// Lists the sagas that the cluster retains. A saga is retained for 7 days after it ends. A
-  /// partition retains at most 10,000 ended sagas and removes the oldest first.
+  /// Lists the sagas that the cluster retains. A saga may be removed 7 days after it ends. If a
+  /// partition has more than 10,000 ended sagas, it removes the oldest earlier.
   ///
   /// - Parameters:
   ///   - limit: The maximum number of sagas to return.
@@ -262,9 +262,9 @@ extension Client {
   /// - Parameters:
   ///   - id: The saga ID.
   ///   - options: Options for the call. The keyspace is ignored.
-  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended, is stuck or has a
-  ///   decided result, or a common error (see `Client`). If the outcome is `unknown`, the request
-  ///   may have taken effect; check with `saga(_:options:)`.
+  /// - Throws: `KVError`: `aborted` if the saga does not exist, has ended, is stuck, was already
+  ///   aborted or has a decided result, or a common error (see `Client`). If the outcome is
+  ///   `unknown`, the request may have taken effect; check with `saga(_:options:)`.
   public func abortSaga(_ id: String, options: Options = Options()) async throws(KVError) {
     try await request(.command(.abort), of: id, options)
   }

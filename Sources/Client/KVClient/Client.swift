@@ -22,10 +22,11 @@ package import KVLoop
 ///
 /// - `invalidArgument`: an argument is invalid, such as an empty key or a timeout of zero.
 /// - `notFound`: the call accesses a keyspace that does not exist.
-/// - `unavailable`: no node, leader or quorum could serve the call, or a connection was lost.
+/// - `unavailable`: no node, leader or quorum could serve the call, a connection was lost, or the
+///   cluster refused the client's session.
 /// - `resourceExhausted`: the client or the cluster is overloaded.
-/// - `deadlineExceeded`: a request was sent, but no response arrived within `Options.timeout`. The
-///   outcome is `unknown`.
+/// - `deadlineExceeded`: a request got no response within `Options.timeout`, or too few replicas
+///   acknowledged an ap write. The outcome is `unknown`.
 /// - `cancelled`: the task was cancelled or the client was closed.
 /// - `internal`: a node failed internally or violated the protocol.
 public final class Client: Sendable {

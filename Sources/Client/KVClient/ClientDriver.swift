@@ -62,7 +62,8 @@ package final class ClientDriver: @unchecked Sendable {
 
   /// Cancels all calls and asks the partitions to discard their retry deduplication state for this
   /// client. Waits at most `Limits.sessionEndTimeout` for their responses. Then closes all
-  /// connections and calls `done`.
+  /// connections and calls `done`. If the driver is already closing or closed, calls `done` at
+  /// once.
   package func close(_ done: @escaping () -> Void) {
     guard !isShutDown, onClosed == nil else { return done() }
     core.cancelAll(now: SystemClock.now(), into: &outputs)

@@ -48,7 +48,7 @@ final class ClientFront: @unchecked Sendable {
     if waiting[id] != nil { driver?.cancel(CallID(id)) }
   }
 
-  /// Closes the driver and calls `done` once all connections are closed.
+  /// Closes the driver and then calls `done`. A repeated call runs `done` at once.
   func close(_ done: @escaping () -> Void = {}) {
     isClosed = true
     guard let driver else { return done() }

@@ -28,13 +28,14 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The write cannot be applied to the current value. For example, a counter is not an integer
     /// or would leave its bounds, or an append would make the value too long.
     case outOfRange
-    /// A saga blocks the write, or a request about a saga was refused.
+    /// A saga blocks the write, a request about a saga was refused, or the cluster's first ap
+    /// keyspace was requested during a membership change.
     case aborted
-    /// No node or no quorum is reachable.
+    /// The cluster cannot serve the call now, for example because no node or quorum is reachable.
     case unavailable
     /// A limit was reached. If the cause is overload, wait and then retry.
     case resourceExhausted
-    /// No response arrived before the timeout.
+    /// No response arrived before the timeout, or too few replicas acknowledged an ap write.
     case deadlineExceeded
     /// The calling task was cancelled or the client was closed.
     case cancelled
@@ -55,7 +56,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   /// For `conditionFailed`, the version of the record at that time, or 0 if the record did not
   /// exist.
   public var currentVersion: UInt64?
-  /// Whether the call failed because no majority of a partition's replicas was reachable.
+  /// Whether the call failed because too few of the nodes that it needs were available, such as a
+  /// majority of a partition's replicas.
   public var isNoQuorum: Bool
 
   package init(

@@ -10,7 +10,7 @@ public enum KeyspaceMode: Hashable, Sendable {
   /// Linearizable, replicated with Raft. Nodes that are cut off from the majority refuse writes and
   /// linearizable reads.
   case cp
-  /// Leaderless, Dynamo-style replication. A call succeeds if it reaches as many replicas as its
+  /// Leaderless, Dynamo-style replication. A call needs to reach only as many replicas as its
   /// consistency level requires, and the replicas converge eventually. `level` is the default for
   /// calls that do not specify a level.
   case ap(

@@ -88,12 +88,13 @@ public struct Keyspace: Hashable, Sendable {
 public struct NodeHealth: Hashable, Sendable {
   /// The node ID.
   public var node: UInt32
-  /// The number of the node's Raft groups that have a known leader.
+  /// The number of the node's Raft groups that have a known leader. 0 until the node has joined the
+  /// cluster.
   public var groupsWithLeader: Int
   /// The number of Raft groups in which the node has a replica.
   public var groups: Int
-  /// Whether the node can serve requests. A node is ready if it has at least one Raft group, knows
-  /// the leader of each of its groups, and is not shutting down.
+  /// Whether the node can serve requests. A node is ready if it has joined the cluster, has at
+  /// least one Raft group, knows the leader of each of its groups, and is not shutting down.
   public var isReady: Bool
 }
 
@@ -102,12 +103,13 @@ public struct Options: Hashable, Sendable {
   /// The name of the keyspace to access.
   public var keyspace: String
   /// The time limit for the call, including retries. If the partition has no quorum, the call can
-  /// fail before this limit, but only after 1/20 of the limit or 0.6 s, whichever is longer. In an
-  /// ap keyspace, 0.25 s replaces the 0.6 s.
+  /// fail before this limit. The client first retries for 1/20 of the limit or 0.6 s, whichever is
+  /// longer. In an ap keyspace, 0.25 s replaces the 0.6 s, and a write with an unknown outcome is
+  /// not retried.
   public var timeout: Duration
   /// A session token that orders writes to ap keyspaces. Each write gets a later version than all
   /// writes and reads in the token, even if another client made them. No token is needed to order a
-  /// write after the earlier calls of the same `Client`.
+  /// write after the earlier successful calls of the same `Client`.
   public var session: SessionToken?
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked. Such values may still be rolled back.

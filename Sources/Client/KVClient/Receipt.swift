@@ -13,12 +13,13 @@ public struct Receipt: Hashable, Sendable {
   public var node: UInt32
   /// The Raft group. Group 0 is the meta group, and partition p is group p + 1.
   public var group: UInt32
-  /// The Raft term of the group's leader, or 0 in an ap keyspace.
+  /// The Raft term of the responding replica, or 0 in an ap keyspace.
   public var term: UInt64
-  /// For a write, the index of its log entry. For a read, the replica's applied index when it
-  /// served the read. Always 0 in an ap keyspace.
+  /// For a write, the index of its log entry, or of the retry's entry if a retry was answered. For
+  /// a read, the replica's applied index when it served the read. Always 0 in an ap keyspace.
   public var index: UInt64
-  /// The number of replicas that confirmed the call; 1 if no other replica was contacted.
+  /// The number of replicas that confirmed the call; 1 if no other replica was contacted. In a cp
+  /// keyspace, replicas beyond a majority are not counted.
   public var replicas: Int
   /// Additional details for an ap keyspace, or `nil` in a cp keyspace.
   public var quorum: Quorum?
@@ -29,12 +30,13 @@ public struct Receipt: Hashable, Sendable {
     /// If a read finds no version, this is the time up to which the replica has received all
     /// writes. See `Value.version` for the format.
     public var version: UInt64
-    /// The IDs of the nodes that responded, starting with the coordinator.
+    /// The IDs of the nodes that responded. The coordinator comes first, unless the other replicas
+    /// met a write's consistency level without it.
     public var answered: [UInt32]
-    /// The IDs of the nodes that read repair updated before the read returned.
+    /// The IDs of the nodes to which the read sent a repair. They may not all have stored it yet.
     public var repaired: [UInt32]
-    /// Whether the write is on disk on the nodes that responded. `false` with
-    /// `Durability.periodic`.
+    /// Whether the write is on disk on the nodes that responded. `false` for a write with
+    /// `Durability.periodic`, and always `true` for a read.
     public var isSynced: Bool
 
     /// The wire receipt, keyspace and key are kept so that `SessionToken` can record them.

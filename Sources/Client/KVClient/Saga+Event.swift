@@ -11,7 +11,7 @@ extension Saga {
       /// The step was refused, so the earlier steps are compensated.
       case refused
       /// Another saga was using the step's record. This saga compensates its completed steps and
-      /// then restarts.
+      /// then restarts, unless it is aborted or has made 100 attempts.
       case displaced
       /// The step received no response within its timeout.
       case timedOut = "timed_out"
@@ -35,7 +35,7 @@ extension Saga {
 
     /// The type of the event.
     public var kind: Kind
-    /// The name of the affected step, or `nil` if the event concerns the whole saga.
+    /// The name of the affected step, or `nil` for `begunAnew`.
     public var step: String?
     /// The time of the event in milliseconds since 1970, by the clock of the saga's coordinator
     /// partition.

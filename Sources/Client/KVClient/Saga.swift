@@ -4,8 +4,9 @@ package import KVSaga
 
 /// The state of a saga at the time it was read.
 ///
-/// A saga is a workflow that changes several records, which may be in different partitions. Either
-/// all its steps take effect, or the completed steps are compensated (rolled back).
+/// A saga is a workflow that changes several records, which may be in different partitions. Unless
+/// an operator intervenes, either all its steps take effect or the completed steps are compensated
+/// (rolled back).
 public struct Saga: Hashable, Sendable {
   /// The lifecycle state of a saga.
   public enum State: String, Hashable, Sendable {
@@ -13,13 +14,13 @@ public struct Saga: Hashable, Sendable {
     case running
     /// The saga is compensating its completed steps.
     case compensating
-    /// The result is decided, and the saga is releasing its locks.
+    /// The saga is releasing its keys before it ends or restarts.
     case ending
     /// The saga needs an operator; see `retrySaga`, `skipSagaStep` and `resolveSaga`.
     case stuck
     /// All steps have taken effect.
     case completed
-    /// The saga was rolled back, so none of its steps has any remaining effect.
+    /// The saga was rolled back: each step that had taken effect was compensated.
     case compensated
     /// The saga ended through an operator's intervention. Some of its effects may remain.
     case resolved
@@ -44,14 +45,16 @@ public struct Saga: Hashable, Sendable {
   public struct Step: Hashable, Sendable {
     /// The progress of a step.
     public enum State: String, Hashable, Sendable {
-      /// The step has not taken effect. It is pending or will never run. After `resolveSaga`, the
-      /// step that was stuck also has this state, even if its effect remains.
+      /// The step is pending, is in flight or will never run. A stuck step also has this state
+      /// after `retrySaga` or `resolveSaga`, even if its effect remains.
       case open
       /// The step has taken effect.
       case done
-      /// The step was compensated, or another writer has since replaced its value.
+      /// The step was compensated. The default compensation may leave the record unchanged if
+      /// another writer has changed it since.
       case undone
-      /// The step was refused, or was cancelled before it took effect.
+      /// The step was refused, conflicted with another saga, timed out or was aborted. If it took
+      /// effect anyway, the state changes later.
       case refused
       /// The step needs an operator. Either the step was refused although it must succeed, or its
       /// compensation was refused.
@@ -64,9 +67,11 @@ public struct Saga: Hashable, Sendable {
     public var name: String
     /// The key of the record that the step changes.
     public var key: [UInt8]
-    /// The state of the step. If the saga has restarted, this refers to the latest attempt.
+    /// The state of the step. After a restart this refers to the latest attempt, but the step that
+    /// conflicted stays `refused` until it runs again.
     public var state: State
-    /// The result of the step, or `nil` if the step has not taken effect.
+    /// The result of the step in the latest attempt, or `nil` if the saga has recorded none. It
+    /// remains after the step is compensated.
     public var answer: Answer?
   }
 
@@ -78,9 +83,10 @@ public struct Saga: Hashable, Sendable {
   public var state: State
   /// The steps, in execution order.
   public var steps: [Step]
-  /// Why the saga was compensated or is stuck, or `nil` if nothing went wrong.
+  /// Why the saga is stuck or was last compensated. `nil` if neither applies or the saga has
+  /// completed.
   public var reason: String?
-  /// The number of attempts, starting at 1. A saga restarts when it conflicts with another saga
+  /// The number of attempts, from 1 to 100. A saga restarts when it conflicts with another saga
   /// over a record.
   public var runs: Int
   /// The start time in milliseconds since 1970, by the clock of the partition that coordinates the

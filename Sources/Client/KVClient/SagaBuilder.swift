@@ -126,7 +126,8 @@ public struct SagaBuilder: Sendable {
 /// The settings of a saga step.
 public struct SagaStepOptions: Hashable, Sendable {
   /// A custom compensation, applied to the same record as the step. It replaces the default, which
-  /// restores the previous value or subtracts the amount that was added.
+  /// restores the previous value if no other writer has changed the record. If others have only
+  /// added to a counter, the default subtracts the step's amount.
   public enum Compensation: Hashable, Sendable {
     /// Sets the record to this value.
     case put(String)
@@ -153,8 +154,8 @@ public struct SagaStepOptions: Hashable, Sendable {
   /// A descriptive name for the step. If `nil`, the name is the step's number and operation, such
   /// as `2-put`.
   public var name: String?
-  /// Whether the step locks its record. Until the saga ends, other clients read the previous value
-  /// and cannot write the record.
+  /// Whether the step locks its record. Until the saga ends or restarts, other clients cannot write
+  /// the record. They read the previous value unless they set `Options.includesPending`.
   public var takesLock: Bool
   /// Whether the step is the pivot. Once the pivot has taken effect, the saga can no longer be
   /// compensated.
@@ -213,7 +214,7 @@ public struct SagaStepReference: Hashable, Sendable {
   public var sum: Answer { answer(.sum) }
   /// The length of the value after an `append` step, in bytes.
   public var length: Answer { answer(.length) }
-  /// Whether the record existed before a `delete` step, as `true` or `false`.
+  /// Whether the record existed before a `delete` step in a cp keyspace, as `true` or `false`.
   public var existed: Answer { answer(.existed) }
 
   private func answer(_ field: SagaValue.Field) -> Answer {

@@ -40,11 +40,11 @@ public struct Value: Hashable, Sendable {
 public struct Entry: Hashable, Sendable {
   /// The bytes of the key.
   public var key: [UInt8]
-  /// The value. Its bytes are empty in a keys-only scan. If the key has several concurrent values
-  /// (siblings), this is the value with the latest version.
+  /// The value. Its bytes are empty in a keys-only scan. If the key has several concurrent values,
+  /// this is the last element of `siblings`.
   public var value: Value
-  /// All values of the key, ordered by version. Only an ap keyspace that keeps siblings can return
-  /// more than one.
+  /// The values of the key, ordered by version. Only an ap keyspace that keeps siblings can return
+  /// more than one. If they do not fit in one response, only the oldest are returned.
   public var siblings: [Value]
 
   /// The key as a string, or `nil` if it is not valid UTF-8.

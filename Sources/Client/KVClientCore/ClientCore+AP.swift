@@ -3,8 +3,8 @@ internal import KVCommand
 internal import KVWire
 
 /// Handling responses from ap keyspaces. A call goes to the first reachable replica of the
-/// partition, which acts as the coordinator. If that replica refuses the call without starting it,
-/// the client tries the next replica.
+/// partition, which acts as the coordinator. If that replica refuses the call for a temporary
+/// reason without starting it, the client tries the next replica.
 extension ClientCore {
   mutating func handleAPReply(
     _ slot: Int32, _ reply: Reply, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs

@@ -190,7 +190,8 @@ extension ClientCore {
   // MARK: Sending
 
   /// Sends the call to the best node that it has not tried yet in the current retry round (one pass
-  /// over all nodes that could serve the call).
+  /// over all nodes that could serve the call). Connects first if necessary. Ends the round if no
+  /// node is left.
   private mutating func dispatch(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
@@ -312,7 +313,7 @@ extension ClientCore {
   // MARK: Retry rounds
 
   /// Returns the bit for `peer` in the bit masks that record which nodes the call has tried (see
-  /// `RetryRound`).
+  /// `RetryRound`). Returns 0 if `peer` is not a candidate or the masks are outdated.
   func mask(of peer: Int, for slot: Int32) -> UInt64 {
     routes.mask(of: peer, calls[slot].route, calls[slot].round)
   }

@@ -26,7 +26,7 @@ extension ClientCore {
   }
 
   /// Handles a finished request to end the client's session in one Raft group. A failure is ignored
-  /// because the group eventually evicts the session anyway.
+  /// because the group evicts the session when it needs the space.
   mutating func sessionEnded(
     _ part: CallRef, of parent: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {

@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Fetching the cluster map. The map is fetched when a call needs it or a response shows that it
-/// has changed.
+/// Fetching the cluster map. The map is fetched when a call needs it, a response suggests that it
+/// has changed, or a call's retry rounds keep failing.
 extension ClientCore {
   /// Suspends the call until the next cluster map arrives. Always returns `false`, so that the
   /// `resolve` methods can return the result directly.

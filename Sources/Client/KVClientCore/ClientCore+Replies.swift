@@ -164,7 +164,7 @@ extension ClientCore {
   }
 
   /// Handles a Raft group's refusal of this client's session, for example because the session has
-  /// expired. This attempt had no effect, but the group can no longer tell whether an earlier
+  /// expired. This attempt had no effect, but the refusal does not reveal whether an earlier
   /// attempt did.
   ///
   /// The call is retried under a new client ID if all earlier attempts are known to have had no
@@ -250,8 +250,9 @@ extension ClientCore {
     }
   }
 
-  /// Reroutes after a request reached a node that has no replica of the group. The replica set in
-  /// the response is enough to retry; the full cluster map is fetched in the background.
+  /// Reroutes after a request reached a node that has no replica of the group. If the response
+  /// includes the replica set, that is enough to retry. The full cluster map is fetched in the
+  /// background.
   private mutating func reroute(_ route: GroupRoute?, _ now: Now) {
     if let route, peers.count + route.replicas.count <= Limits.clientPeers {
       for replica in route.replicas where !replica.address.isEmpty {

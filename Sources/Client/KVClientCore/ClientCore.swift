@@ -31,9 +31,10 @@ package import KVWire
 ///       └ no candidate left ──▶ backingOff ──▶ ready, in the next round
 ///
 /// **Routing.** A retry round tries each candidate node of the call's route once. A call that needs
-/// the leader tries the presumed leader first. If a refusal names the leader, the call goes to that
-/// node immediately. Rounds are separated by back-off with jitter. A call fails before its deadline
-/// for lack of a quorum only if every replica was unreachable or reported that it has no quorum.
+/// the leader tries the presumed leader first. If a refusal names the leader, the call normally
+/// goes there next, even if it has tried that node. Rounds are separated by back-off with jitter. A
+/// cp call fails before its deadline for lack of a quorum only if every replica was unusable or
+/// reported that it has no quorum.
 ///
 /// **Outcomes.** An attempt is *uncertain* from the time it is sent until a response reveals its
 /// effect. A failed call is `rejected` only if none of its attempts is uncertain; otherwise it is
@@ -88,7 +89,8 @@ package struct ClientCore: Sendable {
 
   // MARK: Calls
 
-  /// Starts a call. The call produces exactly one completion, no later than its deadline.
+  /// Starts a call. The call produces exactly one completion, at the latest in the first `tick` at
+  /// or after its deadline.
   package mutating func call(
     _ id: CallID, _ operation: ClientOperation, options: CallOptions, now: Now,
     into outputs: inout ClientOutputs

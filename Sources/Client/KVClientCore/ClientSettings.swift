@@ -9,8 +9,8 @@ package struct ClientSettings: Sendable {
   /// The connection settings. The reconnection back-off also determines how long the client avoids
   /// a node that has left a request unanswered.
   package var link: LinkSettings = .toServer
-  /// How long to wait for a response before trying another replica. The timeout doubles with each
-  /// retry of the same call, up to 8 times this value.
+  /// How long to wait for a response before trying another replica, if the call may be resent. The
+  /// timeout doubles with each retry of the same call, up to 8 times this value.
   package var attemptTimeout: TimeAmount = .milliseconds(800)
   /// Replaces `attemptTimeout` for scans, multi-gets and repairs.
   package var longAttemptTimeout: TimeAmount = .seconds(3)
@@ -22,9 +22,9 @@ package struct ClientSettings: Sendable {
   /// each further pass, up to `longestBackoff`, with jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(5)
   package var longestBackoff: TimeAmount = .milliseconds(200)
-  /// How long a call must have run before it may fail early, ahead of its deadline, because its
-  /// Raft group has no quorum. This is about two election timeouts. Calls to ap keyspaces use
-  /// `connectionWait` instead.
+  /// The minimum time that a call must have run before it may fail early, ahead of its deadline,
+  /// because its Raft group has no quorum. This is about two election timeouts. Calls to ap
+  /// keyspaces use `connectionWait` instead.
   package var noQuorumTimeout: TimeAmount = .milliseconds(600)
   /// The minimum time from a successful internal fetch of the cluster map to the next internal
   /// fetch. A `map` call by the application is not delayed.

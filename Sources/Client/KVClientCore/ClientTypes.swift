@@ -144,14 +144,14 @@ package enum Outcome: Sendable {
   case values(FoundValues, APReceipt)
   case valuesOfKeys([FoundValues], [APReceipt])
   case keyPage(ScanPage<FoundKey>)
-  /// The result of `endSessions`. Each partition that was contacted has responded or was
-  /// unreachable.
+  /// The result of `endSessions`. Requests that failed or timed out are ignored.
   case sessionsEnded
   case map(ClusterView)
   case status(NodeReport)
   case health(HealthReport)
   case repair(RepairStep)
-  /// The call had no effect and never will.
+  /// The call had no effect and never will. A failed read or `repair` may still have repaired
+  /// replicas.
   case rejected(Failure)
   /// The call may have taken effect, may take effect later, or may never do so. It takes effect at
   /// most once.

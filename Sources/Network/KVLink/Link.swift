@@ -27,13 +27,13 @@ package import KVWire
 ///
 /// **Liveness.** Links between nodes are always *monitored*; a client's link only while a request
 /// is unanswered. A monitored link sends PING after `pingInterval` of silence and closes after
-/// `silenceLimit`, because TCP's timeouts are long. Any frame, or part of one in either direction,
-/// ends a silence.
+/// `silenceLimit`, because TCP's timeouts are long. Any received frame ends a silence, and so does
+/// `progressed`.
 ///
 /// **Reconnecting.** A dialer with `staysConnected` reconnects by itself; others wait for `dial`.
-/// If a link breaks after being ready for `stableAfter`, it reconnects at once to learn the cause:
-/// a refused connection means a dead process, not a network glitch. In all other cases the link
-/// backs off, longer after each failure, unless the other side shows a sign of life. GOAWAY and
+/// If a link breaks after being ready for `stableAfter`, it may reconnect at once to learn the
+/// cause: a refused connection means a dead process, not a network glitch. After any other failure
+/// the link backs off, longer each time, unless the other side shows a sign of life. GOAWAY and
 /// refusals count as failures, because the other side has just declined the connection.
 ///
 /// **Unexpected frames.** A frame that is invalid in the current state is a protocol violation: the
@@ -57,7 +57,7 @@ package struct Link: Sendable {
   package let side: Side
   package let settings: LinkSettings
   package private(set) var state: State
-  /// Whether the owner wants the link to be connected.
+  /// For an outbound link, whether the owner wants it to be connected.
   private var isWanted: Bool
   private(set) var backoff: Backoff
   #if PlantedFaults
@@ -88,7 +88,7 @@ package struct Link: Sendable {
 
   // MARK: Queries
 
-  /// Whether frames may be sent.
+  /// Whether the handshake is complete and the link is neither draining nor closed.
   package var isReady: Bool {
     if case .ready = state { true } else { false }
   }
@@ -139,7 +139,7 @@ package struct Link: Sendable {
     }
   }
 
-  /// Ends the back-off early because the other side has shown a sign of life on another connection.
+  /// Ends the back-off early, if `staysConnected`, because the other side showed a sign of life.
   package mutating func otherSideAppeared(now: Instant) -> LinkAction {
     switch state {
     case .backingOff where settings.staysConnected && reconnects:

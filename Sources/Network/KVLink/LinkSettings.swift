@@ -9,13 +9,13 @@ package struct LinkSettings: Hashable, Sendable {
   /// The bounds of the delay after a failure. The delay doubles with each failure and has jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(20)
   package var longestBackoff: TimeAmount = .milliseconds(500)
-  /// A link that has been ready for this long is stable. If a stable link is lost, it reconnects
+  /// A link that has been ready for this long is stable. If a stable link is lost, it may reconnect
   /// immediately and its back-off is reset.
   package var stableAfter: TimeAmount = .seconds(1)
-  /// While liveness is monitored, the link sends PING after receiving nothing for this long. Zero
+  /// While liveness is monitored, the link sends PING after this long without a sign of life. Zero
   /// disables pings.
   package var pingInterval: TimeAmount = Limits.peerPingInterval
-  /// While liveness is monitored, the link is closed after receiving nothing for this long.
+  /// While liveness is monitored, the link is closed after this long without a sign of life.
   package var silenceLimit: TimeAmount = Limits.peerSilenceLimit
   /// Maximum time from GOAWAY until the connection is closed, even if requests are still in flight.
   package var drainLimit: TimeAmount = .seconds(10)

@@ -7,7 +7,7 @@ final class ConnectAttempt {
   let target: HostPort
   var candidates: [SocketAddress] = []
   var nextCandidate = 0
-  /// The error of the most recently failed address.
+  /// The most recent error from the name lookup or an address. Initially `nameNotFound`.
   var failure: LoopError
   var timer: LoopTimer?
   var lookup: UnsafeMutablePointer<uv_getaddrinfo_t>?

@@ -2,8 +2,8 @@ internal import CLibUV
 package import KVBase
 
 extension Connection {
-  /// Schedules `output` to be sent at the end of the event loop iteration, or sends it now if it is
-  /// large.
+  /// Schedules `output` to be sent at the end of the event loop iteration. Sends it now if it is
+  /// large and no write is in flight.
   package func setNeedsFlush() {
     loop.checkCurrent()
     if output.count >= Limits.flushBytes {
@@ -23,7 +23,8 @@ extension Connection {
   }
 
   /// Sends the pending output and then closes the connection. Used for a final frame such as
-  /// GOAWAY. Incoming data is discarded. The connection is closed after `limit` at the latest.
+  /// GOAWAY. Incoming data is discarded. The connection is closed after `limit` at the latest, or
+  /// immediately if it is not in state `open`.
   package func closeAfterFlush(within limit: TimeAmount = Limits.closeFlushTimeout) {
     loop.checkCurrent()
     guard case .open = state else { return close() }

@@ -5,9 +5,10 @@ package import KVBase
 /// A TCP connection on an event loop.
 ///
 /// To send, append frames to `output` and call `setNeedsFlush`. Everything appended during an event
-/// loop iteration is sent in one write at the end of that iteration, or earlier if `output` reaches
-/// `Limits.flushBytes`. Bytes that the socket does not accept stay buffered. The connection is
-/// congested above `Limits.congestedBytes` buffered bytes, and is closed above `outputLimit`.
+/// loop iteration is normally sent in one write at the end of that iteration, or earlier if
+/// `output` reaches `Limits.flushBytes`. Bytes that the socket does not accept stay buffered. The
+/// connection is congested above `Limits.congestedBytes` buffered bytes, and is closed above
+/// `outputLimit`.
 @safe
 package final class Connection: LoopHandle, @unchecked Sendable {
   enum State {
@@ -203,7 +204,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     return last.waiting >= Limits.idleOutputBytes && drain.taken > last.taken
   }
 
-  /// Bytes that were queued on this connection but not yet written to the socket.
+  /// The bytes in `output` plus those of the write in flight.
   package var pendingBytes: Int { inFlightWriteBytes + output.count }
 
   /// Checks the pending bytes against the congestion and output limits.

@@ -34,7 +34,7 @@ package protocol ConnectionHandler: AnyObject {
   func connectionDidOpen(_ connection: Connection)
   /// Called with the bytes of one read, in a newly allocated buffer.
   func connection(_ connection: Connection, didRead bytes: Bytes)
-  /// Called when a congested connection is no longer congested.
+  /// Called when an open connection stops being congested.
   func connectionDidDrain(_ connection: Connection)
   /// Called when the connection has closed. No further calls follow.
   func connection(_ connection: Connection, didClose reason: CloseReason)

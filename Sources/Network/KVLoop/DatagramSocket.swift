@@ -9,7 +9,7 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
   private let buffer: UnsafeMutableBufferPointer<CChar>
 
   /// Binds to a numeric address or `localhost`. `body` is called on the event loop's thread for
-  /// each datagram of at most `Limits.datagramBytes`.
+  /// each datagram of 1 to `Limits.datagramBytes` bytes.
   package init(
     loop: EventLoop, on address: HostPort, _ body: @escaping (Bytes) -> Void
   ) throws(LoopError) {
@@ -42,8 +42,8 @@ package final class DatagramSocket: LoopHandle, @unchecked Sendable {
 
   deinit { unsafe buffer.deallocate() }
 
-  /// Sends a datagram, or drops it if the socket's buffer is full. Returns false if `address` is
-  /// neither numeric nor `localhost`.
+  /// Sends a datagram, or drops it on any error, such as a full socket buffer. Returns false if
+  /// `address` is neither numeric nor `localhost`.
   package func send(_ payload: Bytes, to address: HostPort) -> Bool {
     loop.checkCurrent()
     let host = address.host == "localhost" ? "127.0.0.1" : address.host

@@ -21,7 +21,7 @@ struct LoopInbox: Sendable {
 
 extension EventLoop {
   /// Runs an actor's job on the loop's thread. If called on that thread, the job runs in the
-  /// current iteration.
+  /// current iteration, within the limit of `Limits.jobRoundsPerTurn`.
   package func enqueue(_ job: consuming ExecutorJob) {
     let unowned = UnownedJob(job)
     if isCurrent {
@@ -36,10 +36,10 @@ extension EventLoop {
     }
   }
 
-  /// Schedules `body` on the loop's thread. May be called from any thread, and closures run in the
-  /// order in which they were posted. If called on the loop's thread, `body` runs in the current
-  /// iteration. Returns false and does nothing if the loop has ended or if `Limits.loopPosts`
-  /// closures from other threads are already queued.
+  /// Schedules `body` on the loop's thread. May be called from any thread, and the closures of one
+  /// thread run in the order in which they were posted. On the loop's thread, it always returns
+  /// true and `body` normally runs in the current iteration. On other threads, it returns false and
+  /// does nothing if the loop has ended or `Limits.loopPosts` closures are already in the inbox.
   package func post(_ body: @escaping @Sendable () -> Void) -> Bool {
     if isCurrent {
       items.append(.post(body))

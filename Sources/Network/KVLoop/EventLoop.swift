@@ -8,9 +8,9 @@ internal import Synchronization
 /// `assumeIsolated`.
 ///
 /// In each iteration, timers fire or ready sockets are read. The loop then runs the queued jobs and
-/// closures, calls `onTurnEnd`, and flushes every connection that has output. All requests of one
-/// iteration therefore share one log write and one write per connection. Identifiers use "turn" for
-/// an iteration.
+/// closures, calls `onTurnEnd`, and flushes the connections that requested it. The requests of one
+/// iteration can therefore share one log write and one write per connection. Identifiers use "turn"
+/// for an iteration.
 @safe
 package final class EventLoop: SerialExecutor, @unchecked Sendable {
   enum Phase { case running, stopping, stopped }
@@ -90,8 +90,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   }
 
   /// Closes all of the loop's handles and makes `run` return. May be called from any thread.
-  /// Handlers are notified that their connections have closed. Afterwards, posted closures are
-  /// rejected and jobs are not run.
+  /// Handlers are notified that their connections have closed. Once the loop has ended, posted
+  /// closures are rejected and jobs are not run.
   package func stop() {
     inbox.withLock {
       $0.stopRequested = true

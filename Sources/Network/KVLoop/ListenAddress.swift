@@ -18,7 +18,8 @@ extension Listener {
     throw failure
   }
 
-  /// Returns the addresses that a host name resolves to, or the address itself if it is numeric.
+  /// Returns up to `Limits.addressesPerName` addresses that a host name resolves to, or the address
+  /// itself if it is numeric.
   private static func candidates(for address: HostPort) -> [SocketAddress] {
     let host = address.host == "localhost" ? "127.0.0.1" : address.host
     if let numeric = SocketAddress(numeric: host, port: address.port) { return [numeric] }

@@ -22,10 +22,10 @@ extension ListenerHandler {
 /// Accepts TCP connections, up to a limit that leaves file descriptors for other uses.
 ///
 /// If a connection exceeds the limit and the handler does not make room, the connection is accepted
-/// and closed immediately, so that the client tries another node. This happens at most once per
-/// `Limits.refusalPauseMilliseconds`. Other connections wait in the kernel's backlog at no cost and
-/// are served as soon as there is room. If the process runs out of file descriptors anyway, libuv
-/// uses a reserved descriptor to reject connections.
+/// and closed immediately, so that the client tries another node. The listener then pauses for
+/// `Limits.refusalPauseMilliseconds`. Other connections wait in the kernel's backlog at no cost
+/// until the pause ends. If the process runs out of file descriptors anyway, libuv uses a reserved
+/// descriptor to reject connections.
 @safe
 package final class Listener: LoopHandle, @unchecked Sendable {
   private var handler: (any ListenerHandler)?
@@ -70,7 +70,8 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     pause = LoopTimer(loop: loop) { [weak self] in self?.pauseEnded() }
   }
 
-  /// The process's file descriptor limit, minus the descriptors reserved for other uses.
+  /// The process's file descriptor limit, minus the descriptors reserved for other uses. At least
+  /// 16, or 1024 if the limit cannot be read.
   package static var defaultConnectionLimit: Int {
     var limit = rlimit()
     guard unsafe getrlimit(__rlimit_resource_t(7), &limit) == 0 else { return 1024 }

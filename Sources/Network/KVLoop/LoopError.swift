@@ -14,7 +14,7 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
     case unreachable
     case nameNotFound
     case addressInUse
-    /// The address to listen on does not belong to this machine.
+    /// No usable local address, for example because the listen address is not this machine's.
     case addressNotAvailable
     case permissionDenied
     case invalidAddress

@@ -4,7 +4,7 @@ internal import CLibUV
 ///
 /// libuv owns the handle's memory from initialization until the close callback, which is the only
 /// place that frees it. During that time the handle retains its owner. All state is confined to the
-/// event loop's thread, and every entry point checks this. That is why the class can be `Sendable`
+/// event loop's thread, and most entry points check this. That is why the class can be `Sendable`
 /// despite its unsynchronized variables.
 @safe
 package class LoopHandle: @unchecked Sendable {

@@ -8,18 +8,18 @@ package struct APReceipt: Hashable, Sendable {
   /// The node that coordinated the request.
   package var node: NodeID
   package var partition: PartitionID
-  /// For a write, the version assigned to it. For a read, the latest version found. If the key is
-  /// absent, the version holds the replica's stable time, which is the time up to which all
-  /// replicas agree.
+  /// For a write, the version assigned to it. For a single-key read, the latest version found. If
+  /// there is none, the version holds the replica's stable time, which is the time up to which all
+  /// replicas agree. Zero for a scan or a read of several keys.
   package var version: Version
   /// The coordinator's hybrid clock. A client sends the latest clock that it has seen with its next
   /// request.
   package var clock: HybridTime
-  /// The replicas that responded, starting with the coordinator's own.
+  /// The replicas that answered the read or had stored the write at the time of the reply.
   package var responders: [NodeID]
-  /// The replicas that read repair updated before the read returned.
+  /// For a single-key read, the replicas to which read repair sent the merged record.
   package var repaired: [NodeID]
-  /// False if the write was acknowledged before it was synced to disk.
+  /// False for a write to a keyspace that acknowledges writes without waiting for a disk sync.
   package var isSynced: Bool
 
   package init(
@@ -70,7 +70,8 @@ package struct APReceipt: Hashable, Sendable {
 package struct FoundValues: Hashable, Sendable {
   /// Sorted by version.
   package var values: [VersionedValue]
-  /// An encoded `VersionContext`. A write that passes it supersedes these values.
+  /// An encoded `VersionContext`, or empty if the conflict policy is `lastWriteWins`. A write that
+  /// passes a context supersedes these values.
   package var context: Bytes
 
   package init(values: [VersionedValue], context: Bytes) {

@@ -8,7 +8,7 @@ package struct APReport: Hashable, Sendable {
     package var keys: UInt64
     /// Approximate size of the hinted records.
     package var bytes: UInt64
-    /// Time since the first of these hints was stored.
+    /// Approximate time since the first of these hints was stored.
     package var ageMilliseconds: UInt64
 
     package init(node: NodeID, keys: UInt64, bytes: UInt64, ageMilliseconds: UInt64) {
@@ -19,8 +19,8 @@ package struct APReport: Hashable, Sendable {
     }
   }
 
-  /// How far the stable time lags behind the current time, in the partition with the largest lag.
-  /// The stable time is the time up to which all replicas agree. 0 if they agree on all writes.
+  /// The approximate age of the oldest write that anti-entropy has not yet confirmed on all
+  /// replicas, in any partition. 0 if there is no such write.
   package var stableLagMilliseconds: UInt64
   /// Number of tombstones, which are kept until all replicas have them.
   package var tombstones: UInt64
@@ -29,7 +29,8 @@ package struct APReport: Hashable, Sendable {
   /// Number of alarms that the node's ap replicas have raised. An alarm reports a problem that
   /// needs an operator, such as replicas that cannot converge on their own.
   package var alarms: UInt64
-  /// The reason why this node does not coordinate writes, or empty if it does.
+  /// Why this node refuses to coordinate writes because of its clock. Empty if it is not
+  /// quarantined.
   package var quarantine: String
 
   package init(

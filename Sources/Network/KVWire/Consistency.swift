@@ -5,7 +5,8 @@ package enum Consistency: UInt8, Sendable, CaseIterable {
   /// Reads the latest value, using ReadIndex or a leader lease depending on the node's
   /// configuration.
   case linearizable = 1
-  /// Reads the latest value, always using ReadIndex.
+  /// In a cp keyspace, reads the latest value, always using ReadIndex. In an ap keyspace, a read or
+  /// write waits for a majority of the replicas.
   case quorum = 2
   /// Reads from any replica that has caught up with the client's session token. In a cp keyspace,
   /// the data is at least as new as the log index in `Request.after`. In an ap keyspace, it is at
@@ -61,8 +62,8 @@ package struct Receipt: Hashable, Sendable {
   package var term: Term
   /// For a write, its log index. For a read, the applied index at the time it was served.
   package var index: LogIndex
-  /// Number of replicas that confirmed the request: the majority for a write or a ReadIndex round,
-  /// or 1 if no other replica was consulted.
+  /// Number of replicas that confirmed the request: the majority for `commit` and `readIndex`,
+  /// otherwise 1.
   package var replicas: UInt8
   package var hasSiblings: Bool
 

@@ -2,17 +2,17 @@ package import KVBase
 
 /// The type of a frame. The raw values are part of the wire protocol.
 package enum FrameType: UInt8, Sendable, CaseIterable {
-  /// The first frame in each direction. Carries versions, features, the cluster ID, the sender's
-  /// identity and limits.
+  /// The first frame in each direction, unless the connection is refused with `goaway`. Carries
+  /// versions, features, the cluster ID, the sender's identity and limits.
   case hello = 1
   case request = 2
   case response = 3
-  /// One part of a long response, which is terminated by `end`.
+  /// Reserved for streamed responses: one part of a long response, which is terminated by `end`.
   case data = 4
   case end = 5
   /// The requester no longer wants the response on this stream.
   case cancel = 6
-  /// Flow control: allows more `data` bytes to be sent on this stream.
+  /// Reserved for flow control: allows more `data` bytes to be sent on this stream.
   case window = 7
   case ping = 8
   case pong = 9
@@ -20,8 +20,8 @@ package enum FrameType: UInt8, Sendable, CaseIterable {
   case goaway = 10
   /// The messages from one node to another in one event loop iteration. Always checksummed.
   case peer = 11
-  /// A `GossipMessage` of the failure detector, sent over the connection if datagrams do not get
-  /// through.
+  /// A `GossipMessage` of the failure detector. Used for full state exchanges, and for probes if
+  /// datagrams get no response.
   case gossip = 12
   /// A u64 with the byte position up to which the sender's log is durable. Sent only between nodes,
   /// which use it to detect a rolled-back data directory.

@@ -86,7 +86,8 @@ package struct FrameDecoder: Sendable {
     return try decode(whole)
   }
 
-  /// Moves bytes from the chunk into `partial` until `partial` holds `count` bytes.
+  /// Moves bytes from the chunk into `partial` until `partial` holds `count` bytes or the chunk
+  /// ends.
   private mutating func gather(upTo count: Int) {
     let moved = min(count - partial.count, chunk.count - offset)
     guard moved > 0 else { return }
@@ -103,8 +104,7 @@ package struct FrameDecoder: Sendable {
   }
 
   /// Returns the size of the frame at the start of `bytes`, including the length field, or `nil` if
-  /// the header is incomplete. An invalid frame is rejected as soon as the offending field has
-  /// arrived.
+  /// the header is incomplete. Rejects an invalid length or header without waiting for the payload.
   private func checkedSize(of bytes: Bytes) throws(WireError) -> Int? {
     guard bytes.count >= Frame.lengthSize else { return nil }
     let size = Frame.lengthSize + Int(bytes.load(UInt32.self, at: 0))

@@ -44,7 +44,7 @@ package enum FrameEncoder {
     if position.checksummed { writer.append(writer.checksum(from: position.start)) }
   }
 
-  /// Removes the unfinished frame from the writer. Used if the payload turns out to be too large.
+  /// Removes the unfinished frame from the writer.
   package static func abandon(_ position: FramePosition, in writer: inout ByteWriter) {
     precondition(
       position.start <= writer.count,

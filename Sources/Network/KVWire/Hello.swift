@@ -1,15 +1,15 @@
 package import KVBase
 
-/// The payload of a HELLO frame, which each side sends first on every connection.
+/// The payload of a HELLO frame, which each side sends first unless it refuses the connection.
 package struct Hello: Hashable, Sendable {
   package enum Role: UInt8, Sendable { case client = 0, node = 1 }
 
   /// How far a node has progressed in bootstrapping or joining a cluster.
   package enum BootstrapState: UInt8, Sendable {
-    /// The node's meta group replica has entered a term, or the node knows its cluster.
+    /// The node's meta group replica has entered a term or has log entries.
     case active = 0
-    /// The node has no durable replica and is asking to be admitted. It may be new, or may have
-    /// lost its disk.
+    /// The node has no durable meta group replica and is asking to be admitted. It may be new, or
+    /// may have lost its disk.
     case empty = 1
     /// The node has a meta group replica that has not entered any term.
     case initialized = 2
@@ -31,8 +31,8 @@ package struct Hello: Hashable, Sendable {
   /// 0 if the sender does not know the cluster ID yet.
   package var clusterID: UInt64
   /// A hash of the settings that the cluster is created with: node IDs, zones, partition count,
-  /// replication factor and default keyspace mode. It is the same on all nodes of a cluster.
-  /// Clients send 0 here and in the next three fields.
+  /// replication factor and default keyspace mode. It is the same on all nodes that bootstrap a
+  /// cluster together. Clients send 0 here and in the next three fields.
   package var creationDigest: UInt64
   package var node: NodeID
   package var directoryID: UInt64
@@ -127,15 +127,16 @@ package struct Goaway: Hashable, Sendable {
     /// The sender has reached its limit of clients.
     case tooManyClients = 5
     case wrongCluster = 6
-    /// The receiver is not one of the sender's peers.
+    /// The receiver is not a member of the sender's cluster, or its data directory was declared
+    /// lost.
     case notAMember = 7
     /// The two nodes were started with different cluster creation settings.
     case creationDiffers = 8
-    /// The receiver's node ID is registered with a different data directory ID, so the receiver has
-    /// lost its disk. This is permanent, and the receiver must stop.
+    /// The receiver's node ID is registered with a different data directory ID, or the receiver has
+    /// a new disk and must be started with `--join`. This is permanent, and the receiver must stop.
     case wipedDisk = 9
-    /// The receiver has an empty data directory, and the sender cannot tell yet whether it was a
-    /// member before.
+    /// The sender cannot tell yet whether the receiver is a member, or whether a receiver with an
+    /// empty data directory was a member before.
     case cannotValidateYet = 10
     /// The receiver's node ID is not the one expected at that address, or is the sender's own ID.
     case wrongNode = 11

@@ -42,7 +42,8 @@ package struct NodeReport: Hashable, Sendable {
 
     package var node: NodeID
     package var link: Link
-    /// Milliseconds since the peer last connected or disconnected.
+    /// Milliseconds since the peer last connected or disconnected. If it has never connected, since
+    /// this node learned of it.
     package var sinceMilliseconds: UInt64
     /// The failure detector's view of the peer.
     package var member = MemberReport()
@@ -193,7 +194,8 @@ extension NodeReport.Group {
 /// Whether a node is able to serve. Used by `kvctl health` and by scripts that wait for a node.
 package struct HealthReport: Hashable, Sendable {
   package var node: NodeID
-  /// Number of this node's groups that know their leader. `groups` is the total.
+  /// Number of this node's groups that know their leader, or 0 until the node has created its
+  /// partition replicas. `groups` is the total.
   package var groupsWithLeader: UInt32
   package var groups: UInt32
   package var isShuttingDown: Bool

@@ -42,7 +42,7 @@ package struct UndecidedRecord: Hashable, Sendable {
   /// The record as stored on `holders`.
   package var held: FoundKey
   package var holders: [NodeID]
-  /// The replicas that lack the record or have an older version of it.
+  /// The replicas that lack the record or have a different version of it.
   package var others: [NodeID]
 
   package init(_ held: FoundKey, holders: [NodeID], others: [NodeID]) {
@@ -57,9 +57,9 @@ package struct RepairStep: Hashable, Sendable {
   package var compared: UInt64 = 0
   package var differing: UInt64 = 0
   /// Number of records that were merged and sent to the replicas that were missing any part of
-  /// them.
+  /// them. Excludes the `undecided` records.
   package var repaired: UInt64 = 0
-  /// Number of differing records that were left unchanged, because merging might delete them.
+  /// Number of records with a difference that a merge cannot resolve. See `UndecidedRecord`.
   package var undecided: UInt64 = 0
   /// Bytes of digests, keys and records that the replicas exchanged.
   package var bytes: UInt64 = 0
@@ -70,7 +70,7 @@ package struct RepairStep: Hashable, Sendable {
   package var absent: [NodeID] = []
   /// The latest hybrid clock of the replica that ran the comparison.
   package var clock = HybridTime.zero
-  /// The key at which the next step starts, or `nil` if this was the last step.
+  /// The key after which the next step starts, or `nil` if this was the last step.
   package var next: Bytes?
 
   package init(next: Bytes? = nil) { self.next = next }

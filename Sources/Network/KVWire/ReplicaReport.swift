@@ -9,8 +9,8 @@ package struct ReplicaReport: Hashable, Sendable {
   package var freeBytes: UInt64
   /// Bytes of snapshots and ap replica copies received since the node started.
   package var receivedBytes: UInt64
-  /// The current rate limit for receiving replicas: the limit in the cluster map, or less while the
-  /// node is busy.
+  /// The current rate limit for receiving replicas: the limit in the cluster map, or less if the
+  /// node is busy or was busy recently.
   package var bytesPerSecond: UInt64
 
   package init(

@@ -29,7 +29,8 @@ package struct Request: Sendable {
   }
 
   package var body: Body
-  /// The time that remained until the client's deadline when the request was sent.
+  /// The time that remained until the client's deadline when the request was sent. The client
+  /// library caps it at one hour.
   package var deadline: TimeAmount?
   package var consistency: Consistency?
   /// The epoch of the replica set that the client used to route the request.
@@ -177,7 +178,7 @@ extension Request {
     case .group: group = GroupID(try reader.read(UInt32.self))
     case .context: apOptions = updatedAPOptions { $0.context = reader.readRest() }
     case .timeToLive:
-      // Cap the value. A time to live beyond the clock's range means that the value never expires.
+      // Cap the value at about 584 years, so that it fits in a `TimeAmount`.
       let duration = TimeAmount.microseconds(min(try reader.read(UInt64.self), UInt64.max / 1000))
       apOptions = updatedAPOptions { $0.timeToLive = duration }
     case .clock:

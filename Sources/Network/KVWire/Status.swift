@@ -28,15 +28,16 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   case notLeader = 1
   /// No leader is known yet; an election may be under way.
   case noLeader = 2
-  /// Too few replicas are reachable. In a cp keyspace, the replica has not heard from a majority
-  /// for two election timeouts. In an ap keyspace, too few replicas are available for the
-  /// consistency level or for a repair.
+  /// Too few replicas are available. In a cp keyspace, the replica has not heard from a majority
+  /// for two election timeouts. In an ap keyspace, too few replicas were reachable or responded in
+  /// time, or the replica set changed during a read.
   case noQuorum = 3
   /// This node holds no replica of the group.
   case notReplica = 4
   /// The client has a newer cluster map than this node.
   case mapBehind = 5
-  /// The request's deadline passed before the node started processing it.
+  /// The request's deadline passed before the node started processing it, or while a cp read was
+  /// waiting.
   case expired = 6
   /// A limit was reached; retry after `retryAfter`.
   case overloaded = 7
@@ -48,7 +49,7 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   /// The keyspace's mode does not support this consistency level or operation.
   case wrongMode = 11
   case malformed = 12
-  /// The replica is staler than the maximum age of a `stale` read allows.
+  /// The replica's data is older than a `stale` read allows, or its age is unknown.
   case tooOld = 13
   /// The node is not serving yet. For example, it is waiting for its peers or for the cluster map,
   /// or is still checking its clock.
@@ -131,7 +132,7 @@ package struct Failure: Error, Hashable, Sendable {
   /// the reason `createdAhead`. The client library also sets it if a group has rejected the
   /// client's session. Otherwise 0.
   package var renewAt: UInt64
-  /// The correct route if the request was misrouted, and `nil` otherwise.
+  /// The group's current route, or `nil`. Set only with the reason `notReplica`.
   package var route: GroupRoute?
 
   package init(

@@ -18,7 +18,8 @@ struct AdaptiveTimeout: Sendable {
   private let longest: TimeAmount
   /// The current timeout. Work that takes longer counts as stalled.
   private(set) var limit: TimeAmount
-  /// The start time and the length of the current series of consecutive fast operations.
+  /// The start time and the length of the current series of consecutive fast operations. Tracked
+  /// only while the timeout is above its initial value.
   private var steady: (since: Instant, steps: Int)?
 
   init(from shortest: TimeAmount, to longest: TimeAmount) {

@@ -2,8 +2,8 @@ package import KVBase
 package import KVWire
 
 /// The contents of the file `history`, which is used to detect data directories that were restored
-/// from an older copy or duplicated. It records each time a process was started on this directory,
-/// and how far the logs of other nodes are known to have grown.
+/// from an older copy or duplicated. It records the latest process starts on this directory, and
+/// how far the logs of other nodes are known to have grown.
 package struct DirectoryHistory: Hashable, Sendable {
   /// The last known state of another node's data directory.
   package struct Peer: Hashable, Sendable {

@@ -3,7 +3,8 @@ package import KVCommand
 package import KVRaft
 
 /// The startup configuration of a node. `members`, `partitions`, `replication` and `defaultMode`
-/// are used only once, to bootstrap a cluster. After that, the cluster map is authoritative.
+/// define a new cluster. Once it is bootstrapped, the cluster map is authoritative, and the
+/// addresses in `members` serve only as gossip seeds.
 package struct NodeConfiguration: Sendable {
   package struct Member: Hashable, Sendable {
     package var node: NodeID
@@ -57,8 +58,8 @@ package struct NodeConfiguration: Sendable {
   package var history = DirectoryHistory()
   /// The address that this node advertises to other nodes.
   package var address: String
-  /// The hash of the bootstrap settings (`creationDigest`) that was stored when the data directory
-  /// was created, or `nil` for a new directory.
+  /// The `creationDigest` that is stored in the data directory, or `nil` to compute it from the
+  /// settings. A node that joins an existing cluster stores the cluster ID instead of a hash.
   package var recordedDigest: UInt64?
   package var software: String = ""
   /// Addresses at which this node reaches specific peers. They override all other sources of
@@ -69,13 +70,13 @@ package struct NodeConfiguration: Sendable {
   /// The state store is flushed after this many bytes have been written to the log since the last
   /// flush.
   package var flushBytes: Int = 32 << 20
-  /// Bytes of log retained for lagging followers. A follower that lags further gets a snapshot.
+  /// Bytes of log retained for lagging followers. A follower that lags further may need a snapshot.
   package var logKeepBytes: Int = 64 << 20
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
   package var hintKeepBytes: Int = Limits.hintBytes
-  /// Maximum bytes of committed but unapplied entries before a follower stops accepting entries.
-  /// Only the simulator lowers it.
+  /// Maximum bytes of unapplied entries before a follower or an ap replica stops accepting more. A
+  /// follower counts only committed entries. Only the simulator lowers the limit.
   package var backlogBytes: Int = Limits.backlogBytes
 
   package init(node: NodeID, members: [Member], directoryID: UInt64) {
@@ -86,7 +87,8 @@ package struct NodeConfiguration: Sendable {
   }
 
   /// A hash of the settings that define a new cluster: node IDs, zones, partitions, replication and
-  /// mode, but not addresses. Nodes compare digests until their cluster is bootstrapped.
+  /// mode, but not addresses. `recordedDigest` overrides it. Two nodes compare digests until both
+  /// know their cluster ID.
   package var creationDigest: UInt64 {
     if let recordedDigest { return recordedDigest }
     var writer = ByteWriter()

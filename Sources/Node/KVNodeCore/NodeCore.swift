@@ -18,7 +18,7 @@ internal import KVWire
 /// `tick` at least every `NodeCore.tickInterval`. Anything that depends on a durable write (a vote,
 /// an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
 package struct NodeCore: Sendable {
-  /// The maximum interval between two `tick` inputs.
+  /// The longest intended interval between two `tick` inputs. A busy driver may be late.
   package static var tickInterval: TimeAmount { .milliseconds(10) }
 
   private var host: Host
@@ -175,8 +175,8 @@ package struct NodeCore: Sendable {
   /// The rollback detection data, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
 
-  /// Whether the node was removed from the cluster. If so, `NodeOutputs.fatal` is a normal exit and
-  /// not an error.
+  /// Whether the node has left the cluster after its data moved to other nodes. If so,
+  /// `NodeOutputs.fatal` is a normal exit and not an error.
   package var hasLeft: Bool { host.hasLeft }
 
   var clusterView: ClusterView {
@@ -207,8 +207,8 @@ package struct NodeCore: Sendable {
       ))
   }
 
-  /// Bytes of values that ap reads hold while they wait for other replicas. The driver should start
-  /// no further reads above `Limits.apReadBytes`.
+  /// Bytes of values that ap reads hold while they wait for other replicas. At
+  /// `Limits.apReadBytes`, the driver should defer the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { shard.heldReadBytes }
 
   /// The node's current cluster map.

@@ -6,7 +6,7 @@ package import KVWire
 /// An input from a node's driver to its core. Both drivers, the server and the simulator, use this
 /// type. The core's requests to the driver are in `NodeOutputs`.
 package enum NodeInput: Sendable {
-  /// A timer tick, delivered at least every `NodeCore.tickInterval`.
+  /// A timer tick, due at least every `NodeCore.tickInterval`.
   case tick(NodeGauges)
   /// An inbound connection was accepted from the given address.
   case accepted(ConnectionID, from: String)

@@ -107,7 +107,7 @@ package struct NodeOutputs: Sendable {
     package var number: UInt64
     package var partition: PartitionID
     package var query: APQuery
-    /// Set if the query is part of a client's read.
+    /// Set if the query is part of a client's read that this node coordinates.
     package var client: ReadingClient?
     package var connection: ConnectionID? { client?.connection }
   }
@@ -115,7 +115,8 @@ package struct NodeOutputs: Sendable {
   /// The client that waits for the result of an ap state query.
   package struct ReadingClient: Sendable {
     package var connection: ConnectionID
-    /// Whether this node holds the result in memory until other replicas have responded.
+    /// Whether the query is subject to `Limits.apReadBytes`. True for the first queries of a read
+    /// that needs several replicas, because their results are held until those replicas respond.
     package var isHeld: Bool
   }
 
@@ -151,8 +152,8 @@ package struct NodeOutputs: Sendable {
   package var persists: [Persist] = []
   package var replies: [Reply] = []
   package var replyBytes = ByteWriter()
-  /// Replies to requests that this node issued internally. Empty by the end of each event loop
-  /// iteration.
+  /// Replies to requests that this node issued internally. The core consumes them itself, so
+  /// `removeAll` keeps them.
   var ownReplies: [(stream: UInt32, reply: KVWire.Reply)] = []
   package var frames: [LinkFrame] = []
   package var connections: [ConnectionAction] = []
@@ -189,7 +190,7 @@ package struct NodeOutputs: Sendable {
   /// `NodeConfiguration.history` when the node next starts.
   package var history: DirectoryHistory?
   package var events: [NodeEvent] = []
-  /// If set, the node must stop. The text gives the reason and the remedy.
+  /// If set, the node must stop. The text gives the reason and any remedy.
   package var fatal: String?
 
   package init() {}

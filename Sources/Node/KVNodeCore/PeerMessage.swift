@@ -32,7 +32,8 @@ package enum SnapshotMessage: Hashable, Sendable {
   /// far.
   case request(transfer: UInt64, SnapshotPosition)
   case chunk(transfer: UInt64, sequence: UInt64, isLast: Bool, bytes: Bytes)
-  /// Follower to leader: the snapshot was installed durably, or the installation was aborted.
+  /// Follower to leader: ends the transfer. `succeeded` is true if the snapshot was installed
+  /// durably, or if the follower had already committed the entries that it covers.
   case done(transfer: UInt64, succeeded: Bool)
 }
 

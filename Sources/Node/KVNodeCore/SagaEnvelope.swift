@@ -1,7 +1,7 @@
 package import KVBase
 
-/// Carries a saga log entry to the current leader of a group. Delivery is unreliable, so the sender
-/// retries.
+/// Carries a saga log entry to the current leader of a group, or a step in an ap keyspace to one of
+/// the group's replicas. Delivery is unreliable, so the sender retries.
 package struct SagaEnvelope: Hashable, Sendable {
   package var from: ReplicaID
   package var to: ReplicaID

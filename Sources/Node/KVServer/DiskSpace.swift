@@ -16,7 +16,7 @@ struct DiskSpace: Sendable {
   var usage = DiskUsage()
   var isMeasuring = false
   var isReclaiming = false
-  /// The size of each partition when it was last compacted. An unchanged size means that the
+  /// The size of each partition just before its last compaction. An unchanged size means that the
   /// compaction freed nothing, so it is not repeated.
   private var compactedAt: [PartitionID: UInt64] = [:]
 

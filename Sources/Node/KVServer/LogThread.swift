@@ -38,7 +38,7 @@ final class LogThread: Sendable {
   func append(_ work: Work) { queue.append(work) }
 
   /// Finishes the queued work, records the last write as durable (seals the log), and joins the
-  /// thread.
+  /// thread. After a storage error, it only joins the thread.
   func stop() {
     queue.close()
     thread.join()

@@ -3,9 +3,9 @@ internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeCore
 
-/// Client reads that are deferred because there is no room for more replies. A read waits if this
-/// event loop iteration has produced too many reply bytes, if its client is not reading replies, or
-/// if the disk read threads are busy.
+/// Reads that are deferred because a resource is exhausted. A read waits if this event loop
+/// iteration has produced too many reply bytes, if its client is not reading replies, if the disk
+/// read threads are busy, or if ap reads hold too much memory.
 struct ReadQueue {
   enum Read {
     case group(NodeOutputs.Read)
@@ -31,8 +31,8 @@ struct ReadQueue {
     }
   }
 
-  /// Limits the number of concurrent disk reads. Single-record reads have one instance, and scans
-  /// and multi-gets have another, so that neither kind waits for the other.
+  /// Limits the number of concurrent disk reads for clients. Single-record reads have one instance,
+  /// and scans and multi-gets have another, so that neither kind waits for the other.
   struct DiskReads {
     private let limit: Int
     private var running = 0
@@ -64,14 +64,14 @@ struct ReadQueue {
 
   private struct Congestion {
     var reads: [Read] = []
-    /// When the connection last made progress in sending.
+    /// When the connection became congested or was last seen to make progress in sending.
     var since: Instant
   }
 
   var records = DiskReads(limit: Limits.recordReads)
   var pages = DiskReads(limit: Limits.pageReads)
-  /// Reads of ap keyspaces that cannot start yet. Earlier ap reads are holding values while they
-  /// wait for other replicas, and have reached the memory limit for that (`Limits.apReadBytes`).
+  /// Reads of ap keyspaces that wait for memory. An ap read holds its values until other replicas
+  /// respond, and `Limits.apReadBytes` limits the total size of those values.
   var apReads = RingQueue<Read>(limit: Limits.queries)
   private var nextTurnReads: [Read] = []
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before

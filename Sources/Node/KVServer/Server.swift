@@ -17,7 +17,7 @@ package final class Server: Sendable {
   /// The numeric address that the node listens on.
   package let address: String
 
-  /// A one-sentence explanation of why a node cannot start.
+  /// An explanation of why a node cannot start.
   package struct StartError: Error, CustomStringConvertible {
     package let description: String
     init(_ description: String) { self.description = description }
@@ -26,8 +26,8 @@ package final class Server: Sendable {
   /// Opens the data directory and starts serving. Blocks until the node has started.
   ///
   /// `log` is called with each log line. `onStop` is called once, on a background thread, when the
-  /// node has stopped. Its argument is `nil` after a requested stop. Otherwise the argument is the
-  /// reason for the stop, which has already been passed to `log`.
+  /// node has stopped. Its argument is `nil` after a requested stop or after the node has left the
+  /// cluster. Otherwise the argument is the reason for the stop, which has already been logged.
   package init(
     _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
     onStop: @escaping @Sendable (String?) -> Void
@@ -72,15 +72,15 @@ package final class Server: Sendable {
     for notice in notices.all { log(notice) }
   }
 
-  /// Checks that a new node could start with this configuration. Call it before adding the node to
-  /// a cluster.
+  /// Checks that a new node could use the listen address and the data directory. Call it before
+  /// adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration) throws {
     _ = try ListenAddress.find(configuration.listen)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
   /// Starts a graceful shutdown: the node rejects new work, transfers its leaderships, finishes
-  /// work in progress, and stops.
+  /// work in progress, and stops. It stops early after a timeout or a second call.
   package func beginShutdown() {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.beginShutdown() } }
@@ -104,9 +104,9 @@ struct OpenedStores: Sendable {
   /// The cluster map as of the last flush.
   var map: ClusterMap? { recovery.groups.first { $0.group == .meta }?.status.meta }
 
-  /// Opens the stores and fills `configuration` with the identity stored in the data directory.
-  /// Nothing is written until the identity and the log have been verified as intact and belonging
-  /// to this node.
+  /// Opens the stores and fills `configuration` with the identity stored in the data directory. The
+  /// state store is not opened until the identity and the log have been verified as intact and
+  /// belonging to this node.
   init(
     _ configuration: inout ServerConfiguration, log report: (String) -> Void
   ) throws(StorageError) {

@@ -63,9 +63,10 @@ struct FileThreads: Sendable {
   /// Reads data that a group is blocked on: records needed to apply entries, and log entries that
   /// are no longer in memory.
   let lookups = ThreadPool(name: "kv-lookup", threads: Limits.readThreads)
-  /// Reads single records for clients.
+  /// Reads single records for clients and for other ap replicas.
   let reads = ThreadPool(name: "kv-read", threads: Limits.readThreads)
-  /// Runs scans, multi-gets and the maintenance steps of ap replicas, all of which can be slow.
+  /// Runs work that can be slow: scans, multi-gets, other multi-record ap queries, and the
+  /// maintenance steps of ap replicas.
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.

@@ -225,9 +225,9 @@ extension Worker {
   }
 }
 
-/// Rate-limits log messages about refused connections. A new reason is logged at most once per
-/// second. A repeated reason, such as a node that keeps retrying, is logged at most once per
-/// minute.
+/// Rate-limits log messages about refused connections. New reasons are logged at most once per
+/// second. A recent reason that repeats, such as a node that keeps retrying, is logged at most once
+/// per minute.
 struct RefusalReports {
   private var overallLimit = RateLimit(every: .seconds(1))
   private var reasonLimits: [(text: String, limit: RateLimit)] = []

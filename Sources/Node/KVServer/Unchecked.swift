@@ -1,4 +1,4 @@
-/// Passes a non-`Sendable` value to another thread. Each use must explain why that is safe.
+/// Passes a non-`Sendable` value to another thread. The caller must ensure that this is safe.
 struct Unchecked<Value>: @unchecked Sendable {
   let value: Value
   init(_ value: Value) { self.value = value }

@@ -8,7 +8,8 @@ internal import KVState
 
 /// Reads, from a stopped node's data directory, the ap writes that other replicas may not have.
 /// These are the writes after the stable time, up to which all replicas are known to agree. Older
-/// records are skipped, because the other replicas had them and may have deleted them since.
+/// values are skipped, because the other replicas had them and may have deleted them since.
+/// Tombstones are reported regardless of their age.
 package struct UnstableRecords {
   private let stores: OpenedStores
   private let keyspace: KeyspaceID

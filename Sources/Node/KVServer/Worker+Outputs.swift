@@ -63,8 +63,8 @@ extension Worker {
     }
   }
 
-  /// Resumes the reads that were deferred to this event loop iteration or until their connection
-  /// drained.
+  /// Resumes the reads that were deferred to this event loop iteration, until their connection
+  /// drained, or by the memory limit for ap reads.
   func beginHeldReads() {
     for read in reads.takeHeld() { begin(read) }
     while core.heldReadBytes < Limits.apReadBytes, let read = reads.apReads.popFirst() {

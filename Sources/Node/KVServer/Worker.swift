@@ -19,7 +19,7 @@ actor Worker {
   var core: NodeCore
   var outputs = NodeOutputs()
   var spareOutputs = NodeOutputs()
-  /// Whether the core has received an input since the last `finishTurn`.
+  /// Whether `finishTurn` must run, usually because the core has received an input.
   var needsTurn = true
   var reads = ReadQueue()
 

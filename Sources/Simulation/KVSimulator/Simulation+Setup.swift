@@ -21,7 +21,8 @@ extension Simulation {
       case .lease: true
       case .mixed: random.chance(1, in: 2)
       }
-    // Half of the runs use small Raft buffers, which forces entries to be read back from the log.
+    // With `.mixed` buffers, half of the runs use small Raft buffers, which forces entries to be
+    // read back from the log.
     let hasSmallBuffers = random.chance(1, in: 2)
     let late = lateNode(profile, &random)
     // In half of the ap runs, replicas remember only a few recently written keys. Anti-entropy

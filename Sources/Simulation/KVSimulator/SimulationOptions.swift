@@ -7,14 +7,14 @@ package struct SimulationOptions: Sendable {
   package var keepsTrace = false
   /// A fault plan that replaces the plan generated from the seed.
   package var plan: FaultPlan?
-  /// A nonzero value keeps the fault plan but changes the run's other random choices.
+  /// A nonzero value keeps the fault plan but changes most of the run's other random choices.
   package var variant: UInt64 = 0
   /// Whether the run stops at its first violation instead of continuing to its end.
   package var stopsAtViolation = true
-  /// Whether nodes of a bootstrapped cluster restart with a different peer list in their
-  /// configuration. This tests that the peer list has no effect after bootstrap.
+  /// Whether every second start of a bootstrapped node uses a different peer list, partition count
+  /// and replication factor. This tests that these settings have no effect after bootstrap.
   package var changesPeersAtRestart = true
-  /// If set to N, the node that applies the Nth log entry of the run loses power before its core
+  /// If set to N, the node that applies the Nth Raft entry of the run loses power before its core
   /// learns the result. Applied entries are counted from 1, across all nodes.
   package var powerLossAtEntry: UInt64?
   /// Cuts the power of `node` at `time`, after all events scheduled for that time.

@@ -5,8 +5,8 @@ import KVNodeCore
 package struct SimulationProfile: Sendable {
   package var name: String
   package var nodes = 3
-  /// Whether nodes join, leave and are replaced. The first three nodes bootstrap the cluster and
-  /// the others join later.
+  /// Whether nodes join, leave and are replaced. Unless `onlyChange` is set, the first three nodes
+  /// bootstrap the cluster and the others join later.
   package var changesMembers = false
   /// If set, the run makes only this membership change instead of random ones. Requires
   /// `changesMembers`.
@@ -23,7 +23,7 @@ package struct SimulationProfile: Sendable {
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000
-  /// The interval of simulated time in which faults occur, in nanoseconds. If `nil`, the interval
+  /// The interval of simulated time in which faults start, in nanoseconds. If `nil`, the interval
   /// runs from shortly after cluster startup until the end of the client load.
   package var faultSpan: Range<UInt64>?
   /// Time after `faultSpan` within which every node must have bootstrapped; `nil` for no deadline.
@@ -104,12 +104,12 @@ extension SimulationProfile {
     return profile
   }
 
-  /// An ap keyspace under the faults of `cp`.
+  /// An ap keyspace under the faults of `cp` except `muteNewLeaders`.
   package static var ap: SimulationProfile {
     var profile = cp
     profile.name = "ap"
     profile.apSettings = APSettings()
-    // This fault is triggered when a Raft leader commits an entry, and ap writes bypass Raft.
+    // This fault targets new Raft leaders, and ap writes bypass Raft.
     profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 600_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
@@ -132,7 +132,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// One replica is unreachable for a long time while keys are deleted. Messages arrive seconds
+  /// Replicas are unreachable for a long time while keys are deleted. Messages can arrive seconds
   /// late.
   package static var apAway: SimulationProfile {
     var profile = SimulationProfile(
@@ -183,7 +183,7 @@ extension SimulationProfile {
     return profile
   }
 
-  /// An ap keyspace with drifting and jumping clocks. The jumps are large enough that a node must
+  /// An ap keyspace with drifting and jumping clocks. Some jumps are large enough that a node must
   /// refuse to coordinate writes because of clock skew.
   package static var apClocks: SimulationProfile {
     var profile = SimulationProfile(
@@ -293,7 +293,7 @@ extension SimulationProfile {
   }
 
   /// Tests retry deduplication. Responses are lost, so clients retry mutations that were already
-  /// applied. Partitions keep fewer sessions than there are clients, and the clients' clocks are
+  /// applied. Partitions keep fewer sessions than there are clients, and some clients' clocks are
   /// wrong.
   package static var sessions: SimulationProfile {
     var profile = SimulationProfile(

@@ -31,7 +31,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var framesWithoutConnection: UInt64 = 0
   package var elections: UInt64 = 0
   package var entriesChecked: UInt64 = 0
-  /// Entries applied, summed over all nodes.
+  /// Raft entries applied, summed over all nodes.
   package var entriesApplied: UInt64 = 0
   package var readsChecked: UInt64 = 0
   package var duplicatesSuppressed: UInt64 = 0
@@ -40,8 +40,9 @@ package struct SimulationCounts: Hashable, Sendable {
   /// Attempts and successes per kind of operation, indexed by `OperationKind.index`.
   package var kinds = [OperationCount](
     repeating: OperationCount(), count: OperationKind.allCases.count)
-  /// Number of finished sagas, by outcome. Each saga is counted once, on one replica of its
-  /// coordinator partition.
+  /// Number of finished sagas by outcome, read from one replica of each coordinator partition.
+  /// Sagas with several attempts also count under "restarted". The `saga-rules` profile counts
+  /// protocol events here instead.
   package var sagas: [String: Int] = [:]
   package var network = NetworkCounts()
   package var disk = DiskCounts()
@@ -58,12 +59,11 @@ package struct SimulationReport: Sendable {
   /// Keys for which the linearizability checker reached no verdict.
   package var undecided: [String]
   package var counts: SimulationCounts
-  /// The keys and values that sagas wrote, as stored on one node. Used when the workload is a fixed
-  /// script of sagas.
+  /// The keys and values that a fixed script of sagas wrote, read from one replica of each group.
   package var records: [String: String] = [:]
   /// Counts per kind of fault, indexed by `FaultKind.index`.
   package var faults: [FaultCount]
-  /// Every injected fault, with its target nodes and the evidence of its effect.
+  /// The injected faults that have ended, with their target nodes and the evidence of their effect.
   package var injected: [InjectedFault]
   package var traceHash: UInt64
   package var traceLines: [String]

@@ -1,8 +1,8 @@
 package import KVBase
 
 /// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`, `log/`
-/// and `state/`. A directory that does not belong to this node is rejected before anything is
-/// written to it.
+/// and `state/`. `open` rejects a directory that does not belong to this node before writing
+/// anything to it.
 package struct DataDirectory {
   package let path: String
   package var identity: Identity
@@ -71,7 +71,7 @@ package struct DataDirectory {
     return identity.clusterID != 0
   }
 
-  /// Whether the directory contains files but is not a node's data directory.
+  /// Whether the directory contains files but no identity file. Ignores `LOCK` and `lost+found`.
   package static func isForeign(_ path: String) -> Bool {
     guard let names = try? Files.names(in: path), !names.contains("identity") else { return false }
     return names.contains { !["LOCK", "lost+found"].contains($0) }
@@ -104,8 +104,8 @@ package struct DataDirectory {
 
   // MARK: Gossip incarnation number
 
-  /// Returns the highest incarnation number that this node may have gossiped. Returns 0 if none is
-  /// stored; the node then learns its last number from its peers.
+  /// Returns the highest incarnation number that this node may have gossiped. Returns 0 if the file
+  /// is missing or damaged; the node then learns its last number from its peers.
   package func incarnation() throws(StorageError) -> UInt64 {
     guard let bytes = try Files.read(path + "/announcement", limit: 64), bytes.count == 16 else {
       return 0

@@ -25,8 +25,8 @@ extension SegmentLog where Directory == PosixDirectory {
       identity: LogIdentity(node: nodeID, creationDigest: creationDigest), options: options)
   }
 
-  /// Opens an existing log. Throws `.foreign` if the log belongs to another node or cluster or has
-  /// another format, and `.damaged` if it is corrupt. In both cases the files are left unchanged.
+  /// Opens an existing log. Throws `.foreign` if the log has another node ID, creation digest or
+  /// format, and `.damaged` if it is corrupt. In both cases the files are left unchanged.
   package static func open(
     directory: String, nodeID: NodeID, creationDigest: UInt64,
     options: LogOptions = .randomlySalted

@@ -32,9 +32,9 @@ package enum Files {
   }
 
   /// Creates a directory and any missing parents, and makes each new directory entry durable.
-  /// Existing directories are not modified. The entry for `path` itself is synced even if it
-  /// already exists, because the process that created it may have been interrupted before syncing
-  /// (etcd#6378).
+  /// Existing directories are not modified. If `path` already exists and its parent is readable,
+  /// its entry is synced too, because the process that created it may have been interrupted before
+  /// syncing (etcd#6378).
   package static func makeDirectory(_ path: String) throws(StorageError) {
     try makeDirectory(path, syncing: syncDirectory)
   }

@@ -33,9 +33,9 @@ package import KVBase
 ///   the page in which the preceding batch ends, so the second starts a new page. Losing one page
 ///   therefore never destroys both a batch and the evidence that the batch existed.
 /// - A segment's starting position shows where the previous segment ends, and its header names the
-///   oldest segment that is needed. A missing or truncated segment is therefore detected as damage.
-///   A checkpoint records the position from which each replica needs its records, so a missing
-///   record is also detected as damage.
+///   oldest segment that is needed. A missing or truncated earlier segment is therefore detected as
+///   damage. A checkpoint records the position from which each replica needs its records, so a
+///   missing record is also detected as damage.
 package enum LogFormat {
   /// The log format version. Version 2 added log positions and data records, version 3 added seal
   /// batches, and version 4 added membership changes and replica moves.
@@ -71,7 +71,7 @@ package enum LogFormat {
   }
 }
 
-/// Identifies the node and the cluster that a log belongs to.
+/// Identifies the node that a log belongs to, and the settings that its cluster was created with.
 package struct LogIdentity: Hashable, Sendable {
   package var node: NodeID
   /// Digest of the settings that the cluster was created with.

@@ -105,7 +105,8 @@ extension RecoveredLog {
     }
   }
 
-  /// Drops the entries up to and including `index`. Does nothing if they are already compacted.
+  /// Drops the entries up to and including `index`. Does nothing if `index` is already compacted or
+  /// is beyond the last entry.
   package mutating func compact(through index: LogIndex) {
     guard index > baseIndex, index <= lastIndex else { return }
     outline.compact(through: index)

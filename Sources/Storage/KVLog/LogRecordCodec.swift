@@ -146,7 +146,7 @@ package enum LogRecordCodec {
     let kind = try reader.read(UInt8.self)
     switch kind {
     case Kind.entries:
-      // Skip the record's checksum; the batch's checksum has already been verified.
+      // Skip the record's checksum. The caller has verified either it or the batch's checksum.
       _ = try reader.read(UInt64.self)
       let group = GroupID(try reader.read(UInt32.self))
       return .record(.entries(group, try decodeEntries(from: &reader)))

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// One change to the node's log. Records take effect in the order in which they were appended. A
-/// group's first record must be a `reset`; appending a record for an unknown group throws
+/// group is created by a `reset`; appending a hard state or entries for an unknown group throws
 /// `.misuse`.
 package enum LogRecord: Sendable, Hashable {
   /// The group's term and vote. The term never decreases, and a vote never changes within a term.
@@ -71,14 +71,14 @@ package struct RecoveredLog: Sendable, Hashable {
 /// Only one thread at a time may call `append`, `sync`, `seal` and `rewrite`. The other methods may
 /// be called from other threads and never wait for a sync. Appended records are durable only once
 /// `sync` has returned. Every error except `.compacted` is fatal, and the node stops. A log that
-/// has failed throws the same error from all later calls.
+/// has failed throws the same error from later reads and writes.
 ///
 /// Each replica needs its records from some position on, initially from its first record. The
 /// replica's owner advances that position once the replica's durable state includes the earlier
-/// records and no follower needs them. It calls `compact` for a Raft group and `release` for an ap
-/// replica. Space is recycled in whole segments, up to the lowest position that any replica needs.
-/// After a restart, a replica may retain more of the log than before, but never less than its owner
-/// asked for.
+/// records and they are no longer kept for followers. It calls `compact` for a Raft group and
+/// `release` for an ap replica. Space is recycled in whole segments, up to the lowest position that
+/// any replica needs. After a restart, a replica may retain more of the log than before, but never
+/// less than its owner asked for.
 ///
 /// `KVFiles.FileLog` is the on-disk implementation and `MemoryLog` is the in-memory one. Both are a
 /// `SegmentLog`, over different kinds of files. The tests run `LogStoreContract` against both.
@@ -100,15 +100,15 @@ package protocol LogStore: AnyObject {
 
   /// Syncs the log and then writes a seal, which records that the last batch is durable. Called
   /// when no writes are expected for a while. Without a seal, damage to the most recently synced
-  /// batches cannot be distinguished from a write torn by a crash. Does nothing if nothing was
-  /// appended since the last seal.
+  /// batches cannot be distinguished from a write torn by a crash. Starts a new segment instead if
+  /// the seal does not fit. Does nothing if nothing was appended since the last seal.
   func seal() throws(StorageError)
 
   /// Returns consecutive entries of a group from `from` up to and including `through`. The result
   /// is limited to `maxBytes` of encoded entries but contains at least one entry. It may be shorter
-  /// than the limit allows if replaced entries lie between the returned ones. Returns an empty list
-  /// if `from` is after the last entry. Throws `.compacted` if `from` or the group is no longer
-  /// retained. Entries that are appended but not yet synced may be returned.
+  /// than the limit allows. Returns an empty list if `from` is after `through` or the last entry.
+  /// Throws `.compacted` if `from` or the group is no longer retained. Entries that are appended
+  /// but not yet synced may be returned.
   func read(
     _ group: GroupID, from: LogIndex, through: LogIndex, maxBytes: Int
   ) throws(StorageError) -> [LogEntry]
@@ -138,9 +138,9 @@ package protocol LogStore: AnyObject {
   func compact(_ group: GroupID, through: LogIndex) throws(StorageError)
 
   /// Appends a second copy of the group's retained entries, so that the old segments that hold them
-  /// can be recycled. Does nothing if that would write much and free little. The logical contents
-  /// of the log do not change, even if the node crashes at any point. Follows the same threading
-  /// rule as `append`, and must not run concurrently with a `compact` of the group.
+  /// can be recycled. Does nothing if that would write too much or free too little. The logical
+  /// contents of the log do not change, even if the node crashes at any point. Follows the same
+  /// threading rule as `append`, and must not run concurrently with a `compact` of the group.
   func rewrite(_ group: GroupID) throws(StorageError)
 
   /// Marks the ap replica's data before `position` as no longer needed, as `compact` does for a

@@ -53,9 +53,9 @@ extension SegmentLog where Directory == MemoryDirectory {
 
   package func inject(_ fault: MemoryLogFault) { directory.inject(fault) }
 
-  /// Corrupts one byte of the active segment. Damage to the last batch looks like a torn write, so
-  /// that batch is lost unless the log was sealed after it (`LogStore.seal`). Any other damage is
-  /// detected by a read or when the log is next opened.
+  /// Corrupts one byte of the active segment. When the log is next opened, the damage looks like a
+  /// torn write, unless it is in the checkpoint or a later batch records the damaged batch as
+  /// durable (see `LogStore.seal`).
   ///
   /// `offset` is relative to the segment's first batch. It is taken modulo the total size of the
   /// batches, so that it always falls inside the log.

@@ -5,8 +5,8 @@ package enum MemoryLogFault: Sendable, Hashable {
   /// The next write fails after writing this many bytes. For tests: the simulator injects failed
   /// syncs instead.
   case failedWrite(afterBytes: Int)
-  /// The next sync fails. Its data never becomes durable unless it is written again, even if later
-  /// syncs succeed. Linux behaves this way (fsync-gate, 2018).
+  /// The next file sync fails. Its data never becomes durable unless it is written again, even if
+  /// later syncs succeed. Linux behaves this way (fsync-gate, 2018).
   case failedSync
   /// The power fails after this many more operations (writes, syncs and directory changes), and
   /// every later operation throws. `MemoryLog.crash` then returns the data that survived.

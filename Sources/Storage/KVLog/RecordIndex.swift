@@ -87,7 +87,7 @@ final class RecordIndex<File: SegmentFile>: Sendable {
   /// Like `withState`, but also works after the log has failed.
   func inspect<R: Sendable>(_ body: (inout State) -> R) -> R { state.withLock { body(&$0) } }
 
-  /// Marks the log as failed. Later calls throw the first error that was recorded.
+  /// Marks the log as failed. From now on, `withState` throws the first error that was recorded.
   func fail(_ error: StorageError) { state.withLock { $0.failure = $0.failure ?? error } }
 }
 

@@ -163,7 +163,8 @@ struct EntriesLocations: Sendable {
   }
 
   /// Returns the records at or after `position`, and the position at which to continue. The result
-  /// is limited to `maxBytes` (but has at least one record) and to `Limits.logReadRecords` records.
+  /// is limited to `Limits.logReadRecords` records and to `maxBytes`, which the first record may
+  /// exceed.
   func find(at position: LogPosition, maxBytes: Int) -> (found: [Found], next: LogPosition?) {
     let slots = locations.slots(at: position, maxBytes: maxBytes)
     return (slots.map(found), locations.position(at: slots.upperBound))
@@ -196,7 +197,8 @@ struct DataLocations: Sendable {
   }
 
   /// Returns the records at or after `position`, and the position at which to continue. The result
-  /// is limited to `maxBytes` (but has at least one record) and to `Limits.logReadRecords` records.
+  /// is limited to `Limits.logReadRecords` records and to `maxBytes`, which the first record may
+  /// exceed.
   func find(
     at position: LogPosition, maxBytes: Int
   ) -> (found: [DataLocation], next: LogPosition?) {

@@ -38,8 +38,8 @@ extension SegmentLog {
     return SegmentLog(writer: writer, recovered: [], recoveredPartitions: [], tornTailBytes: 0)
   }
 
-  /// Opens and recovers an existing log. If the log is unusable, throws `.foreign` or `.damaged`
-  /// and leaves the files unchanged. Otherwise, all recovered records are durable when this method
+  /// Opens and recovers an existing log. If the log is foreign or damaged, throws `.foreign` or
+  /// `.damaged` and leaves the files unchanged. All recovered records are durable when this method
   /// returns.
   package static func open(
     in directory: Directory, identity: LogIdentity, options: LogOptions

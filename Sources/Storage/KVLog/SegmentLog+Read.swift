@@ -118,7 +118,8 @@ extension SegmentLog {
     }
     var replay = LogReplay(records: [], next: next)
     for (found, segment) in found {
-      // Skip a record whose entries have been replaced. The replay reaches the replacement later.
+      // Skip a record that is unreadable because it was replaced and its segment recycled. The
+      // replacement is later in the log.
       guard let entries = try readEntries(found, segment, of: group) else { continue }
       let valid = entries.filter { $0.index >= found.first && $0.index <= found.last }
       replay.records.append(

@@ -27,24 +27,24 @@ package struct LogOptions: Sendable {
 /// The node's log, stored as a directory of segments (`LogFormat`). This type contains all of the
 /// logic; the on-disk and in-memory logs differ only in their `Directory`.
 ///
-/// **States.** A log is *open* after `create` or `open`. The first failed write, failed sync or
-/// violated rule makes it permanently *failed*, because the page cache may then differ from the
-/// disk and a second sync would falsely report success (fsync-gate, 2018). `.compacted` is a normal
-/// result and does not fail the log. An open log has one *active* segment, to which batches are
-/// appended. Earlier segments are *complete* and read-only. A *spare* is a preallocated file for a
-/// future segment.
+/// **States.** A log is *open* after `create` or `open`. The first failed write, failed sync,
+/// damaged record or violated rule makes it permanently *failed*, because the page cache may then
+/// differ from the disk and a second sync would falsely report success (fsync-gate, 2018).
+/// `.compacted` is a normal result and does not fail the log. An open log has one *active* segment,
+/// to which batches are appended. Earlier segments are *complete* and read-only. A *spare* is a
+/// preallocated file for a future segment.
 ///
-/// **Callers.** A single thread calls `append`, `sync` and `seal`. Records that accumulate during a
-/// sync form the next batch. Any thread may read (`read`, `replay`, `position`). Any thread may
-/// also advance a replica's needed position (`compact`, `release`) once the replica's durable state
-/// includes the earlier records. The log makes no callbacks.
+/// **Callers.** A single thread calls `append`, `rewrite`, `sync` and `seal`. Records that
+/// accumulate during a sync form the next batch. Any thread may read (`read`, `replay`,
+/// `position`). Any thread may also advance a replica's needed position (`compact`, `release`) once
+/// the replica's durable state includes the earlier records. The log makes no callbacks.
 ///
-/// **Locking.** The `writer` lock is held during the I/O of an append or a sync, and only appends
-/// and syncs wait for it. `index` tracks where the records are and which are needed. Its lock is
-/// held briefly and never during I/O, so reads, compactions and queries never wait for a sync. A
+/// **Locking.** The `writer` lock is held during the I/O of an append, a sync or a seal. Only those
+/// calls and `extent` wait for it. `index` tracks where the records are and which are needed. Its
+/// lock is held briefly and never during I/O, so reads and compactions never wait for a sync. A
 /// reader looks up a record's location under that lock and reads the file after releasing it. If
-/// the segment was recycled in between, the record's own checksum fails and the reader repeats the
-/// lookup.
+/// the segment was overwritten in between, the record's own checksum fails and the reader checks
+/// the index again.
 ///
 /// **Starting a segment.** A new segment is started when a batch does not fit. Crash safety depends
 /// on the order of these steps (ALICE, OSDI'14):

@@ -115,8 +115,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   }
 
   /// Appends a seal: two empty batches that record all earlier batches as durable. Damage to the
-  /// last batch can then no longer be mistaken for a torn write. Writes nothing if the log already
-  /// ends with a seal.
+  /// last batch can then no longer be mistaken for a torn write. Starts a new segment instead if
+  /// the seal does not fit. Writes nothing if `isSealed` is true.
   mutating func seal() throws(StorageError) {
     // A seal records that the preceding batches are durable, so sync them first.
     try sync()

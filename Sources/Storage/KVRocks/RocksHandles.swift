@@ -2,7 +2,7 @@ internal import CRocksDB
 internal import KVBase
 internal import KVState
 
-/// Each RocksDB C API handle is owned by one noncopyable value, which frees it.
+/// Each of these noncopyable types owns a RocksDB C API handle and frees it.
 
 @safe
 struct DatabaseHandle: ~Copyable {
@@ -86,7 +86,7 @@ struct TableWriterHandle: ~Copyable {
 }
 
 extension Bytes {
-  /// Passes the bytes as a `char` pointer and a length. The C API copies any bytes that it keeps.
+  /// Passes the bytes as a `char` pointer and a length. The pointer is valid only inside `body`.
   func withCharacters<R, E: Error>(
     _ body: (UnsafePointer<CChar>?, Int) throws(E) -> R
   ) throws(E) -> R {

@@ -6,7 +6,7 @@ internal import KVState
 /// Bulk-loads key-value pairs by writing them to an SST file that RocksDB then ingests. They bypass
 /// the memtables, and also bypass compaction if the store has no other data in their key range.
 ///
-/// Everything goes into a single file. If the store does have data in the range, ingested files
+/// Everything goes into a single file. If the store does have data in the range, ingested files can
 /// land in level 0, and too many level 0 files would stall writes.
 package final class RocksLoader: StateLoader {
   private static let namePrefix = "loading-"

@@ -13,7 +13,7 @@ package struct RocksOptions: Sendable, Hashable {
   /// Size of the cache for the data, index and filter blocks of SST files.
   package var blockCacheBytes: Int
   package var maximumOpenFiles: Int
-  /// Number of level 0 files that triggers a compaction into level 1.
+  /// Number of level 0 files that triggers their compaction.
   package var levelZeroCompactionTrigger: Int
   /// Number of level 0 files at which writes are slowed down. At `levelZeroStop` files, writes
   /// stop.

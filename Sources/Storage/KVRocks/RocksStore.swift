@@ -128,7 +128,7 @@ final class Database: @unchecked Sendable {
 
   init(_ handle: consuming DatabaseHandle) { self.handle = handle }
 
-  /// Reads a key. The value is copied only once, from the pinned block or memtable.
+  /// Reads a key. A value in an SST block is pinned, so that it is copied only once.
   func get(
     _ key: Bytes, _ options: borrowing ReadOptionsHandle
   ) throws(StorageError) -> StateLookup {

@@ -52,7 +52,7 @@ struct GroupState {
     !dropped.isEmpty && dropped.contains(keyspace)
   }
 
-  /// Marks a keyspace as dropped. Returns false if the set of dropped keyspaces is full.
+  /// Marks a keyspace as dropped. Returns false if it does not fit in the set of dropped keyspaces.
   mutating func drop(_ keyspace: KeyspaceID) -> Bool {
     guard !isDropped(keyspace) else { return true }
     guard dropped.rangeCount < Limits.droppedKeyspaceRanges || dropped.isAdjacentToRange(keyspace)
@@ -128,7 +128,7 @@ struct GroupState {
 extension GroupState {
   /// Loads one copy (generation) of a group's state from a view of the store. Returns `nil` if the
   /// store has no applied index for it. The applied index is never written before the other rows,
-  /// so its presence means that the state is complete.
+  /// except for a snapshot's bulk-loaded rows. The loader must ingest them before this call.
   static func load<View: StateView>(
     _ group: GroupID, _ generation: Generation, from view: View, sessionLimit: Int
   ) throws(StorageError) -> GroupState? {

@@ -159,8 +159,8 @@ extension StateMachines {
     return status
   }
 
-  /// Abandons a snapshot installation, complete or not, and deletes its data. This costs one range
-  /// delete regardless of size; the store's background threads free the space.
+  /// Abandons a snapshot installation, complete or not, and deletes its data. This costs at most
+  /// one range delete regardless of size; the store's background threads free the space.
   package func abandonInstall(_ group: GroupID, generation: Generation) throws(StorageError) {
     // Never delete the live state. It can have the same generation number if the group was removed
     // and recreated since the installation started.

@@ -133,8 +133,8 @@ private struct RecordPage {
 }
 
 extension StateMachines {
-  /// Reads one record from the group's current state if that needs no file I/O, and returns `nil`
-  /// otherwise. Call on the apply thread.
+  /// Reads one record from the group's current state. Returns `nil` if that needs file I/O, if
+  /// `command` is not a `get`, or if the group is not open. Call on the apply thread.
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {

@@ -14,15 +14,15 @@ struct PublishedGroup: Sendable {
 /// in the store. A generation is one installed copy of a group's state.
 ///
 /// **Callers.** One thread, the apply thread, calls every method that changes state. In the server
-/// this is the event loop thread. None of these methods waits for file I/O, except `open` at
-/// startup. When the node starts, `open` loads each group from the store, or `create` writes the
-/// initial state of a new group. After that, `apply` is called once at the end of each event loop
-/// iteration, with the entries of all groups that are committed and durable in the node's own log.
-/// Its variant `applyInMemory` defers entries that would have to wait for a file (see
-/// `ParkedApply`). `beginInstall`, `acceptChunk` and `sealInstall` build a group's next generation
-/// alongside the current one, and `activate` switches to it. `remove` deletes a group. Between
-/// applies, any thread may call `read`, `lookUp`, `beginSnapshot`, `prepareActivation` and `flush`.
-/// These methods access only the store and the lock-protected `published` state.
+/// this is the event loop thread, which after startup calls only methods that do not wait for file
+/// I/O. When the node starts, `open` loads each group from the store, or `create` writes the
+/// initial state of a new group. After that, `applyInMemory` receives the entries of all groups
+/// that are committed and durable in the node's own log. It is the variant of `apply` that defers
+/// entries that would have to wait for a file (see `ParkedApply`). `beginInstall`, `acceptChunk`
+/// and `sealInstall` build a group's next generation alongside the current one, and `activate`
+/// switches to it. `remove` deletes a group. Any thread may call `beginRead`, `lookUp`,
+/// `beginSnapshot`, `prepareActivation` and `flush`. These methods access only the store and the
+/// lock-protected `published` state.
 ///
 /// **Atomicity.** All changes of one `apply` call, for all groups, go into one batch. The batch
 /// contains the records and, for each group that had entries, its applied index, its session
@@ -39,7 +39,8 @@ struct PublishedGroup: Sendable {
 /// `activate`, because the log is reset between those two calls.
 ///
 /// If a method that changes state throws `.io` or `.damaged`, the in-memory state may be ahead of
-/// the store, and the node must stop.
+/// the store, and the node must stop. The exception is `.damaged` for an invalid or incomplete
+/// incoming snapshot, which changes nothing.
 package final class StateMachines<Store: StateStore> {
   package let store: Store
   /// Maximum number of client sessions per group. Must be the same on all replicas.
@@ -59,12 +60,12 @@ package final class StateMachines<Store: StateStore> {
   /// file.
   package var batchedSnapshotBytes = 1 << 20
   /// The groups that may have had data in the store at startup. `create` skips the cleanup of old
-  /// data for other groups. `nil` means that any group may have had data.
+  /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
   private var applier = BatchApplier<Store>()
 
-  /// Simulations pass a small `sessionLimit`, so that sessions are evicted constantly.
+  /// A simulation can pass a small `sessionLimit`, so that sessions are evicted constantly.
   package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
     self.store = store
     self.sessionLimit = sessionLimit

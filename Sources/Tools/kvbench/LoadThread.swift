@@ -8,8 +8,8 @@ internal import KVWire
 
 /// One thread of the load generator, with an event loop, its connections and its simulated clients.
 ///
-/// Each client has one call in flight and starts the next from the completion callback. The
-/// generator itself therefore needs no task, lock or allocation per call.
+/// Each client has at most one call in flight. It starts the next from the completion callback, or
+/// from a timer with `--rate`. The generator itself therefore needs no task or lock per call.
 final class LoadThread: @unchecked Sendable {
   private let loop: EventLoop
   private let thread: NamedThread
@@ -22,7 +22,7 @@ final class LoadThread: @unchecked Sendable {
 
   // The following properties are accessed only on the event loop's thread.
   private var drivers: [ClientDriver] = []
-  /// The start time of each client's current call.
+  /// The time from which the latency of each client's current call is measured.
   private var startTimes: [Instant] = []
   private var isPut: [Bool] = []
   private var random: SeededRandom
@@ -31,10 +31,10 @@ final class LoadThread: @unchecked Sendable {
   private var measureUntil = Instant.zero
   private var nextToLoad = 0
   private var running = 0
-  /// With `--rate`, the schedule at which calls are started. Without it, `nil`.
+  /// The schedule at which calls are started. `nil` without `--rate` and before the measure phase.
   private var pace: Pace?
   private var paceTimer: LoopTimer?
-  /// With `--rate`, the clients that have no call in flight.
+  /// With `--rate`, the clients that are waiting for their next call to become due.
   private var idle: [Int] = []
   private var result = LoadResult()
 

@@ -2,8 +2,9 @@ internal import KVBase
 
 /// The schedule of a fixed-rate workload.
 ///
-/// If a call starts late, its latency is measured from the time it was due. Otherwise a stall would
-/// hide itself by delaying the calls that would have measured it (coordinated omission).
+/// If a call starts late, its latency is measured from the time it was due, plus `resolution`.
+/// Otherwise a stall would hide itself by delaying the calls that would have measured it
+/// (coordinated omission).
 struct Pace {
   /// The period of the timer that starts calls. The timer itself can delay a call by up to one
   /// period. This much delay is therefore not counted as latency.

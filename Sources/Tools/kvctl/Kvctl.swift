@@ -109,8 +109,8 @@ enum Kvctl {
       Console.reportError("kvctl", "\(error)")
       return .usage
     } catch let error as KVError {
-      // A read changes nothing, so omit the "outcome unknown" prefix for the read commands. They
-      // are recognized by their `--after` flag.
+      // A read changes nothing, so omit the "outcome unknown" prefix for `get`, `scan` and
+      // `export`. They are recognized by their `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
       Console.reportError("kvctl", "\(prefix)\(error.message)")
@@ -242,8 +242,8 @@ enum Kvctl {
     return UsageError("\(problem): did you mean '\(nearest)'? 'kvctl help' lists the commands")
   }
 
-  /// Extracts the words that may name a command, which are the arguments other than flags and the
-  /// values of common flags. `all` is the unchanged argument list.
+  /// Extracts the words that may name a command (see `firstWord`). `all` is the unchanged argument
+  /// list.
   private static func split(_ arguments: [String]) -> (words: [String], all: [String]) {
     var words: [String] = []
     var all = arguments[...]
@@ -254,7 +254,8 @@ enum Kvctl {
     return (words, arguments)
   }
 
-  /// Returns the index of the first argument that is neither a flag nor the value of a common flag.
+  /// Returns the index of the first argument that is neither a flag nor the value of a common flag
+  /// or of `--keyspace`.
   private static func firstWord(in arguments: [String]) -> Int? {
     var index = 0
     while index < arguments.count {

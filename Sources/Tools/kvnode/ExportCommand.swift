@@ -3,8 +3,8 @@ import KVCommandLine
 import KVLeaderless
 import KVServer
 
-/// `kvnode export`: prints the writes of an ap keyspace that may exist only in one data directory,
-/// which the cluster has banned (fenced).
+/// `kvnode export`: prints the writes of an ap keyspace that may exist only in one stopped node's
+/// data directory, typically one that was declared lost.
 enum ExportCommand {
   static let spec = CommandSpec(
     "kvnode export", "print a stopped node's possibly unreplicated ap writes",

@@ -22,8 +22,8 @@ struct JoinCluster: Sendable {
   /// map.
   let overrides: [String]
 
-  /// Joins the cluster and fills in the node's initial configuration. Blocks until the cluster has
-  /// responded.
+  /// Joins the cluster and fills in the node's initial configuration. Blocks until the join has
+  /// succeeded, failed or timed out.
   func prepare(_ configuration: inout ServerConfiguration) throws(Problem) {
     let answer = Locked<Result<ClusterMap, Problem>?>(nil)
     let done = DispatchSemaphore(value: 0)

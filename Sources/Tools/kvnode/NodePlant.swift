@@ -7,8 +7,8 @@ import KVServer
 #endif
 
 /// Enables the planted fault (a deliberate bug) that an environment variable names. Only a build
-/// with the package trait `PlantedFaults` supports this. Any other build refuses to start if the
-/// variable is set, so that a correct node is not mistaken for one with the fault.
+/// with the package trait `PlantedFaults` supports this. Any other build refuses to start if a
+/// fault is requested, so that a correct node is not mistaken for one with the fault.
 enum NodePlant {
   static let variable = NodeFlags.environmentPrefix + "PLANT"
 

@@ -5,8 +5,7 @@ import KVFiles
 import KVNodeCore
 import KVServer
 
-/// Builds a `ServerConfiguration` from the settings. Invalid settings throw a one-sentence
-/// `UsageError`.
+/// Builds a `ServerConfiguration` from the settings. Invalid settings throw a `UsageError`.
 enum NodeSettings {
   static func configuration(
     _ settings: Settings, version: String

@@ -84,7 +84,7 @@ final class EtcdClient: SystemClient {
     }
   }
 
-  /// etcd has no atomic increment, so read and compare-and-swap until there is no conflict.
+  /// etcd has no atomic increment, so read and compare-and-swap, and retry on a conflict.
   private func add(_ key: String, _ delta: Int64, _ timeout: Duration) async -> CallResult {
     let deadline = ContinuousClock.now + timeout
     for _ in 0..<Self.addTries {

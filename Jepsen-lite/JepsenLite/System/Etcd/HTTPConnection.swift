@@ -11,7 +11,7 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     case response(status: Int, body: [UInt8])
     /// The request never left this process.
     case notSent(String)
-    /// The request was sent, at least in part, and its outcome is unknown.
+    /// The request may have been sent, so its outcome is unknown.
     case noResponse(String)
   }
 
@@ -69,7 +69,8 @@ final class HTTPConnection: ConnectionHandler, @unchecked Sendable {
     open.write(bytes)
   }
 
-  /// Closes the connection and completes the pending request, if any, with `result`.
+  /// Closes the connection and completes the pending request, if any, with `result`. For an unsent
+  /// request, `.noResponse` becomes `.notSent`.
   private func end(_ result: Result) {
     let open = connection
     connection = nil

@@ -3,9 +3,10 @@ internal import KVBase
 /// A replica's election timers and the votes that it has received.
 ///
 /// At `deadline`, a voter that has not heard from a leader requests pre-votes. Before
-/// `voteWithheldUntil`, it neither grants nor requests votes (dissertation §4.2.3 and §6.4.1),
+/// `voteWithheldUntil`, it neither casts nor requests votes (dissertation §4.2.3 and §6.4.1),
 /// except in a leadership transfer. The reason is that the last leader may be serving reads under a
-/// lease that this replica confirmed. Every message from the leader postpones both times.
+/// lease that this replica confirmed. Each append, heartbeat or snapshot offer from the leader
+/// restarts both timers.
 ///
 /// If the leader is known to be down (its node refuses connections), the replica switches to fast
 /// elections for a while: the deadline comes early, and a failed election is retried soon. Fast
@@ -29,9 +30,10 @@ struct ElectionState: Sendable {
   private(set) var deadline: Instant
   private(set) var voteWithheldUntil: Instant
   /// The time of the last contact with a leader or, while this replica was the leader, a majority.
+  /// Startup and a voluntary step-down also count as contact.
   private(set) var lastQuorumContact: Instant
   private var fastUntil: Instant = .zero
-  /// The time at which a candidate started to write its own vote; `nil` once the vote is durable.
+  /// When the last campaign started to write this replica's own vote; `nil` once it is counted.
   private var ownVoteSince: Instant?
   /// Until this time a candidate stays in its term and waits for the other replicas' votes.
   private var termKeptUntil: Instant = .zero

@@ -4,7 +4,8 @@ internal import KVBase
 /// plus the pre-candidate of dissertation §9.6). The leader's arrays are stored directly in
 /// `RaftCore` instead, so that they can be mutated in place.
 enum RoleState: Sendable, Equatable {
-  /// `leader` is `nil` until a message from this term's leader arrives.
+  /// `leader` is `nil` until an append, heartbeat or snapshot offer from this term's leader
+  /// arrives. A non-voter also resets it to `nil` after an election timeout.
   case follower(leader: ReplicaID?)
   case preCandidate
   /// The candidate's own vote counts once the persist request `ownVote` is durable.

@@ -1,7 +1,7 @@
 package import KVBase
 
-/// A peer that could take over leadership. Every leadership transfer that picks a successor uses
-/// this ranking, whatever its reason.
+/// A peer that could take over leadership. A leader uses this ranking to pick a successor if no
+/// transfer target is given.
 ///
 /// Peers are ranked first by being nearly caught up, so that they can take over quickly, then by
 /// reported health, then by log length. A peer that needs a snapshot is never a successor, because

@@ -110,9 +110,9 @@ package struct RaftMessage: Hashable, Sendable {
     /// A timestamp from one of the receiver's heartbeat responses, echoed so that the receiver can
     /// bound its staleness. At that time, the group's commit index was at most `leaderCommit`.
     ///
-    /// The leader echoes the latest timestamp after which a majority confirmed its leadership. The
-    /// value is `nil` if there is no such timestamp, or if earlier leaders may have committed more
-    /// than this leader knows.
+    /// The leader echoes a timestamp only if a majority has confirmed its leadership since the
+    /// timestamp arrived. The value is `nil` if there is no such timestamp, or if earlier leaders
+    /// may have committed more than this leader knows.
     package var echo: FollowerStamp?
 
     package init(
@@ -128,8 +128,9 @@ package struct RaftMessage: Hashable, Sendable {
   package struct HeartbeatResponse: Hashable, Sendable {
     package var round: UInt64
     package var condition: FollowerCondition
-    /// The time of this response on the follower's clock. The leader echoes it in a later
-    /// heartbeat, which lets the follower bound its staleness.
+    /// The time of this response on the follower's clock. The leader may echo it in a later
+    /// heartbeat, which lets the follower bound its staleness. `nil` unless this responds to a
+    /// heartbeat of the current term.
     package var stamp: FollowerStamp?
 
     package init(round: UInt64, condition: FollowerCondition = [], stamp: FollowerStamp? = nil) {

@@ -33,7 +33,7 @@ extension RaftCore {
     case noVoters
     /// A replica is listed as both a voter and a learner.
     case voterAndLearner
-    /// The current and new configurations together exceed `Limits.replicasPerGroup` replicas.
+    /// The current voters and the new members together exceed `Limits.replicasPerGroup` replicas.
     case tooManyReplicas
   }
 
@@ -51,9 +51,10 @@ extension RaftCore {
     package var match: LogIndex
     package var state: State
     package var isLearner: Bool
-    /// Whether the peer is a voter, is replicating normally, and reports no overload or disk stall.
+    /// Whether the peer is a voter that is not being removed or demoted, is replicating normally,
+    /// and reports no overload or disk stall.
     package var isReadyToLead: Bool
-    /// The time of the peer's last response.
+    /// The time of the peer's last response to this leader, or `nil` if there was none.
     package var lastContact: Instant?
   }
 

@@ -11,11 +11,12 @@ package struct FollowerStamp: Hashable, Sendable {
 /// to date. Stale reads with a maximum age use it. A leader derives the time from its confirmed
 /// heartbeat rounds, and a follower from echoed stamps.
 ///
-/// Each heartbeat response carries a stamp. The leader echoes the stamp with its commit index once
-/// a majority has confirmed a round that started after the stamp arrived (`StampEcho`). So no
-/// replica had committed beyond that index when the stamp was created, and a state that has applied
-/// the index is as fresh as the stamp. This holds regardless of network delays and process pauses,
-/// because nothing is inferred from a message's arrival time (etcd#20418).
+/// A follower answers its leader's heartbeats with a stamp. The leader echoes the stamp with its
+/// commit index once a majority has confirmed a round that started after the stamp arrived
+/// (`StampEcho`). So no replica had committed beyond that index when the stamp was created, and a
+/// state that has applied the index is as fresh as the stamp. This holds regardless of network
+/// delays and process pauses, because nothing is inferred from a message's arrival time
+/// (etcd#20418).
 ///
 /// A stamp is the clock value plus a random offset that is chosen at each start. This keeps a stamp
 /// from before a restart, when the clock had a different origin, from being taken for a current

@@ -3,8 +3,8 @@ internal import KVBase
 /// Tracks the heartbeat rounds that confirm that this replica is still the leader. ReadIndex reads
 /// and the leader's lease depend on them (dissertation §6.4).
 ///
-/// Every append and heartbeat carries the current round number, and every response echoes it. A
-/// `RaftCore` never reuses a round number. Reads are numbered in order of arrival (`ReadTicket`),
+/// Every append and heartbeat carries the current round number, and the leader's followers echo it.
+/// A `RaftCore` never reuses a round number. Reads are numbered in order of arrival (`ReadTicket`),
 /// and each waits for a round that started after it arrived. Confirming a round also confirms all
 /// earlier rounds.
 ///
@@ -34,7 +34,7 @@ struct ReadRounds: Sendable {
   /// The last read that has been assigned to a heartbeat round or has already finished.
   private var assigned = ReadTicket(0)
   private var resolved = ReadTicket(0)
-  /// Reads may be served without a heartbeat round until this time.
+  /// Reads may be served without a heartbeat round until this time, unless the lease is revoked.
   private var leaseUntil: Instant = .zero
   private var isLeaseRevoked = false
 

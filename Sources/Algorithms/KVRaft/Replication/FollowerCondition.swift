@@ -1,7 +1,8 @@
 internal import KVBase
 
-/// Flags that a follower reports in every response, so that the leader does not give it work that
-/// it cannot do now. They implement flow control and do not indicate a failure.
+/// Flags that a follower reports in its responses to appends and heartbeats, so that the leader
+/// does not give it work that it cannot do now. They implement flow control and do not indicate a
+/// failure.
 ///
 /// A follower acknowledges entries once they are durable, whether or not it can apply them. Without
 /// flow control, a follower with a slow state store would accumulate entries in memory and in its
@@ -51,7 +52,7 @@ struct ApplyBacklog: Sendable {
       sum += entries[position].encodedSize
     }
     bytes += sum
-    // The queue fills only if nothing is applied for a long time. In that case merge the two oldest
+    // The queue fills if many appends are waiting to be applied. In that case merge the two oldest
     // index ranges, so that precision is lost at the committed end of the backlog.
     if runs.isFull, let oldest = runs.popFirst() { runs[0].bytes += oldest.bytes }
     runs.append(Run(through: last, bytes: sum))

@@ -3,9 +3,9 @@ internal import KVBase
 /// The leader's replication state for one peer, with all of its transitions.
 ///
 /// In `probe`, the leader sends one append at a time until the peer accepts one. In `replicate`, it
-/// pipelines appends within a window. A rejection, or evidence that in-flight appends were lost,
-/// returns the peer to `probe`. If the peer needs a compacted entry, it moves to `snapshot`, and
-/// back to `probe` when the snapshot transfer ends.
+/// pipelines appends within a window. A rejection that is not stale returns the peer to `probe`. If
+/// the peer needs a compacted entry, it moves to `snapshot`. It then moves to `replicate` if it
+/// acknowledges the snapshot, or to `probe` if the transfer ends first.
 ///
 /// Invariants: match < next. All in-flight entries are between the two.
 struct Progress: Sendable {
@@ -32,10 +32,11 @@ struct Progress: Sendable {
   /// Index of the next entry to send.
   private(set) var next: LogIndex
   private(set) var state: State = .probe
-  /// Whether the leader is waiting for the response to its single append in the `probe` state. No
-  /// more appends are sent until the peer responds to that append or to a later heartbeat.
+  /// Whether probing is paused until the peer responds. Set when a probe is sent, when a snapshot
+  /// transfer fails, and when a peer that needs a snapshot is out of contact.
   private(set) var isPaused = false
-  /// The time of the peer's last response; `nil` if it has not responded in this term.
+  /// The time of the peer's last response; `nil` if it has not responded in this term. A vote for
+  /// this leader counts as a response at the time that it won the election.
   private(set) var lastContact: Instant?
   /// The time at which this leader promoted the peer to voter; `nil` if it has not done so.
   private var voterSince: Instant?
@@ -48,7 +49,8 @@ struct Progress: Sendable {
   var echo = StampEcho()
   private var inflight = RingQueue<Inflight>(limit: Limits.inflightAppends)
   private(set) var inflightBytes = 0
-  /// The time at which a probe was sent, or at which `match` last advanced with appends in flight.
+  /// The time from which the wait for the peer's next acknowledgement is measured. It is reset, for
+  /// example, when a probe is sent and when `match` advances.
   private var lastProgress: Instant
 
   init(replica: ReplicaID, next: LogIndex, now: Instant) {
@@ -174,7 +176,8 @@ struct Progress: Sendable {
     }
   }
 
-  /// Whether the peer is a voter, is replicating normally, and reports no overload or disk stall.
+  /// Whether the peer is an incoming voter, is replicating normally, and reports no overload or
+  /// disk stall.
   var isReadyToLead: Bool { isIncomingVoter && state == .replicate && condition.isEmpty }
 
   /// Stops probing until the peer responds again.

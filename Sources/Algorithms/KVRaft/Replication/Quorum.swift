@@ -42,8 +42,8 @@ struct VoteTally: Sendable {
     refused.removeAll(keepingCapacity: true)
   }
 
-  /// Records a response. A voter that refused may grant a repeated request. A voter never revokes a
-  /// grant, so a refusal that arrives after a grant is older and is ignored.
+  /// Records a response. A voter that refused may grant a repeated request. A grant is final for
+  /// this tally, so a refusal that arrives after it is ignored.
   mutating func record(_ granted: Bool, from voter: ReplicaID) {
     guard !self.granted.contains(voter) else { return }
     if granted {
@@ -54,8 +54,8 @@ struct VoteTally: Sendable {
     }
   }
 
-  /// Returns `won` if a majority of every set of voters has granted its vote, and `lost` if that is
-  /// no longer possible.
+  /// Returns `won` if a majority of every set of voters has granted its vote, and `lost` if the
+  /// voters that have not refused are too few for that.
   func outcome(in configuration: GroupConfiguration) -> Outcome {
     let first = outcome(among: configuration.voters)
     guard configuration.isJoint else { return first }

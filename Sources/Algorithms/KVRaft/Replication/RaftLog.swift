@@ -10,7 +10,7 @@ internal import KVBase
 struct RaftLog: Sendable {
   private(set) var outline: LogOutline
   /// Storage for the in-memory entries, which are `slots[head...]`. The elements before `head` have
-  /// been evicted. They are removed all at once when they make up half of the array.
+  /// been evicted. They are removed from the array in batches.
   private var slots: [LogEntry] = []
   private var head = 0
   /// Encoded size of the entries in memory, in bytes.
@@ -176,8 +176,8 @@ struct RaftLog: Sendable {
   }
 }
 
-/// Entries copied from the log once per event loop iteration and then shared, because the persist
-/// request and most followers need the same entries.
+/// Entries that are copied from the log and then shared within an event loop iteration, because the
+/// persist request and most followers need the same entries.
 struct EntryBatch: Sendable {
   let entries: [LogEntry]
   let bytes: Int

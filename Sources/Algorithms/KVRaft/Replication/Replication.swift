@@ -98,7 +98,8 @@ struct Replication: Sendable {
   /// Returns the latest heartbeat round to which a majority has responded.
   func majorityRound(own: UInt64) -> UInt64 { majority(own: own) { $0.confirmedRound } }
 
-  /// Returns the time at which a majority, including this replica, was last heard from.
+  /// Returns the time at which a majority was last heard from. If this replica is a voter, it
+  /// counts as heard from at `now`.
   func majorityContact(now: Instant) -> Instant {
     Instant(nanoseconds: majority(own: now.nanoseconds) { $0.contactForQuorum.nanoseconds })
   }

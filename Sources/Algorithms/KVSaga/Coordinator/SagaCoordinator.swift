@@ -73,9 +73,9 @@ package struct SagaCoordinator: Sendable {
     return .started
   }
 
-  /// Applies the log entry at `index`, which holds a participant's response or an operator command.
-  /// For a response, `run` identifies the saga attempt; responses from before a restart of the saga
-  /// are ignored. For an operator command, `run` is `nil`.
+  /// Applies the log entry at `index`, which holds a participant's response, a step timeout or an
+  /// operator command. `run` identifies the saga attempt, so that responses and timeouts from
+  /// before a restart of the saga are ignored. For an operator command, `run` is `nil`.
   ///
   /// - Parameter milliseconds: The entry's timestamp.
   /// - Returns: The updated record, or `nil` if it did not change.
@@ -100,7 +100,7 @@ package struct SagaCoordinator: Sendable {
   }
 
   /// Purges old ended sagas, and returns the IDs whose records can be deleted. Must be called after
-  /// each saga entry, with that entry's timestamp.
+  /// each `start` and `apply`, with the same timestamp.
   package mutating func purge(at milliseconds: UInt64) -> [SagaID] {
     ended.purge(at: milliseconds)
   }

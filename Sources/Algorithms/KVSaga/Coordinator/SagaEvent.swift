@@ -7,7 +7,7 @@ package struct SagaEvent: Hashable, Sendable {
     case done = 1
     /// The step was rejected, so all earlier steps are compensated.
     case refused = 2
-    /// The step conflicted with another saga, so this saga is compensated and restarts.
+    /// The step conflicted with another saga, so this saga is compensated and normally restarts.
     case died = 3
     case timedOut = 4
     /// An operator aborted the saga.

@@ -6,8 +6,8 @@ extension SagaRecord {
   package enum Outcome: UInt8, Sendable {
     case completed = 1
     case compensated = 2
-    /// An operator intervened by skipping a stuck step or ending the saga. The saga may have taken
-    /// effect only partly.
+    /// An operator intervened by skipping a stuck step or compensation, or by ending the saga. The
+    /// saga may have taken effect only partly.
     case resolved = 3
   }
 
@@ -20,7 +20,8 @@ extension SagaRecord {
     /// Whether the cancellation is due to an operator's abort.
     package var isAborted = false
     /// For a step in an ap keyspace, the version with which the step is written, however often it
-    /// is resent. `nil` until a version has been reserved; the write is not sent before then.
+    /// is resent. `nil` until a version has been reserved; the write is not sent before then. Reset
+    /// to `nil` if the version becomes too old or an operator retries the step.
     package var version: Version?
   }
 
@@ -37,8 +38,9 @@ extension SagaRecord {
   package struct Compensating: Hashable, Sendable {
     /// The compensation status of each step.
     package internal(set) var steps: [CompensationStatus]
-    /// Whether the saga restarts after compensating, because it conflicted with another saga's
-    /// write intent.
+    /// Whether the saga should restart after compensating, because it conflicted with another saga.
+    /// It ends instead if it has reached `Limits.sagaAttempts` or an operator skipped a
+    /// compensation.
     package var restarts: Bool
 
     var isDone: Bool { steps.allSatisfy { $0 == .unnecessary || $0 == .done } }

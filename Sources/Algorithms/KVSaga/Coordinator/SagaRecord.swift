@@ -1,7 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// The state of one saga at its coordinator. Each saga entry in the coordinator's log updates it.
+/// The state of one saga at its coordinator. This saga's entries in the coordinator's log update
+/// it.
 ///
 ///     running ── all steps done ─────────────▶ ending ──▶ completed
 ///       │ a step failed, or aborted               ▲
@@ -9,8 +10,9 @@ package import KVCommand
 ///                │ a compensation rejected        │
 ///                └──▶ stuck ── operator command ──┘────▶ resolved
 ///
-/// In the *ending* state, the saga's write intents are removed. Clients learn the outcome only
-/// afterwards, when every reader already sees it.
+/// A step that fails after the pivot is not compensated, but leaves the saga stuck. In the *ending*
+/// state, the saga's write intents are removed. Clients learn the outcome only afterwards, when
+/// every reader already sees it.
 package struct SagaRecord: Hashable, Sendable {
   package let id: SagaID
   /// The name of the saga's definition, for display.
@@ -31,10 +33,11 @@ package struct SagaRecord: Hashable, Sendable {
   package internal(set) var events: [SagaEvent] = []
   /// The timestamp of the log entry that ended the saga; 0 if it has not ended.
   package internal(set) var endedMilliseconds: UInt64 = 0
-  /// The number of steps that may have been sent, including before restarts. Their keys may be
-  /// reserved for this saga and must be released when it ends.
+  /// The number of steps whose keys must be released when the saga ends, including steps from
+  /// before restarts. The current step is counted once the saga moves past it or starts
+  /// compensating.
   var reached = 0
-  /// Whether a step was skipped, or an effect remains that should have been compensated.
+  /// Whether an operator's skip has left out a step or a compensation.
   var isIncomplete = false
 
   package init(

@@ -9,7 +9,7 @@ package import KVBase
 /// the cleanup of later sagas.
 package struct SagaWatermark: Hashable, Sendable {
   private let through: LogIndex
-  /// The log indexes at which the unfinished saga attempts started, in ascending order.
+  /// The log indexes up to `through` at which unfinished saga attempts started, in ascending order.
   private let unfinished: [LogIndex]
 
   /// Creates the watermark as of the coordinator's log entry `applied`.
@@ -29,8 +29,8 @@ package struct SagaWatermark: Hashable, Sendable {
 
   func hasEnded(_ index: LogIndex) -> Bool { index <= through && !unfinished.contains(index) }
 
-  /// Returns whether this watermark is more recent than `other`, and so reports more sagas as
-  /// ended.
+  /// Returns whether this watermark covers more of the log than `other`, or covers the same part
+  /// and lists fewer unfinished sagas.
   func isNewer(_ other: SagaWatermark) -> Bool {
     through > other.through
       || through == other.through && unfinished.count < other.unfinished.count

@@ -66,7 +66,8 @@ extension SagaDefinition {
         throw fields.problem("compensate", "expected one of \(actions.joined(separator: ", "))")
       }
       var body = try inverse.object(action, "the \(action) action")
-      // A compensation may also refer to the step that it compensates.
+      // A reference to the compensated step parses. `plan` rejects it later, because a compensation
+      // cannot use step results.
       let reading = SagaStepParser(inputs: inputs, before: before + [step])
       step.compensation = try reading.action(action, &body)
       try body.finish()
@@ -153,7 +154,8 @@ struct SagaStepParser {
     return nil
   }
 
-  /// Returns an error message if the step is invalid at its position, or `nil` if it is valid.
+  /// Returns an error message if the step is invalid at its position, and otherwise `nil`.
+  /// `SagaDefinition.plan` checks further rules.
   func brokenRule(_ step: SagaDefinition.Step) -> String? {
     if let problem = brokenRange(step) { return problem }
     if step.mutation.key.hasResults { return "the key cannot depend on a step's result" }

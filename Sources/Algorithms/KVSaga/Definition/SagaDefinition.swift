@@ -12,9 +12,9 @@
 ///     }
 ///
 /// Steps are executed in order. If a step is rejected, the earlier steps are compensated. A step
-/// with `"pivot": true` is the point of no return: later steps are retried until they take effect.
-/// They may only change keys on which an earlier step holds a write intent, or `put` and `delete`
-/// in a last-write-wins ap keyspace.
+/// with `"pivot": true` is the point of no return: later steps are resent until they get a result,
+/// and one that keeps being rejected needs an operator. They may only change keys on which an
+/// earlier step holds a write intent, or `put` and `delete` in a last-write-wins ap keyspace.
 package struct SagaDefinition: Hashable, Sendable {
   package enum Action: Hashable, Sendable {
     case put(value: SagaTemplate, ifAbsent: Bool)
@@ -53,7 +53,8 @@ package struct SagaDefinition: Hashable, Sendable {
     package var takesLock = false
     /// A custom compensation on the same key, used instead of the action's inverse.
     package var compensation: Action?
-    /// How long to wait for a response before the step times out; `nil` selects the default.
+    /// How long to wait for a response before the step times out; `nil` selects the default. Steps
+    /// after the pivot never time out.
     package var timeoutMilliseconds: Int64?
     /// How many times the step is retried if it is rejected, and the delay before the first retry.
     package var retries: Int64 = 0

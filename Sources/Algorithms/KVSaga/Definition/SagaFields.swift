@@ -1,8 +1,8 @@
 /// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an
 /// error.
 struct SagaFields {
-  /// Field names that are valid somewhere in a definition. They are never reported as a misspelling
-  /// of a missing field.
+  /// Some of the field names that are valid in a definition. They are never reported as a
+  /// misspelling of a missing field.
   private static let known = [
     "name", "inputs", "steps", "keyspace", "key", "value", "expected", "delta", "minimum",
     "maximum", "times", "pause_ms",

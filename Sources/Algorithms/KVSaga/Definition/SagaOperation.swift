@@ -7,15 +7,16 @@ package struct SagaOperation: Hashable, Sendable {
   package enum Role: UInt8, Sendable {
     /// The step is compensated.
     case compensatable = 1
-    /// The point of no return: once this step has taken effect, the saga runs to completion.
+    /// The point of no return: once this step has taken effect, the saga is never compensated.
     case pivot = 2
-    /// The step comes after the pivot and is retried until it takes effect.
+    /// The step comes after the pivot and never times out. If it is still rejected after its
+    /// retries, the saga needs an operator.
     case retriable = 3
   }
 
   package enum Compensation: Hashable, Sendable {
-    /// Restores the previous value, unless the key has been written since. An addition is reversed
-    /// by subtraction.
+    /// Restores the previous value, unless the key has been written since. If the step and all
+    /// later writes are additions, subtracts the step's delta instead.
     case inverse
     /// A mutation that the saga's definition specifies.
     case mutation(KeyMutation)
@@ -33,18 +34,18 @@ package struct SagaOperation: Hashable, Sendable {
   /// Whether the step locks the key, so that others can neither write it nor see the pending value.
   package var takesLock: Bool
   package var compensation: Compensation
-  /// Whether a later step of the saga replaces the key's value. If so, this step takes an exclusive
-  /// write intent from the start. Otherwise two sagas could share the intent, both need it
-  /// exclusively later, and wait for each other.
+  /// Whether a later step of the saga changes the key other than by an addition. If so, this step
+  /// takes an exclusive write intent from the start. Otherwise two sagas could share the intent,
+  /// both need it exclusively later, and wait for each other.
   package var isReplacedLater: Bool
-  /// How long to wait for a response before the step times out.
+  /// How long to wait for a response before the step times out. Ignored after the pivot.
   package var timeoutMilliseconds: UInt32 = 10_000
   /// How many times the step is retried if it is rejected.
   package var retries: UInt8 = 0
   /// The mean delay before the first retry. It doubles with each further retry, up to one minute.
   package var retryMilliseconds: UInt32 = 100
-  /// Whether the key is in an ap keyspace. The step is then written to a quorum, with a version
-  /// that the saga's coordinator has recorded.
+  /// Whether the key is in an ap keyspace. The step is then written at the keyspace's consistency
+  /// level, with a version that the saga's coordinator has recorded.
   package var isAP = false
 
   package init(

@@ -86,7 +86,7 @@ package struct SagaPlan: Hashable, Sendable {
   }
 
   /// The first invalid step and the reason, or `nil` if the plan is valid. A client can encode a
-  /// plan without a JSON definition, so the rules for definitions are checked here too.
+  /// plan without a JSON definition, so some of the rules for definitions are checked here too.
   package var problem: (step: Int, text: String)? {
     let pivot = steps.firstIndex { $0.role == .pivot }
     for (at, step) in steps.enumerated() {

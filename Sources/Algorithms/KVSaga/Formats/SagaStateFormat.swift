@@ -5,7 +5,7 @@ internal import KVCommand
 enum SagaStateFormat {
   private typealias Running = SagaRecord.Running
 
-  /// Encoding: u8 kind (0 if there is no cause), u8 step, and the result if the cause has one.
+  /// Encoding: u8 0 if there is no cause. Otherwise u8 kind, u8 step, and the result if it has one.
   static func encode(_ cause: SagaRecord.Cause?, into writer: inout ByteWriter) {
     switch cause {
     case nil: writer.append(UInt8(0))

@@ -1,7 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// A saga's claim on a key, held from its first step on the key until the saga ends or restarts.
+/// A saga's claim on a key. It is taken when a step before the pivot takes effect on the key, and
+/// held until the saga ends or restarts.
 package struct WriteIntent: Hashable, Sendable {
   package var run: SagaRun
   package var saga: SagaID
@@ -35,7 +36,8 @@ package struct SagaKey: Hashable, Sendable {
   /// Index of the log entry that wrote the current value. A compensation that restores the previous
   /// value also restores this index.
   package fileprivate(set) var origin: LogIndex
-  /// Index of the last entry that replaced the value instead of adding to it.
+  /// Index of the last entry that replaced the value instead of adding to it. It starts at
+  /// `origin`, because earlier writes are not tracked.
   package fileprivate(set) var base: LogIndex
   /// The record as written under a lock, which others do not see until the lock is released. `nil`
   /// if nothing is pending, and `.some(nil)` if the saga deleted the record.

@@ -107,7 +107,7 @@ package struct SagaParticipant: Sendable {
 
   // MARK: Compensation
 
-  /// Compensates the step if it took effect, and otherwise ensures that it never will.
+  /// Tries to compensate the step if it took effect, and otherwise ensures that it never will.
   package mutating func compensate(_ operation: SagaOperation) -> SagaUndoResponse {
     guard var row else { return cancel() }
     switch row.state {

@@ -1,6 +1,6 @@
 /// A binary min-heap of deadlines. Each deadline belongs to a slot, a small integer key that the
 /// caller chooses. The heap tracks where each slot's deadline is stored, so that the deadline can
-/// be updated or removed. Equal deadlines are ordered by insertion.
+/// be updated or removed. Equal deadlines are ordered by when they were last set.
 package struct DeadlineHeap: Sendable {
   private struct Item {
     var due: UInt64

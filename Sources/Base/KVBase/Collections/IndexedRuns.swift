@@ -91,7 +91,7 @@ extension IndexedRuns.Run where Value == Term {
   package var term: Term { value }
 }
 
-/// A configuration and the index of the log entry that introduced it.
+/// A configuration and the index of the log entry or snapshot that introduced it.
 package typealias IndexedConfiguration = IndexedRuns<GroupConfiguration>.Run
 
 extension IndexedRuns.Run where Value == GroupConfiguration {

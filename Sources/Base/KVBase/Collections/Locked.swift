@@ -1,7 +1,7 @@
 internal import Glibc
 
-/// A value shared between threads and guarded by a pthread mutex. This is the only lock type in the
-/// project.
+/// A value shared between threads and guarded by a pthread mutex. This is the only mutex type in
+/// the project.
 ///
 /// `Synchronization.Mutex` is avoided because on Linux it passes a contended lock between threads
 /// inside the kernel. The thread sanitizer cannot see that and reports false races.

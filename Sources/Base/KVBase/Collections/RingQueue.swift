@@ -1,5 +1,5 @@
-/// A bounded first-in, first-out queue. The storage doubles as needed up to the limit and does not
-/// shrink. A removed element is released immediately.
+/// A bounded first-in, first-out queue. The storage doubles as needed, and only `removeAll` frees
+/// it. A removed element is released immediately.
 @frozen
 @usableFromInline
 package struct RingQueue<Element> {

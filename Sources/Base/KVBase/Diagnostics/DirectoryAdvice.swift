@@ -1,4 +1,4 @@
-/// The remedy that ends every error message about a data directory.
+/// The remedy at the end of an error message or warning about a data directory.
 ///
 /// All such advice is defined in this type so that all of it is tested: `DirectoryAdviceTests`
 /// reproduces each case with real nodes and follows the advice. No advice destroys data, because
@@ -19,20 +19,20 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case mixed
   case newerFormat
   case olderFormat
-  /// The directory has lost data that the node had acknowledged as durable.
+  /// The directory is damaged, or has lost data that the node had acknowledged as durable.
   case lostData
   /// The cluster has a different data directory registered for this node.
   case lostDisk
   /// The node, or its current disk, is new to an existing cluster, so it must start with `--join`.
   case joins
-  /// The directory has been replaced by another directory.
+  /// The directory was declared lost. The node may already have a replacement directory.
   case replaced
   /// The directory is an older copy, or another process is running on a copy of it.
   case rolledBack
   /// The directory is fenced (banned from the cluster) and may hold ap writes that no other node
   /// has.
   case setAside
-  /// The cluster was bootstrapped without this node.
+  /// The node is not a member of the cluster: it never joined, or it has left.
   case notAMember
   /// The directory belongs to a different cluster than the node's peers.
   case otherCluster

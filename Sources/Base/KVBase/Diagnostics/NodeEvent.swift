@@ -11,7 +11,7 @@ package enum NodeEvent: Sendable {
   case configuration(group: GroupID, index: LogIndex, GroupConfiguration)
   case snapshotInstalled(group: GroupID, index: LogIndex, term: Term)
   /// An anti-entropy round of an ap partition was committed.
-  /// - `keys`: the number of keys listed individually because their digests differed.
+  /// - `keys`: the number of keys listed because digests differed, summed over the replicas.
   /// - `records`: the number of records sent to replicas that lacked them.
   /// - `bytes`: the total size of the digests, key lists and records.
   case round(PartitionID, keys: Int, records: Int, bytes: Int, milliseconds: UInt64)

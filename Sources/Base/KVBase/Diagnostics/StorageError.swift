@@ -1,10 +1,12 @@
-/// An error from the log or the state store. Every error except `.compacted` stops the node.
+/// An error from the log or the state store. Most errors stop the node. `.compacted` does not, and
+/// `.damaged` for a received snapshot only rejects that snapshot.
 package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
   /// An operating system or library call failed. The text names the operation and the error.
   case io(String)
-  /// A record is corrupt and valid data follows it. The text gives the location and the defect.
+  /// Stored or received data is corrupt or missing. The text gives the location and the defect.
   case damaged(String)
-  /// The directory belongs to another node, cluster or format. It was not modified.
+  /// This node may not use the directory: for example, it is in use, or it belongs to another node,
+  /// cluster or format.
   case foreign(String)
   /// The requested entries have been compacted away.
   case compacted

@@ -8,7 +8,7 @@ package enum Suggestion {
   }
 
   /// Returns the known name with the smallest edit distance, if it is close enough to suggest a
-  /// typo.
+  /// typo. A prefix of three or more characters counts as one edit.
   package static func nearest(to written: String, among known: [String]) -> String? {
     var best: (distance: Int, name: String)?
     for name in known {

@@ -3,8 +3,8 @@ internal import Glibc
 /// A slice of a shared, immutable byte buffer. The value occupies 16 bytes, and slicing never
 /// copies.
 ///
-/// A frame, the command in it, and the log entry and append message that carry the command are all
-/// slices of the single buffer that was read from the socket.
+/// A frame, the command in it, and the log entry and append message that carry the command can
+/// therefore all share one buffer.
 @frozen
 @usableFromInline
 package struct Bytes: Sendable {

@@ -97,7 +97,7 @@ package enum JSON: Hashable, Sendable {
 }
 
 extension JSON {
-  /// Maximum nesting depth of arrays and objects. Deeper input is rejected.
+  /// Maximum nesting of arrays and objects, not counting the outermost. Deeper input is rejected.
   private static let maximumDepth = 64
 
   /// Parses `text` as a single JSON value.

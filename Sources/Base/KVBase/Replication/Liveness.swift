@@ -1,6 +1,6 @@
 /// A member's state according to another node's failure detector.
 package enum Liveness: UInt8, Sendable {
-  /// The observing node has heard nothing about the member since it started.
+  /// The observing node has no information about the member's state yet.
   case unknown = 0
   case up = 1
   /// The member failed to answer a SWIM probe and has not yet refuted the suspicion.

@@ -9,15 +9,16 @@ package enum EntryKind: UInt8, Sendable {
   case configuration = 2
 }
 
-/// One entry of a group's log. The leader adds a header with the term and a timestamp. The payload
-/// is exactly the bytes that the client sent.
+/// One entry of a group's log. The leader adds a header with the term and a timestamp. For a
+/// client's command, the payload is the encoded command as the client sent it.
 @usableFromInline
 package struct LogEntry: Hashable, Sendable {
   @usableFromInline package var index: LogIndex
   @usableFromInline package var term: Term
   @usableFromInline package var kind: EntryKind
   /// The entry's timestamp ("log time"), in milliseconds since 1970. It is the leader's clock or
-  /// the previous entry's timestamp, whichever is later, so it never decreases.
+  /// the latest log time that the leader has seen, whichever is later, so it never decreases. A
+  /// no-op, or an entry that ends a joint configuration, ignores the clock.
   @usableFromInline package var logTimeMilliseconds: UInt64
   @usableFromInline package var payload: Bytes
 

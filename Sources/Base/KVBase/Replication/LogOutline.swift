@@ -25,7 +25,7 @@ package struct LogOutline: Hashable, Sendable {
   }
 
   /// Creates the metadata from values that were read from a log store. Returns `nil` if they are
-  /// inconsistent: indexes or terms decrease, or lie beyond the end of the log.
+  /// inconsistent, for example if indexes or terms decrease, or lie beyond the end of the log.
   ///
   /// Elements of `termRuns` that start at or before `baseIndex` are ignored in favor of `baseTerm`.
   /// If `configurations` is empty, the group has no members.

@@ -3,8 +3,8 @@ internal import KVCommand
 internal import KVWire
 
 extension Call {
-  /// An error message if the keyspace's mode does not support this call, or `nil` if it does. Most
-  /// of the messages suggest an alternative.
+  /// An error message if the call or its options are invalid in the keyspace's mode, or `nil`
+  /// otherwise. Most of the messages suggest an alternative.
   var problemWithMode: String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus

@@ -108,8 +108,7 @@ struct RetryRound: Sendable {
   var blocked: UInt64 = 0
   /// A bit mask of the nodes that reported that they have no quorum.
   var withoutQuorum: UInt64 = 0
-  /// The number of times in this round that a leader redirect led back to a node that was already
-  /// tried.
+  /// The number of leader redirects followed in this round to a node that was already tried.
   private var redirects: UInt8 = 0
 
   /// Clears the bit masks if the routing table has changed, because each bit may now stand for a
@@ -133,7 +132,8 @@ struct RetryRound: Sendable {
   mutating func markTried(_ position: Int) { tried |= 1 << UInt64(position) }
 
   /// Allows the call to try a node again in this round, because another node has named it as the
-  /// leader. At most three such redirects are followed, because two nodes may name each other.
+  /// leader. Does nothing if the node is `blocked`. At most three such redirects are followed,
+  /// because two nodes may name each other.
   mutating func retry(_ mask: UInt64) {
     guard tried & mask != 0, blocked & mask == 0, redirects < 3 else { return }
     redirects += 1
@@ -150,8 +150,9 @@ struct Attempts: Sendable {
   /// The number of attempts whose effect is not known.
   private(set) var uncertain: UInt32 = 0
   private(set) var lastSentAt: Instant = .zero
-  /// The attempts of a mutation that have timed out but may still get a response. Maps each peer to
-  /// the stream ID of its attempt. Never iterated, because dictionary order is not deterministic.
+  /// The attempts of a resendable mutation that have timed out but may still get a response. Maps
+  /// each peer to the stream ID of its attempt. Never iterated, because dictionary order is not
+  /// deterministic.
   var overdue: [Int: UInt32] = [:]
 
   mutating func begin(_ now: Instant) {
@@ -186,17 +187,18 @@ struct Call: Sendable {
   var began: Instant = .zero
   var deadline: Instant = .distantFuture
   var keyspace: KeyspaceID = .system
-  /// The mode of the call's keyspace.
+  /// The mode of the call's keyspace; `.cp` if the keyspace is unresolved or the call has none.
   var mode = KeyspaceMode.cp
   var keyspaceMisses: UInt8 = 0
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
-  /// For a mutation in a cp keyspace, the client ID and sequence number under which its retries are
-  /// deduplicated.
+  /// For a mutation in a cp keyspace or the meta group, the client ID and sequence number under
+  /// which its retries are deduplicated. `nil` until the mutation is admitted.
   var ticket: SessionTicket?
   var renewals: UInt8 = 0
-  /// The most recent error that a node returned for this call.
+  /// The most recent error that a node returned for this call. Late errors for earlier attempts may
+  /// be ignored.
   var lastFailure: Failure?
   /// If the call was split into sub-calls, the index in `Composites` at which their results are
   /// collected. Otherwise -1.

@@ -61,7 +61,7 @@ struct CallTable: Sendable {
 
   // MARK: States
 
-  /// Queues the call to be advanced, because its wait has succeeded or failed.
+  /// Queues the call to be advanced.
   mutating func makeReady(_ slot: Int32) {
     slots[Int(slot)].state = .ready
     ready.append(ref(slot))

@@ -4,8 +4,8 @@ internal import KVWire
 
 /// The addresses at which a peer may be reachable.
 struct PeerAddresses: Sendable {
-  /// The addresses, which are tried in turn. There are several if the cluster map and the
-  /// configured endpoint differ.
+  /// The addresses, which are tried in turn. There can be several, for example if the cluster map
+  /// and the configured endpoint differ.
   private var all: [String]
   private var index = 0
   /// Whether the user configured the address as `id=host:port`. Such an address overrides the
@@ -27,7 +27,8 @@ struct PeerAddresses: Sendable {
 
   mutating func advance() { index += 1 }
 
-  /// Adds the node's address from the cluster map, unless the configured endpoint overrides it.
+  /// Adopts the node's address from the cluster map, unless the configured endpoint overrides it. A
+  /// new address replaces all others except the peer's own configured endpoint.
   mutating func adopt(fromMap address: String) {
     guard !isOverride, !all.contains(address) else { return }
     all = isConfigured ? [all[0], address] : [address]
@@ -51,15 +52,15 @@ struct Peer: Sendable {
   var streams = StreamTable()
   /// The calls that are waiting for the connection to become ready.
   var waiting: [CallRef] = []
-  /// Whether a call has timed out while waiting for the connection.
+  /// Whether a call has timed out while waiting for the current connection attempt.
   var isSlowToConnect = false
   var problem: PeerProblem?
-  /// Whether a request has timed out and no frame has arrived from the peer since.
+  /// Whether the peer became suspected on the current connection and has sent no frame since.
   var isSilent = false
   /// The time until which calls avoid this peer because it has left a request unanswered.
   var suspectedUntil: Instant = .zero
   var suspicion: Backoff
-  /// The time of the peer's last response or HELLO.
+  /// The time of the peer's last response or accepted HELLO.
   var lastResponseAt: Instant = .zero
 
   var name: String { node.map { "\($0)" } ?? addresses.current }

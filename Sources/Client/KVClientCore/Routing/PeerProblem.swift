@@ -10,7 +10,7 @@ struct PeerProblem: Sendable {
     case refused
     /// An established connection was closed.
     case disconnected
-    /// The peer closed the connection, or stayed silent, before sending HELLO.
+    /// The connection ended, or the peer stayed silent, before HELLO arrived.
     case noHello(isClosed: Bool)
     /// The peer sent bytes that are not the kvstore protocol.
     case notANode

@@ -172,14 +172,14 @@ struct PeerTable: Sendable {
     return call
   }
 
-  /// Called after each response, so that a draining connection closes after its last response.
+  /// Closes a draining connection if no requests are in flight on it.
   mutating func responseHandled(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
     guard peers[peer].streams.count == 0 else { return }
     execute(peers[peer].link.drained(now: now), peer, now, &outputs)
   }
 
   /// Called when a request that was sent at `sentAt` has timed out. Makes calls avoid `peer` for a
-  /// while, unless the peer has responded to anything since then.
+  /// while. Does nothing if the peer has responded since then, is not ready, or is already avoided.
   mutating func responseOverdue(_ peer: Int, sentAt: Instant, _ now: Instant) {
     guard peers[peer].lastResponseAt < sentAt, peers[peer].link.isReady,
       now >= peers[peer].suspectedUntil
@@ -212,7 +212,8 @@ struct PeerTable: Sendable {
 
   mutating func progressed(_ peer: Int, _ now: Instant) { peers[peer].link.progressed(now: now) }
 
-  /// Handles a frame. Returns `true` for a RESPONSE, which the caller must handle.
+  /// Handles a frame. Returns `true` for a RESPONSE on an established connection, which the caller
+  /// must handle.
   mutating func receive(
     _ peer: Int, _ type: FrameType, _ stream: UInt32, _ payload: Bytes, _ now: Instant,
     _ outputs: inout ClientOutputs
@@ -262,7 +263,8 @@ struct PeerTable: Sendable {
   }
 
   /// Records the node ID from an endpoint's HELLO. If another peer already represents that node,
-  /// the two are merged. The other peer is kept if it has a connection; otherwise this one is.
+  /// the two are merged. The other peer is kept if it is connected or connecting; otherwise this
+  /// one is.
   private mutating func bind(
     _ peer: Int, to node: NodeID, _ now: Instant, _ outputs: inout ClientOutputs
   ) {

@@ -21,7 +21,8 @@ enum Preference: Sendable {
 /// first, but the hint may be wrong.
 struct RouteTable: Sendable {
   private struct Group: Sendable {
-    /// The peer indexes of the replicas, with the preferred leader first. At most 64.
+    /// The peer indexes of the replicas, with the preferred leader first, followed by any other
+    /// nodes that were named as the leader. At most 64.
     var peers: [Int32]
     /// The epoch of the replica set.
     var epoch: Epoch
@@ -37,8 +38,8 @@ struct RouteTable: Sendable {
   private var groups: [Group] = []
   /// The indexes of the peers to try for a request that any node can serve.
   private var anyone: [Int32] = []
-  /// Incremented when the list of peers for any route may have changed. Calls track the peers that
-  /// they have tried by position in that list, so they must then start over.
+  /// Incremented when the list of peers for any route is replaced. Calls track the peers that they
+  /// have tried by position in that list, so they must then start over.
   private(set) var version: UInt32 = 0
   /// A round-robin counter that spreads reads over the replicas if any replica may serve them.
   private var rotation: Int
@@ -123,7 +124,7 @@ struct RouteTable: Sendable {
   }
 
   /// Adopts the replica set that a node returned when it refused a misrouted request. Returns
-  /// `false` if that replica set is not newer than the known one.
+  /// `false` if the group is unknown or that replica set is not newer than the known one.
   mutating func adopt(_ route: GroupRoute, _ peers: PeerTable) -> Bool {
     let at = Int(route.group.rawValue)
     guard at < groups.count, route.epoch > groups[at].epoch else { return false }
@@ -157,7 +158,7 @@ struct RouteTable: Sendable {
   }
 
   /// Forgets the group's presumed leader if it is `peer`, which has reported that it is not the
-  /// leader.
+  /// leader or cannot serve the group.
   mutating func denyLeader(_ peer: Int, of group: Int) {
     if groups[group].leaderHint == Int32(peer) { groups[group].leaderHint = -1 }
   }

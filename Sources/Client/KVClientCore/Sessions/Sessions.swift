@@ -20,9 +20,9 @@ struct SessionTicket: Hashable, Sendable {
 ///
 /// A client ID contains the time at which it was created. The client starts with one ID for all
 /// groups. If a group has evicted the session or rejects the ID's timestamp, it responds with a
-/// timestamp that it accepts. The client then creates a new ID for that group only (`renewed`) and
-/// keeps its sessions in the other groups. `endAll` ends the sessions that the groups may hold for
-/// this client.
+/// timestamp that it accepts. If it can safely retry the mutation, the client then creates a new ID
+/// for that group only (`renewed`) and keeps its sessions in the other groups. `endAll` ends the
+/// sessions that the groups may hold for this client.
 struct Sessions: Sendable {
   enum Admission {
     case admitted(SessionTicket)
@@ -94,7 +94,7 @@ struct Sessions: Sendable {
   }
 
   /// Returns the groups in which the client should end its session, each with the client ID used
-  /// there. These are the groups that the client has written to and that have no mutation in
+  /// there. These are the groups in which the current ID has been used and that have no mutation in
   /// flight. Later mutations to them use a new client ID.
   mutating func endAll(now: Now) -> [(group: Int, client: ClientID)] {
     var left: [(group: Int, client: ClientID)] = []

@@ -6,11 +6,11 @@ internal import KVState
 /// Tracks the entries that an ap replica appends to the node's log, and the actions that wait for
 /// those entries.
 ///
-/// The entries of one event loop iteration form one data record with the next sequence number, or
-/// several records if they exceed `Limits.applyBytes`. When a record is durable, its entries are
-/// passed to the state machine. When they have been applied, their `DeferredAction`s run. A replica
-/// therefore acknowledges a write only after the write survives a crash and is visible to
-/// subsequent reads.
+/// The entries of one flush form one data record with the next sequence number, or several records
+/// if they exceed `Limits.applyBytes`. When a record is durable, its entries are passed to the
+/// state machine. When they have been applied, their `DeferredAction`s run. An acknowledged write
+/// therefore survives a crash and is visible to subsequent reads. The exception is a write that is
+/// acknowledged early (`isEarly`), which a crash can lose.
 struct APLog: Sendable {
   /// An action to run when an entry is durable and applied.
   enum DeferredAction: Sendable {
@@ -30,7 +30,8 @@ struct APLog: Sendable {
   private struct EntryBuffer: Sendable {
     var entries: [APEntry] = []
     var writer = ByteWriter()
-    /// Whether anything waits for these entries. If not, they may be buffered until the next tick.
+    /// Whether to flush these entries in this event loop iteration. If not, they may be buffered
+    /// until the next tick.
     var isAwaited = false
   }
 
@@ -150,8 +151,8 @@ struct APLog: Sendable {
   mutating func requestFlush() { if hasBufferedEntries { buffer.isAwaited = true } }
 
   /// Moves the buffered entries into the log batch. Writes that were acknowledged early stay
-  /// buffered for up to ten milliseconds so that they share a sync, unless something waits for one
-  /// of the entries.
+  /// buffered until the next tick so that they share a sync, unless something waits for one of the
+  /// entries or the buffer is full.
   mutating func flush(into log: inout LogBatch) {
     guard !buffer.entries.isEmpty,
       buffer.isAwaited || !closed.isEmpty || buffer.writer.count > Self.maxBufferedBytes

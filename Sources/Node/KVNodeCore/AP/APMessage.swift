@@ -32,11 +32,10 @@ package struct APMessage: Hashable, Sendable {
   }
 
   package enum UpdateResult: UInt8, Hashable, Sendable {
-    /// The update is durable and applied.
+    /// The update is durable and applied. With `isPeriodic`, it has only been accepted.
     case stored = 1
     /// The update's timestamp is too old (at or below the write fence that anti-entropy has set) or
-    /// too far ahead of the replica's clock. The replica will never accept the update directly from
-    /// the coordinator.
+    /// too far ahead of the replica's clock. The coordinator stores a hint instead of retrying.
     case refused = 2
     /// The replica cannot accept the update now. The coordinator retries while the client is
     /// waiting, and then stores a hint.
@@ -83,7 +82,7 @@ package enum AntiEntropyMessage: Hashable, Sendable {
   case fence(round: UInt64, through: HybridTime)
   /// Confirms that the write fence is durable, and returns one checksum per bucket of recently
   /// written keys. `nil` means that the replica cannot provide these checksums (see
-  /// `APQueryResult.sums`).
+  /// `APQueryResult.sums`). In response to `list`, `nil` means that it cannot list all the keys.
   case fenced(round: UInt64, [SlotSum]?)
   /// Requests the keys in these buckets, each with a digest of its record.
   case list(round: UInt64, [RecentSlot])

@@ -14,8 +14,9 @@ struct APPlane: Sendable {
 
   /// Indexed by partition. `nil` if this node has no replica of the partition.
   private var replicas: [APReplica?] = []
-  /// Each partition's status as read from disk. Used to open the partition's replica once a cluster
-  /// map assigns the partition to this node.
+  /// Each partition's status as read from disk at startup, or as it was when its replica was
+  /// removed. Used to open the partition's replica once a cluster map assigns the partition to this
+  /// node.
   private var recovered: [APStatus]
   private var node: APSharedState
   private var random: SeededRandom
@@ -201,7 +202,7 @@ struct APPlane: Sendable {
 
   // MARK: Moves
 
-  /// Returns the progress of each local replica that takes part in a replica move.
+  /// Returns the progress of each local replica whose partition's ap data is being moved.
   mutating func moveProgress(now: Now) -> [(PartitionID, ReplicaID, APMoveProgress)] {
     let now = node.corrected(now)
     return replicas.indices.compactMap { at in

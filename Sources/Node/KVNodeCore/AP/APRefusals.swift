@@ -3,8 +3,8 @@ internal import KVWire
 
 /// The errors returned to clients for failed requests to ap keyspaces.
 enum APRefusals {
-  /// Too few replicas are reachable for the consistency level. `state` describes which replicas are
-  /// reachable.
+  /// Too few replicas are reachable for the consistency level, or too few responded to a read in
+  /// time. `state` describes which replicas are reachable.
   static func tooFewReplicas(_ partition: PartitionID, _ state: String, _ level: Consistency)
     -> Failure
   {

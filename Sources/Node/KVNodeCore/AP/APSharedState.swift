@@ -16,7 +16,8 @@ enum QueryPurpose: Sendable {
   case hints(ReplicaID)
   case hintRecords(ReplicaID, [KeyName])
 
-  /// Whether a client of this node or of another node is waiting for the query.
+  /// Whether this kind of query is used by client reads and writes. Such queries are limited by
+  /// `Limits.readQueries`.
   fileprivate var isRead: Bool {
     switch self {
     case .read, .page, .siblings: true
@@ -47,7 +48,7 @@ struct APSharedState: Sendable {
   var clockRounds: ClockRounds
   private var queries: PendingTable<Query>
   /// Bytes of unacknowledged updates in flight to each node. Above `Limits.outstandingUpdateBytes`,
-  /// further updates for that node are stored as hints.
+  /// a new write stores a hint for that node, or waits if its consistency level needs the node.
   private var outstanding: [(node: NodeID, bytes: Int)] = []
   /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
   /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
@@ -61,7 +62,7 @@ struct APSharedState: Sendable {
   var waitingBytes = 0
   /// Set when a write was delayed because too few replicas could accept it.
   var hasBlockedWrite = false
-  /// Updates and other messages that local replicas have sent to themselves, awaiting delivery.
+  /// Messages that local replicas have sent to themselves, awaiting delivery.
   var localMessages: [APMessage] = []
   #if PlantedFaults
     /// The active planted fault, if any. See `APSharedState+Planted.swift`.

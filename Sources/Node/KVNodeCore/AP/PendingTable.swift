@@ -102,7 +102,7 @@ enum Transfer: Sendable {
     }
   }
 
-  /// Whether a client is waiting for this transfer, which is the case for read repair.
+  /// Whether this transfer is a read repair, for which a client's read is waiting.
   static func isAwaited(_ number: UInt64) -> Bool {
     if case .read? = Transfer(number) { true } else { false }
   }

@@ -4,10 +4,10 @@ internal import KVWire
 
 /// The ap replicas of a partition, as seen by one of them.
 ///
-/// A replica move has a joint phase, in which every read and write needs a quorum of the old
-/// replicas and a quorum of the new ones. A joint quorum intersects every old and every new quorum,
-/// so nodes can enter and leave the phase at different times. No node uses the new replicas alone
-/// until all nodes have stopped using the old replicas alone.
+/// A replica move has a joint phase, in which a quorum consists of a quorum of the old replicas and
+/// a quorum of the new ones. A joint quorum intersects every old and every new quorum, so nodes can
+/// enter and leave the phase at different times. No node uses the new replicas alone until all
+/// nodes have stopped using the old replicas alone.
 struct QuorumSet: Sendable {
   /// The old or the new replica set. Replicas that were declared lost count toward `size`, but are
   /// not in `live` and never respond.
@@ -59,7 +59,7 @@ struct QuorumSet: Sendable {
   }
 
   var count: Int { replicas.count }
-  /// Whether operations need quorums of both the old and the new replicas.
+  /// Whether a quorum must be reached among both the old and the new replicas.
   var isJoint: Bool { sides.count > 1 }
   var drivesAntiEntropy: Bool { replicas.first == own }
   /// Whether this replica is new and must first copy the partition's data from the others.
@@ -84,12 +84,12 @@ struct QuorumSet: Sendable {
     missing.isEmpty || isMet(level, by: replicas.filter { !missing.contains($0) })
   }
 
-  /// Returns a lower bound on the number of replicas that the consistency level needs. In a joint
-  /// phase more may be needed, so use `isMet` to check actual responses.
+  /// Returns the number of replicas that the consistency level needs. In a joint phase this is only
+  /// an estimate, so use `isMet` to check actual responses.
   func needed(_ level: Consistency) -> Int {
     let most = sides.reduce(1) { max($0, level.needed(of: $1.size)) }
-    // In a joint phase, a quorum can need two replicas even if the old and the new set have only
-    // one each, because the two may differ.
+    // A joint quorum counts as at least two replicas. Even with a replication factor of 1, a move
+    // from node A to node B needs responses from both A and B.
     return isJoint && level.needed(of: 2) > 1 ? max(2, most) : most
   }
 

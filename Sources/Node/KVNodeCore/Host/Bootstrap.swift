@@ -2,10 +2,10 @@ internal import KVBase
 internal import KVCommand
 internal import KVPlacement
 
-/// Computes the first version of the cluster map as a pure function of the startup configuration.
-/// Every node computes the same map, except for the cluster ID. An admitted node creates its
-/// replica of the meta group from this map, and the meta group's first leader proposes the map.
-/// After that, routing never depends on command-line flags.
+/// Computes the first version of the cluster map from the startup configuration. Every node
+/// computes the same replica sets. A founding node creates its replica of the meta group from them,
+/// and the meta group's first leader proposes the map. After that, replica placement never depends
+/// on command-line flags.
 enum Bootstrap {
   /// Returns the initial cluster map. `directoryID` returns a member's data directory ID, or 0 if
   /// that member has not been contacted yet.

@@ -68,8 +68,8 @@ struct BootstrapProtocol: Sendable {
     var unaware: [(node: NodeID, requestedAt: Instant)] = []
     /// Peers that already take part in a cluster but cannot tell yet whether this node may join it.
     var undecided: [NodeID] = []
-    /// When bootstrap became stuck: every peer has responded, but none can admit or reject this
-    /// node. `nil` if bootstrap is not stuck.
+    /// When bootstrap became stuck: every peer is in `unaware` or `undecided`, and at least one is
+    /// in `undecided`. `nil` if bootstrap is not stuck.
     var stuckSince: Instant?
     var hasAdvised = false
   }
@@ -80,7 +80,7 @@ struct BootstrapProtocol: Sendable {
     case admitted
   }
 
-  /// How long a new node waits for admission before it logs advice for the operator. A cluster that
+  /// How long bootstrap must be stuck before the node logs advice for the operator. A cluster that
   /// has a leader decides within a second.
   private static let adviceDelay = TimeAmount.seconds(10)
   /// Interval between repeated admission requests to a peer that knew of no cluster. The peer may
@@ -149,8 +149,8 @@ struct BootstrapProtocol: Sendable {
     state = .asking(inquiry)
   }
 
-  /// Logs advice for the operator, once, if bootstrap is stuck: all peers respond, but for
-  /// `adviceDelay` none has been able to admit or reject this node.
+  /// Logs advice for the operator, once, if bootstrap has been stuck for `adviceDelay`. See
+  /// `Inquiry.stuckSince`.
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     guard case .asking(var inquiry) = state, !inquiry.hasAdvised else { return }
     let isStuck =

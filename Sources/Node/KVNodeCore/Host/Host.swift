@@ -69,7 +69,7 @@ struct Host: Sendable {
   var hasLeft: Bool { participation.hasLeft }
   var history: DirectoryHistory { rollbacks.history }
   var holdsPartitions: Bool { bootstrap.holdsPartitions }
-  /// How far this node is in bootstrapping. The value never changes after it becomes `active`.
+  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it.
   var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
   mutating func update(_ bootstrapState: Hello.BootstrapState) { membership.update(bootstrapState) }
   var map: ClusterMap { membership.map }
@@ -85,7 +85,8 @@ struct Host: Sendable {
       return report
     }
   }
-  /// Describes why the node cannot serve requests yet. Empty if it is not waiting for anything.
+  /// Why the node cannot serve requests, according to `StartupMonitor`. Empty if that has no
+  /// reason.
   var waitsFor: String { startup.text }
   func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     peers.brokenInvariant(now: now, isAfterTick: isAfterTick)
@@ -164,8 +165,8 @@ struct Host: Sendable {
     shardInputs.append(.admitted)
   }
 
-  /// Updates the set of peers from the cluster map, or from the startup configuration if there is
-  /// no map yet.
+  /// Updates the set of peers from `Membership.others`. Addresses learned through gossip take
+  /// precedence over those in the cluster map.
   private mutating func setPeers(
     now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
@@ -174,7 +175,7 @@ struct Host: Sendable {
     let gone = peers.set(
       members.addressed(membership.others), hello: membership.hello, now: now, &outputs)
     // Close the connections from removed nodes. If such a node reconnects, its HELLO is rejected
-    // because it is no longer a member.
+    // once the local cluster map is known to be current.
     inbound.hangUp(on: gone, now: now, &outputs)
     for node in gone {
       shardInputs.append(.peerRemoved(node))
@@ -295,8 +296,8 @@ struct Host: Sendable {
 
   mutating func gossipNumberSaved(_ number: UInt64) { members.gossipNumberSaved(number) }
 
-  /// Acts on gossip changes: updates the addresses of peers that moved, and immediately dials peers
-  /// that came back up.
+  /// Acts on gossip changes: updates the addresses of peers that moved, and dials peers that came
+  /// back up, subject to rate limits.
   private mutating func apply(
     _ news: GossipChanges, now: Instant, _ shardInputs: inout [ShardInput],
     _ outputs: inout NodeOutputs

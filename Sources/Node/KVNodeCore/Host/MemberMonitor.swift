@@ -34,8 +34,8 @@ struct MemberMonitor: Sendable {
     core.status(of: node).map { $0.liveness != .up && $0.liveness != .unknown } ?? false
   }
 
-  /// Replaces each node's address with the one it advertises through gossip, which may be newer
-  /// than the cluster map.
+  /// Replaces each node's address with the failure detector's address for it, if there is one.
+  /// Gossip may know a newer address than the cluster map.
   func addressed(
     _ others: [(node: NodeID, address: String)]
   ) -> [(node: NodeID, address: String)] {

@@ -150,7 +150,8 @@ struct Membership: Sendable {
     if problem?.reason == .wipedDisk { wiped.append(hello.node) }
     if let problem { return problem }
     guard hello.isEmptyNode, bootstrapState == .active else { return nil }
-    // A registered data directory stays registered, so the age of the local map does not matter.
+    // A registered data directory stays registered until it is declared lost or its node is
+    // removed, so the local map need not be current.
     if map.member(hello.node)?.directoryID == hello.directoryID { return nil }
     let since = recordApplicant(hello, now: now)
     if map.isBootstrapped, let mapAsOf, mapAsOf >= since { return nil }

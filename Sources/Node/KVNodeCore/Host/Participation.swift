@@ -4,14 +4,14 @@ internal import KVBase
 ///
 /// Before two nodes exchange messages, each checks that the other's data directory was not rolled
 /// back (`RollbackDetector`). A peer that was down may know too little to notice a rollback. A
-/// starting node therefore waits until every peer has accepted it or is unreachable. The wait is
+/// restarting node therefore waits until every peer has checked it or is unreachable. The wait is
 /// bounded, because an isolated node has no quorum anyway and can still serve requests that need
 /// none.
 struct Participation: Sendable {
   enum FenceCause: Sendable {
     /// The node was removed from the cluster, and its replicas have moved to other nodes.
     case left
-    /// The node's disk was declared lost.
+    /// The node's disk was declared lost, or the node was removed before it saw its data move.
     case declaredLost
     /// The data directory is an older or duplicate copy, so its replicas must stop at once, without
     /// finishing requests.
@@ -27,7 +27,7 @@ struct Participation: Sendable {
 
   private static let startTimeout = TimeAmount.seconds(1)
   /// How long requests in progress may still run after the node is fenced (banned from the
-  /// cluster).
+  /// cluster). A rolled-back node gets no grace period.
   private static let gracePeriod = TimeAmount.seconds(1)
 
   private var state: State
@@ -53,7 +53,7 @@ struct Participation: Sendable {
     if case .fenced(.left, _, _, _) = state { true } else { false }
   }
 
-  /// Records that `peer` has accepted this node or is unreachable.
+  /// Records that `peer` has accepted this node, has rejected it, or is unreachable.
   mutating func peerChecked(_ peer: NodeID) {
     guard case .starting(let answered, let deadline) = state, !answered.contains(peer) else {
       return

@@ -4,8 +4,8 @@ internal import KVLink
 internal import KVWire
 
 /// The outbound links to the other nodes, on which this node sends its messages. The peers come
-/// from the cluster map (`set`), or from the startup configuration until there is a map.
-/// `InboundLinks` holds the links that peers open to this node.
+/// from `Membership.others` (see `set`). `InboundLinks` holds the links that peers open to this
+/// node.
 struct PeerDirectory: Sendable {
   private struct Peer: Sendable {
     let node: NodeID
@@ -13,10 +13,10 @@ struct PeerDirectory: Sendable {
     var link: Link
     /// The link's connection, if one is open or being opened.
     var connection: ConnectionID?
-    /// When the link last became ready or stopped being ready.
+    /// When the link was created, or last became ready or stopped being ready.
     var since: Instant
-    /// When this node last skipped the back-off and dialed the peer because the peer appeared to be
-    /// up.
+    /// When this node last acted on a sign that the peer is up. It dials only if the link is
+    /// backing off at that time.
     var redialedAt: Instant?
     var refusedAt: Instant?
     /// The peer's identity from its HELLO. The data directory ID is 0 until a HELLO is accepted,

@@ -18,8 +18,9 @@ struct PeerProblems: Sendable {
   /// Records why the link to `node` at `address` ended. `because` is the driver's detail about the
   /// connection.
   ///
-  /// Returns a warning to log, or `nil`. Network failures are not logged. Other causes are logged
-  /// only when they change, because a link retries several times per second.
+  /// Returns a warning to log, or `nil`. Network failures and deliberate hang-ups are not logged.
+  /// Other causes are logged only when they change, because a link retries several times per
+  /// second.
   mutating func ended(
     _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
   ) -> String? {

@@ -53,8 +53,8 @@ struct StartupMonitor: Sendable {
       ? reason : "\(reason); no connection to these nodes: \(problems.describe(unreachable))"
   }
 
-  /// Records why the link to `node` ended. Returns a warning to log, or `nil` for a network failure
-  /// or a repeated cause.
+  /// Records why the link to `node` ended. Returns a warning to log, or `nil` for a network
+  /// failure, a deliberate hang-up or a repeated cause.
   mutating func ended(
     _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
   ) -> String? {

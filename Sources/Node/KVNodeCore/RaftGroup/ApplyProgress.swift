@@ -15,8 +15,8 @@ struct ApplyProgress: Sendable {
   /// Digest of all applied entries.
   private(set) var digest: UInt64
   private var isApplying = false
-  /// Whether a follower may apply entries now. It becomes false when the follower has applied all
-  /// available entries, and true again on the next tick.
+  /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
+  /// available entries have been dispatched, and true again on the next tick.
   private var mayApply = true
   /// The number of the pending log read whose entries will be applied.
   private var logRead: UInt64?

@@ -6,7 +6,7 @@ internal import KVRaft
 /// A group normally retains only a limited window of its log for lagging followers. Under load, the
 /// entries written during a snapshot transfer may exceed that window. The leader keeps them anyway,
 /// within the separate limit `FlushedGroup.firstForTransfers`, until the follower has caught up
-/// into the window or has stalled. A former leader keeps them for `stallLimit`, so that its
+/// into the window or has stalled. A former leader keeps them for up to `stallLimit`, so that its
 /// followers can continue from the log if it is re-elected by then.
 struct CatchUps: Sendable {
   /// Entries are no longer retained for a follower that makes no progress for this long.
@@ -26,8 +26,8 @@ struct CatchUps: Sendable {
   }
 
   /// Returns the lowest match index of the followers that are catching up after a snapshot, or
-  /// `nil` if there are none. The entries after that index must not be compacted. `share` is the
-  /// oldest entry that is normally retained for lagging followers.
+  /// `nil` if there are none. The entries after that index are still needed. `share` is the oldest
+  /// entry that is normally retained for lagging followers.
   mutating func lowestIndex(
     _ raft: borrowing RaftCore, share: LogIndex?, now: Instant
   ) -> LogIndex? {

@@ -41,14 +41,15 @@ struct FollowerBacklog: Sendable {
 }
 
 /// Makes an unhealthy replica let others campaign first, because a replica that cannot store or
-/// apply committed entries would be a poor leader. It still campaigns if no other leader emerges.
+/// apply committed entries would be a poor leader. It still campaigns if no other leader emerges,
+/// unless its disk is stalled.
 enum Candidacy {
   /// How long an unhealthy replica delays its campaign, in election timeouts.
   private static let campaignDelay: UInt64 = 8
 
   /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
-  /// because they could cause a log write. On a replica that is behind in storing or applying
-  /// entries, they run only if it is the leader or no leader has been heard from for a long time.
+  /// because they could cause a log write. If committed entries are not yet durable or the state
+  /// store is under pressure, they run only on the leader or after a long time without a leader.
   static func mayTick(
     _ raft: borrowing RaftCore, _ context: borrowing ShardContext, now: Instant
   ) -> Bool {

@@ -90,7 +90,7 @@ struct GroupReads: Sendable {
   }
 
   /// Handles the result of a heartbeat round. Confirmed reads now wait for their index to be
-  /// applied. If leadership was lost, the reads fail.
+  /// applied, or fail if that index is beyond the log. If leadership was lost, the reads fail.
   mutating func advance(
     _ round: RaftOutputs.Read, _ own: LocalReplica, _ raft: borrowing RaftCore,
     applied: LogIndex, now: Instant, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -127,6 +127,7 @@ struct GroupReads: Sendable {
   }
 
   /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
+  /// Fails it if a queue is full, or if it would have to wait on a removed replica.
   private mutating func serve(
     _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
     applied: LogIndex, _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -203,7 +204,7 @@ struct GroupReads: Sendable {
     }
   }
 
-  /// Discards the reads of a closed connection.
+  /// Discards the waiting reads of a closed connection.
   mutating func remove(of connection: ConnectionID, _ context: inout ShardContext) {
     for read in waiting.removeAll(of: connection) {
       context.readBudget.release(read.bytes, of: connection)

@@ -1,10 +1,11 @@
 internal import KVBase
 internal import KVRaft
 
-/// Holds a replica's outgoing messages until the persist requests that they depend on are durable.
+/// Holds a replica's outgoing Raft messages until the persist requests that they depend on are
+/// durable. Snapshot messages are not held.
 ///
-/// Every message from a new replica implies that the replica exists. All of its messages therefore
-/// wait until the log record that creates it is durable. Bootstrap relies on this; see
+/// Every message from a new replica implies that the replica exists. All of its Raft messages
+/// therefore wait until the log record that creates it is durable. Bootstrap relies on this; see
 /// `BootstrapProtocol`.
 struct HeldMessages: Sendable {
   /// The replica's latest persist request that is durable.

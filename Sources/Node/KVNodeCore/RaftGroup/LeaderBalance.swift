@@ -15,7 +15,7 @@ struct LeaderBalance: Sendable {
   /// reachable, before a transfer.
   static let minimumUptime = TimeAmount.seconds(2)
   /// Maximum number of entries by which the target may lag when a transfer starts. Proposals are
-  /// rejected until the target has caught up.
+  /// rejected while the target catches up.
   private static let transferLag = 64
   private static let shortestPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(60)

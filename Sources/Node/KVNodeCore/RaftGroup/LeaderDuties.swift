@@ -7,8 +7,8 @@ struct LeaderDuties: Sendable {
   /// Interval between leadership transfer attempts by a leader whose state store cannot keep up.
   private static let transferRetryInterval = TimeAmount.seconds(1)
 
-  /// The node that should lead the group according to the cluster map; `nil` if no leadership
-  /// transfer is needed. See `ClusterMap.nextLeader`.
+  /// The node that should lead the group according to the cluster map, which may be this node;
+  /// `nil` if there is no preference or no eligible node. See `ClusterMap.nextLeader`.
   private var preferredLeader: NodeID?
   private var balance = LeaderBalance()
   private var progress = ProgressMonitor()
@@ -35,8 +35,8 @@ struct LeaderDuties: Sendable {
       isLeader: isLeader, preferredLeads: leader != nil && leader == preferredLeader, now: now)
   }
 
-  /// Returns whether the leader should step down because it has stalled and another replica could
-  /// make progress. Must be called in every role.
+  /// Returns whether the leader should step down because it has stalled (see `ProgressMonitor`).
+  /// Must be called in every role.
   mutating func isStalled(
     _ raft: borrowing RaftCore, applied: LogIndex, now: Instant
   ) -> Bool {

@@ -16,8 +16,8 @@ struct MoveDriver: Sendable {
     case done
   }
 
-  /// The leader's last log index when it last checked the move. A learner that has reached this
-  /// index counts as caught up.
+  /// The leader's last log index when it last checked the move. A learner must reach this index to
+  /// count as caught up.
   private var previousLastIndex = LogIndex.zero
 
   mutating func next(

@@ -8,13 +8,13 @@ internal import KVWire
 /// The engine of a cp partition: one Raft replica (`RaftCore`) and the requests that wait for it.
 ///
 /// A mutation waits in `proposals` until its entry is applied locally, or until leadership is lost
-/// and its outcome is unknown. A linearizable read waits in `reads` for a heartbeat round and then
-/// for its index to be applied. `transfers` sends and receives snapshots. While the log record that
-/// installs a snapshot is being written, no messages reach the core.
+/// and its outcome is unknown. A linearizable read waits in `reads` for a heartbeat round (or uses
+/// a lease) and then for its index to be applied. `transfers` sends and receives snapshots. While
+/// the log record that installs a snapshot is being written, no messages reach the core.
 ///
-/// `execute` runs the core's outputs after every input. Messages are sent immediately, or `held`
-/// until the write that they depend on is durable. `finishTurn` adds the core's writes to the log
-/// batch, and passes committed, durable entries to the driver one batch at a time (`applying`).
+/// `execute` runs the core's outputs. Messages are sent immediately, or `held` until the write that
+/// they depend on is durable. `finishTurn` adds the core's writes to the log batch, and passes
+/// committed, durable entries to the driver one batch at a time (`applying`).
 struct RaftGroup: Engine {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
@@ -31,7 +31,7 @@ struct RaftGroup: Engine {
   private var backlog = FollowerBacklog()
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
-  /// replica then holds all of its messages until it is.
+  /// replica then holds its Raft messages until it is.
   init(
     _ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool
   ) {
@@ -63,8 +63,8 @@ struct RaftGroup: Engine {
   var highestGeneration: Generation { transfers.highestGeneration }
   var hasOpenProposals: Bool { !proposals.isEmpty }
 
-  /// Returns the status of the meta group's replica. Like everything called on each tick, this is
-  /// `mutating` only for speed: a non-mutating call would copy the replica out of its table.
+  /// Returns the status of the meta group's replica. This runs on each tick and is `mutating` only
+  /// for speed: a non-mutating call would copy the replica out of its table.
   mutating func status(now: Instant) -> MetaStatus {
     let isApplied = applying.index > .zero && applying.index >= raft.commitIndex
     return MetaStatus(
@@ -176,7 +176,7 @@ struct RaftGroup: Engine {
     outputs.reply(read.caller, .read(found.result, receipt))
   }
 
-  /// Discards the reads of a closed connection.
+  /// Discards the waiting reads of a closed connection.
   mutating func clientDisconnected(_ connection: ConnectionID, _ context: inout ShardContext) {
     reads.remove(of: connection, &context)
   }
@@ -466,7 +466,7 @@ struct RaftGroup: Engine {
     execute(now: now, &context, &outputs)
   }
 
-  /// Steps down if this leader has stalled and another replica could make progress.
+  /// Steps down if this leader has stalled (see `ProgressMonitor`).
   mutating func checkProgress(
     now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs
   ) {
@@ -577,7 +577,8 @@ struct RaftGroup: Engine {
   #if PlantedFaults
     mutating func plant(_ fault: PlantedFault) { raft.plantedFault = fault }
 
-    /// Planted fault: acknowledges a put as soon as it is proposed. Returns true if it did.
+    /// Planted fault: acknowledges an unconditional put when it is proposed. Returns true if it
+    /// did.
     private func acknowledgesEarly(
       _ encoded: Bytes, _ caller: Caller, index: LogIndex, _ outputs: inout NodeOutputs
     ) -> Bool {

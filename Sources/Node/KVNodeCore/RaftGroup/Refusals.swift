@@ -3,8 +3,7 @@ internal import KVCommand
 internal import KVRaft
 internal import KVWire
 
-/// The errors that a group returns when it cannot serve a request. Each message gives the
-/// condition, the cause and the remedy.
+/// The errors that a group returns when it cannot serve a request.
 enum Refusals {
   static func name(of group: GroupID) -> String {
     group.partition.map { "partition \($0.rawValue)" } ?? "the meta group"
@@ -16,8 +15,9 @@ enum Refusals {
       leader: leader, retryAfter: .milliseconds(5))
   }
 
-  /// Returns the error for a request to a replica that is not the leader. It names the leader, or
-  /// explains why there is none.
+  /// Returns the error for a request to a replica that is not the leader or is giving up
+  /// leadership. It names the leader if another node is known to lead, and otherwise gives the
+  /// cause.
   ///
   /// A long election alone is not reported as "no quorum", because clients give up early if all
   /// replicas report that. Under load, an election may be slow just because votes queue behind
@@ -70,9 +70,10 @@ enum Refusals {
   /// rejected. With a timestamp in the future, that would include every client with a correct
   /// clock.
   ///
-  /// This check never rejects an existing session. Some leader admitted the session by its own
-  /// clock and stamped the log entry with at least that time. The current leader has seen that
-  /// timestamp, and uses it if its own clock is behind.
+  /// An existing session normally passes this check. Some leader admitted the session by its own
+  /// clock and stamped the log entry with at least that time. The current leader uses that
+  /// timestamp if its own clock is behind. However, after a restart it may not know the timestamp
+  /// until it has applied that entry.
   static func createdAhead(
     _ command: Bytes, in raft: borrowing RaftCore, now: Now, _ context: ShardContext
   ) -> Failure? {
@@ -112,8 +113,8 @@ enum Refusals {
     return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
   }
 
-  /// Returns the error for a request that the keyspace's mode does not support. `problem` is a
-  /// sentence that names the supported alternatives.
+  /// Returns the error for a request that the keyspace's mode does not support. `problem` is the
+  /// error message.
   static func wrongMode(_ problem: String) -> Failure {
     Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
   }

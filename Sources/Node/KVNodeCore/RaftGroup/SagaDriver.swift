@@ -28,16 +28,17 @@ struct SagaOutboxEntry: Sendable {
 /// each saga's pending messages to the participants and resends them until the response is applied.
 ///
 /// All messages are derived from the saga records, so a new leader continues where the old one
-/// stopped. A new leader starts only after it has applied an entry of its own term, because only
-/// then does it know all sagas. If it started earlier, it would tell participants that sagas
-/// unknown to it have ended.
+/// stopped. A new leader starts only when it applies the first entry of a term, normally its own,
+/// because that reports all unfinished sagas. If it started earlier, it would tell participants
+/// that sagas unknown to it have ended.
 struct SagaDriver: Sendable {
   private struct Live: Sendable {
     var record: SagaRecord
     var sendAt: Instant
     /// How many times the saga's current messages have been sent.
     var sends = 0
-    /// The time at which the saga entered its current state.
+    /// When the saga's current messages first became due on this leader. The step's timeout counts
+    /// from this time.
     var since: Instant
   }
 
@@ -124,8 +125,7 @@ struct SagaDriver: Sendable {
     return random.below(limit)
   }
 
-  /// Sends the saga messages that are due, and asks idle coordinators which of their sagas have
-  /// ended.
+  /// Sends the saga messages and the reminders (see `SagaReminders`) that are due.
   mutating func send(
     of group: GroupID, applied: LogIndex, now: Instant, _ context: inout ShardContext
   ) {

@@ -4,8 +4,8 @@ internal import KVState
 
 /// Schedules reminders, with which a participant asks a saga coordinator which sagas have ended.
 /// The participant keeps its records of a saga's steps until it learns that the saga has ended. It
-/// normally learns that from the coordinator's next message, so only an idle coordinator needs a
-/// reminder.
+/// normally learns that from the coordinator's next message, so reminders go mainly to idle
+/// coordinators.
 struct SagaReminders: Sendable {
   private struct Coordinator: Sendable {
     var group: GroupID

@@ -50,7 +50,8 @@ struct SnapshotChunkReader: Sendable {
   }
 
   private var chunk: Chunk?
-  /// Where to continue reading after the current chunk; `nil` if that chunk is the last one.
+  /// Where the read in progress or the next read starts; `nil` if the current chunk is the last one
+  /// and no read is in progress.
   private var next: Next? = .start
   private var wanted = SnapshotPosition.start
   private var isReading = false
@@ -61,7 +62,7 @@ struct SnapshotChunkReader: Sendable {
   /// The chunk that the follower requested, if it has been read.
   var wantedChunk: Chunk? { chunk.flatMap { $0.position == wanted ? $0 : nil } }
 
-  /// Handles the follower's first request in a transfer, which gives the position to start from.
+  /// Moves to any requested position. The follower's first request after an offer is handled here.
   mutating func begin(at position: SnapshotPosition) -> Step {
     wanted = position
     return isReading ? .none : advance()

@@ -61,7 +61,7 @@ struct SnapshotReceiver: Sendable {
   enum OfferAction: Sendable {
     /// Ignore the offer, because this snapshot or another one is being written.
     case none
-    /// Request the next chunk again, because the response to the first offer was lost.
+    /// Request the next chunk again, because the sender has repeated its offer.
     case requestNext
     /// Ask the Raft core whether the snapshot is needed.
     case forwardToCore
@@ -139,8 +139,9 @@ struct SnapshotReceiver: Sendable {
     return .confirm(present.offer)
   }
 
-  /// Installs a chunk, after the Raft core has confirmed that the snapshot is still needed. Returns
-  /// false if this is not the expected chunk; the caller then requests the expected one.
+  /// Installs a chunk, after the Raft core has confirmed that the snapshot is still needed. If a
+  /// resumed transfer starts over at chunk 0, restarts the install instead. Returns false for any
+  /// other unexpected chunk; the caller then requests the expected one.
   mutating func install(
     _ sequence: UInt64, isLast: Bool, _ bytes: Bytes, group: GroupID, now: Instant,
     _ outputs: inout NodeOutputs

@@ -211,8 +211,9 @@ struct SnapshotSenders: Sendable {
     }
   }
 
-  /// Repeats offers that got no response, pauses transfers to silent followers, and closes
-  /// snapshots that have been paused for too long. Returns the followers whose transfers it paused.
+  /// Continues rate-limited transfers, repeats offers that got no response, and closes snapshots
+  /// that have been paused for too long. Also pauses or ends the transfers to silent followers, and
+  /// returns those followers.
   mutating func tick(
     from own: ReplicaIdentity, now: Instant, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs
@@ -239,9 +240,9 @@ struct SnapshotSenders: Sendable {
       } else if transfers[at].phase != .opening,
         now - transfers[at].lastSent > Self.resendInterval
       {
-        // Repeat the offer: either a message was lost, or the sender is still reading up to the
-        // chunk that the follower requested. The follower responds by requesting the chunk that it
-        // needs now, even if it has restarted the transfer.
+        // Nothing was sent for a while, perhaps because a message was lost or the requested chunk
+        // is still being read. Repeat the offer. The follower then requests the chunk that it needs
+        // now, even if it has restarted the transfer.
         offer(at, from: own, now: now, &context, &outputs)
       }
     }

@@ -34,7 +34,7 @@ struct SnapshotTransfers: Sendable {
   /// Whether a snapshot is replacing the log. Messages about the old log must not reach the Raft
   /// core.
   var isResetting: Bool { receiver.isResetting }
-  /// Returns the index after which log entries must be kept for followers that are receiving a
+  /// Returns the index after which log entries are needed by followers that are receiving a
   /// snapshot or catching up after one; `nil` if there are no such followers. `share` is the oldest
   /// entry that is normally retained for lagging followers.
   mutating func lowestIndexNeeded(
@@ -56,7 +56,8 @@ struct SnapshotTransfers: Sendable {
 
   // MARK: Sending
 
-  /// Starts or resumes a snapshot transfer to a follower that needs compacted entries.
+  /// Starts or resumes a snapshot transfer to a follower that needs compacted entries. Reports a
+  /// failure to the core instead if the node already has too many outgoing transfers.
   mutating func begin(
     to follower: ReplicaID, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs
@@ -177,7 +178,7 @@ struct SnapshotTransfers: Sendable {
     {
     case .unknownTransfer:
       // The transfer was completed, abandoned, or lost in a restart, and the sender does not know.
-      // Without a response, it would resend this chunk until it times out.
+      // Report a failure, so that the sender ends the transfer.
       context.send(
         .snapshot(.done(transfer: remote, succeeded: false)), term: raft.term,
         from: own.identity, to: from, &outputs)
@@ -245,7 +246,8 @@ struct SnapshotTransfers: Sendable {
   }
 
   /// Writes the record that resets the log to start after the snapshot. Abandons the install
-  /// instead if that would discard entries that this replica has acknowledged since the offer.
+  /// instead if the snapshot is no longer needed, because the reset could then discard entries that
+  /// this replica has acknowledged since the offer.
   mutating func reset(
     to status: GroupStatus, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
     _ context: inout ShardContext, _ outputs: inout NodeOutputs

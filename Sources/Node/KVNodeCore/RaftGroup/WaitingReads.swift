@@ -16,13 +16,14 @@ struct PendingRead: Sendable {
   var bytes = 0
 }
 
-/// The reads of one group that cannot be served yet. A linearizable read first waits for a majority
-/// to confirm a heartbeat round, and then for the state to apply the round's read index (Raft
-/// dissertation §6.4). A session read waits only for its index.
+/// The reads of one group that cannot be served yet. A linearizable read without a lease first
+/// waits for a majority to confirm a heartbeat round, and then for the state to apply the round's
+/// read index (Raft dissertation §6.4). A session read normally waits only for its index.
 ///
 /// A read's keys are slices of its connection's receive buffer. Most reads wait less than a
 /// millisecond for their round, so copying the keys is not worth the cost. The keys are copied
-/// (detached) only if a read has waited for `longestAttachment`, or if it waits for an index.
+/// (detached) only if a read waits for an index, or if the queue for rounds has stayed non-empty
+/// for `longestAttachment`.
 struct WaitingReads: Sendable {
   static let longestAttachment = TimeAmount.milliseconds(50)
 
@@ -40,7 +41,7 @@ struct WaitingReads: Sendable {
 
   var waitsForIndex: Bool { !indexed.isEmpty }
   var ticketCount: Int { ticketed.count }
-  /// The time at which `tick` next has work to do.
+  /// The earliest time at which `GroupReads.tick` may have work to do.
   var nextDeadline: Instant { min(earliestDeadline, detachAt) }
 
   /// Queues a read until a majority has confirmed leadership for it. Returns false if the queue is
@@ -64,8 +65,7 @@ struct WaitingReads: Sendable {
   }
 
   /// Copies the keys of waiting reads out of their connections' receive buffers, so that the
-  /// buffers can be freed. Does nothing until the oldest such read has waited for
-  /// `longestAttachment`.
+  /// buffers can be freed. Does nothing before `detachAt`.
   mutating func detach(now: Instant) {
     guard now >= detachAt else { return }
     for position in max(0, ticketed.count - attached)..<ticketed.count {

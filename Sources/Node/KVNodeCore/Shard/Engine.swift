@@ -13,7 +13,7 @@ enum EngineRequest: Sendable {
 /// The consistency level and limits of a read.
 struct ReadConstraints: Sendable {
   var level: Consistency
-  /// The read fails if it is still waiting at this time.
+  /// The read fails if it is still waiting for a heartbeat round or an index at this time.
   var deadline: Instant
   /// For session reads: the index that must be applied first.
   var after: LogIndex?
@@ -25,10 +25,11 @@ struct ReadConstraints: Sendable {
 /// ap replicas are served separately, by `APPlane`.
 ///
 /// The shard passes inputs to the engine, which records the actions that it needs in the
-/// `ShardContext` and the `NodeOutputs`. An engine that received any input in an event loop
-/// iteration gets a `finishTurn` call before the iteration ends.
+/// `ShardContext` and the `NodeOutputs`. After any input in this protocol except `readDone`, the
+/// engine gets a `finishTurn` call before the event loop iteration ends, unless it was removed.
 protocol Engine: Sendable {
-  /// Handles a client's request. The engine replies exactly once, either now or later.
+  /// Handles a client's request. The engine replies once, now or later. A waiting read gets no
+  /// reply if its connection closes.
   mutating func request(
     _ request: EngineRequest, caller: Caller, now: Now, _ context: inout ShardContext,
     _ outputs: inout NodeOutputs)
@@ -46,7 +47,7 @@ protocol Engine: Sendable {
     _ result: ApplyResult, now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs)
   /// Called when a read that the engine requested has completed.
   func readDone(_ read: OpenReads.Read, _ found: AppliedRead, _ outputs: inout NodeOutputs)
-  /// Called when the engine's `nextDeadline` has passed.
+  /// Called when the time returned by `finishTurn` has passed, and sometimes earlier.
   mutating func tick(now: Now, _ context: inout ShardContext, _ outputs: inout NodeOutputs)
   /// Ends an event loop iteration in which the engine received input. Returns the time at which
   /// `tick` next has work to do; `tick` may also be called earlier.

@@ -12,7 +12,7 @@ struct PeerTable: Sendable {
     var isRefusing = false
     /// The time at which the peer last became reachable or unreachable.
     var since: Instant
-    /// The time of the last frame from the peer. Even an idle node responds to a PING every
+    /// When contact with the peer was last recorded. Even an idle node responds to a PING every
     /// `Limits.peerPingInterval`.
     var lastContact = Instant.zero
   }
@@ -63,7 +63,7 @@ struct PeerTable: Sendable {
   }
 
   /// Returns whether a majority of `voters` is reachable. A voter counts if it is on this node, or
-  /// on a connected node that has sent a frame after `time`.
+  /// on a connected node whose last contact was after `time`. Lost replicas do not count.
   func reachesMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {
     let heard = members.live(of: voters).count { voter in
       voter.node == own

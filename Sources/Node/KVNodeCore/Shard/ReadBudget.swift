@@ -1,11 +1,12 @@
 internal import KVBase
 internal import KVCommand
 
-/// Limits the memory that pending reads hold, per node and per connection. A read is charged from
-/// its request until its reply, whether it waits for a heartbeat round, an index or a read thread.
+/// Limits the memory that pending cp reads hold, per node and per connection. A read is charged
+/// from its request until its reply, whether it waits for a heartbeat round, an index or a read
+/// thread.
 ///
-/// A waiting read stops retaining its connection's receive buffer after at most
-/// `WaitingReads.longestAttachment`, so the charged bytes match the memory actually held.
+/// A waiting read stops retaining its connection's receive buffer after about
+/// `WaitingReads.longestAttachment`, so the charged bytes approximate the memory actually held.
 struct ReadBudget: Sendable {
   /// Bytes charged per read in addition to its keys, for its queue slots and its caller.
   private static let overhead = 256

@@ -265,8 +265,8 @@ struct RequestRouter: Sendable {
       retryAfter: .milliseconds(20))
   }
 
-  /// Returns the error for a client that routed with a different cluster map or with none. The
-  /// error includes the group's replicas, so that the client can reroute the request.
+  /// Returns the error for a client that routed with a different cluster map or with none. If the
+  /// group exists, the error includes its replicas, so that the client can reroute the request.
   func notReplica(of group: GroupID) -> Failure {
     guard let set = map.replicaSet(of: group) else {
       return Failure(

@@ -10,10 +10,10 @@ struct SagaRouter: Sendable {
 
   private var writes = SagaWrites()
 
-  /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if the
-  /// local leader is overloaded or the entry cannot be forwarded. `entry` is the decoded content of
-  /// the envelope `post`. If the entry was proposed to a local Raft group, returns that replica's
-  /// index in `table`; otherwise returns `nil`.
+  /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
+  /// is possible, for example under overload. `entry` is the decoded content of the envelope
+  /// `post`. Returns the local leader's index in `table` if a proposal was attempted, and otherwise
+  /// `nil`.
   mutating func deliver(
     _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now,
     _ table: inout ReplicaTable, _ apPlane: inout APPlane, _ context: inout ShardContext,

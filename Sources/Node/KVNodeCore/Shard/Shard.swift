@@ -12,10 +12,10 @@ internal import KVWire
 /// their timers.
 ///
 /// Each input for a Raft group goes to that group's engine, which appends its outputs and is marked
-/// `dirty`. Inputs for ap replicas go to `apPlane`. At the end of the event loop iteration,
-/// `finishTurn` lets each dirty engine write its entries, start its heartbeat round for reads and
-/// dispatch entries for applying. One iteration therefore normally produces one log write and one
-/// frame per peer for all groups together.
+/// `dirty` if it may have more to do. Inputs for ap replicas go to `apPlane`. At the end of the
+/// event loop iteration, `finishTurn` lets each dirty engine write its entries, start its heartbeat
+/// round for reads and dispatch entries for applying. One iteration therefore normally produces one
+/// log write and one frame per peer for all groups together.
 struct Shard: Sendable {
   private var table = ReplicaTable()
   private var context: ShardContext
@@ -25,7 +25,7 @@ struct Shard: Sendable {
   private var ledger = MoveLedger()
   private var random: SeededRandom
   private let raftSettings: RaftSettings
-  /// Table indexes of the replicas that received an input in this event loop iteration.
+  /// Table indexes of the replicas that need a `finishTurn` call.
   private var dirty: [Int] = []
   private var isDirty: [Bool] = []
   private var timers = ShardTimers()
@@ -463,7 +463,7 @@ struct Shard: Sendable {
     apPlane.tick(now: now, &context, &outputs)
   }
 
-  /// Routes each entry in the saga outbox to the leader of its destination group.
+  /// Routes each entry in the saga outbox to its destination group.
   private mutating func deliverSagaOutbox(now: Now, _ outputs: inout NodeOutputs) {
     let outbox = context.sagaOutbox
     context.sagaOutbox = []

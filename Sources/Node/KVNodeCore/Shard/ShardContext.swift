@@ -38,10 +38,10 @@ struct ShardContext: Sendable {
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
   var receiveBudget = ReceiveBudget()
-  /// Saga entries that group leaders want delivered in this event loop iteration.
+  /// Saga entries to deliver at the end of this event loop iteration.
   var sagaOutbox: [SagaOutboxEntry] = []
-  /// The cluster map that the local meta group replica last applied; `nil` if it applied none in
-  /// this event loop iteration.
+  /// The cluster map that the local meta group replica last applied; `nil` once
+  /// `Shard.takeAppliedMap` has taken it.
   var appliedMap: ClusterMap?
   #if PlantedFaults
     var plantedFault: PlantedFault?
@@ -159,8 +159,8 @@ struct SnapshotBudget: Sendable {
   /// than a period's budget.
   mutating func refill(_ bytes: Int) { bytesLeft = min(bytes, bytesLeft + bytes) }
 
-  /// Charges `bytes` to the budget. Returns false if the budget is exhausted, so that nothing may
-  /// be read or sent before the next refill. The last chunk may exceed the budget.
+  /// Charges `bytes` to the budget. Returns false if the budget is exhausted; the caller must then
+  /// wait for a refill. The last chunk may exceed the budget.
   mutating func trySpend(_ bytes: Int) -> Bool {
     guard bytesLeft > 0 else { return false }
     bytesLeft -= bytes

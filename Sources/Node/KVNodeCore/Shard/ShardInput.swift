@@ -11,10 +11,10 @@ enum ShardInput: Sendable {
   case fenced
   /// The reason that the node is not serving yet, as a sentence.
   case waiting(for: String)
-  /// Creates a replica of a new group, with an empty log and state and the given initial replica
-  /// set. The set's preferred leader campaigns immediately, so that a new cluster serves within
-  /// milliseconds and its leaders are spread from the start. The replica sends nothing until its
-  /// creation record is durable.
+  /// Creates a replica, unless this node has one, with an empty log and state and the given initial
+  /// replica set. In a new group, the first voter campaigns immediately, so that a new cluster
+  /// serves within milliseconds and its leaders are spread from the start. The replica sends no
+  /// Raft messages until its creation record is durable.
   case addReplica(GroupID, ReplicaID, ReplicaSet)
   /// Removes this node's replica of the group.
   case removeReplica(GroupID)
@@ -32,14 +32,14 @@ enum ShardInput: Sendable {
   case diskStalled(Bool)
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)
-  /// Refills the rate limit for snapshots and replica copies. The node may send this many bytes,
-  /// and receive as many, until the next refill.
+  /// Refills the transfer rate limits. Until the next refill, the node may send this many bytes of
+  /// snapshots, and receive this many bytes of snapshots and ap replica copies.
   case budget(Int)
   /// Transfer the leadership of at most `transfers` groups to their preferred nodes.
   case balance(transfers: Int)
   /// Transfer the leadership of every group that this node leads.
   case transferAllLeadership
-  /// Make each stalled leader step down, if another replica could make progress.
+  /// Make each stalled leader step down (see `ProgressMonitor`).
   case checkProgress
   /// Transfer leadership to healthy followers, because the local state store cannot keep up.
   case shedLeadership

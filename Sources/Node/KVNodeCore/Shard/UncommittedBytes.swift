@@ -1,8 +1,8 @@
 internal import KVBase
 
 /// Total bytes that the node's group leaders have proposed but not yet applied. Each group also has
-/// its own limit (`RaftSettings.uncommittedBytes`). With many groups, the node's limit is reached
-/// first.
+/// its own limit (`RaftSettings.uncommittedBytes`). With many busy groups, the node's limit is
+/// reached first.
 struct UncommittedBytes: Sendable {
   private var bytes = 0
 

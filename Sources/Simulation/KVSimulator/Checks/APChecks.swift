@@ -12,16 +12,15 @@ import KVWire
 /// logged upper bound on the timestamps that the replica assigns.
 ///
 /// - No version is assigned twice.
-/// - The three timestamps never decrease, even across restarts. The stable time never exceeds the
-///   write fence.
+/// - The three timestamps never decrease, even across restarts, unless the replica is cleared. The
+///   stable time never exceeds the write fence.
 /// - Replicas that committed the same stable time hold the same data at and below it, except for
 ///   keys that were written later.
-/// - Every acknowledged write is present at the end, or superseded by a write that has seen it. A
+/// - Every acknowledged write is present at the end, unless it was superseded or has expired. A
 ///   write at level `one` may be lost with the disks that held it.
 /// - At the end, replicas have converged, have no hints, and their stable time covers all writes.
 struct APChecks {
-  /// The records of the first replica that committed a given stable time. Other replicas that
-  /// commit this stable time are compared with them.
+  /// A copy of the records of the first replica that reported agreement up to time `stable`.
   private struct Committed {
     let stable: HybridTime
     let records: [KeyedRecord]
@@ -30,7 +29,7 @@ struct APChecks {
 
   /// All writes to each key. Used only for lookups, so dictionary order cannot affect a run.
   private var updates: [KeyName: [ObservedUpdate]] = [:]
-  /// Writes that were acknowledged before any replica logged them (allowed with periodic syncs).
+  /// Acknowledged writes that no replica has logged yet (allowed with periodic syncs).
   private var early: [(key: KeyName, version: Version)] = []
   /// The keys of `updates`, in the order of their first write.
   private var names: [KeyName] = []
@@ -41,12 +40,13 @@ struct APChecks {
   private let replication: Int
   /// Whether membership changes, in which case a node may lack replicas of some partitions.
   private let changesMembers: Bool
-  /// For each partition, the reference records for its last eight stable times.
+  /// For each partition, the eight most recent copies of a replica's records. Each copy is compared
+  /// with the other replicas when they report agreement up to the same timestamp.
   private var committed: [[Committed]]
-  /// For each node, the newest timestamp that it has applied to each key. Used only for lookups.
+  /// For each node and key, the timestamp of the newest write that the node has applied.
   private var latest: [[KeyName: HybridTime]]
   var siblings = SiblingChecks()
-  /// For each key, the highest version acknowledged at `quorum` or `all`. Used only for lookups.
+  /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
   private var findings: [(Check, String)] = []
   private(set) var statesCompared: UInt64 = 0

@@ -4,7 +4,7 @@ import KVNodeCore
 import KVState
 
 /// Checks that an ap replica acknowledges an update, a merge or a write fence only after it is
-/// durable in the node's log.
+/// durable in the node's log. Updates to a keyspace with periodic syncs are exempt.
 ///
 /// A response identifies its request only by number, so this checker also records the requests.
 struct APDurabilityChecks {

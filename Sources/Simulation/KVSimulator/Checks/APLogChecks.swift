@@ -8,9 +8,10 @@ import KVState
 /// This catches bugs that leave no trace in the stored records. For example, a replica that ignores
 /// its write fence loses data only if a write happens to arrive late.
 ///
-/// - The timestamps that a node assigns increase, even across restarts. A clock ceiling is a logged
-///   upper bound on them. Each timestamp is above the ceiling recovered at startup, and at or below
-///   a durable ceiling. No version is therefore assigned twice in a partition.
+/// - The timestamps that a replica assigns increase, even across restarts. A clock ceiling is a
+///   logged upper bound on them. Each timestamp is above the ceiling recovered at startup, and at
+///   or below a durable ceiling. No version is therefore assigned twice in a partition. Saga writes
+///   are not checked for this.
 /// - In an anti-entropy round, a replica reports a low-water mark. The mark is below all of the
 ///   replica's in-flight writes, and below all timestamps that it assigns later.
 /// - A replica never accepts an update from a coordinator at or below its write fence, and its
@@ -56,7 +57,7 @@ struct APLogChecks {
     /// Clock ceilings (upper bounds on assigned timestamps) that are logged but not durable yet,
     /// each with the sequence number of its log write.
     var undurable: [(number: UInt64, ceiling: HybridTime)] = []
-    /// Writes to which this node has assigned a timestamp and that it has not applied yet.
+    /// Writes that this node has timestamped and logged but not applied yet, except saga writes.
     var inFlight: [(partition: PartitionID, time: HybridTime)] = []
   }
 

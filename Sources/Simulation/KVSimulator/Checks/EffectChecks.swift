@@ -2,6 +2,7 @@ package import KVBase
 package import KVCommand
 
 /// A model of the committed log's effect on each key, and of which client mutations took effect.
+/// Writes by sagas are not modeled.
 ///
 /// The first replica to apply an entry updates the model. Client responses are checked against it.
 package struct EffectChecks: Sendable {
@@ -117,7 +118,8 @@ package struct EffectChecks: Sendable {
   // MARK: State
 
   /// Looks up the key that log entry `entry` changed, and returns the value that the key must have
-  /// once the log is applied through index `last`. Returns `nil` if the entry changed no key.
+  /// once the log is applied through index `last`. Returns `nil` if the entry changed no key in the
+  /// model.
   func expected(after entry: LogIndex, _ group: GroupID, through last: LogIndex) -> Expected? {
     guard let key = changed[Position(group: group.rawValue, index: entry.rawValue)],
       let version = versions[key]?.last(where: { $0.index <= last.rawValue })

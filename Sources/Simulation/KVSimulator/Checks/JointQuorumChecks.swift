@@ -20,7 +20,7 @@ struct JointQuorumChecks {
   }
 
   /// Checks the acknowledgement of a write that started at `start`. Returns a description of the
-  /// violation, or `nil` if there is none.
+  /// violation, or `nil` if there is none. Only synced writes at `quorum` or `all` are checked.
   ///
   /// - Parameter holders: The nodes that have applied the write. A holder counts only if it had
   ///   responded to the coordinator.

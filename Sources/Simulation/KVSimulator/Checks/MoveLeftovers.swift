@@ -2,9 +2,10 @@ import KVBase
 import KVCommand
 import KVState
 
-/// Finds data that a node should no longer have after all replica moves have finished:
+/// Finds these problems on a node after all replica moves have finished:
 ///
-/// - a replica that the cluster map does not assign to the node;
+/// - a replica that the cluster map does not assign to the node, or an assigned one that is
+///   missing;
 /// - a Raft configuration that differs from the map's, such as one with extra learners or a joint
 ///   configuration;
 /// - stored keys of removed replicas, of abandoned snapshots, or of hints for removed replicas.

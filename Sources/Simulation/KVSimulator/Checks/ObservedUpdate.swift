@@ -6,8 +6,8 @@ import KVLeaderless
 struct ObservedUpdate {
   let version: Version
   let record: APRecord
-  /// Nodes that received the write directly from its coordinator and applied it. Nodes that
-  /// received it through hinted handoff or repair are not included.
+  /// Nodes that applied the write as its coordinator or received it directly from the coordinator
+  /// and applied it. Nodes that received it through hinted handoff or repair are not included.
   var holders: Set<Int> = []
   var isAcknowledged = false
   /// Whether the write was acknowledged at a level that needs only one replica. Such a write may be

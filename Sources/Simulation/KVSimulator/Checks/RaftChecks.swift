@@ -32,7 +32,7 @@ package struct RaftChecks: Sendable {
     /// The result of each entry on the first replica that applied it. Element 0 is log index 1.
     var results: [CommandResult] = []
 
-    /// Node indexes of the voters in the last committed configuration.
+    /// Node indexes of the voters in the last committed configuration; all nodes if none is known.
     var voters: [Int] { configurations.voters(committing: .max)?.first ?? Array(replicas.indices) }
   }
 

@@ -6,9 +6,9 @@ import KVNodeCore
 /// The conditions that must hold after the load has ended and all faults are healed: the cluster
 /// serves requests, its nodes are connected, and its replicas have converged.
 struct Recovery {
-  /// Returns the time allowed for recovery after the faults end, in nanoseconds. Runs with sagas
-  /// and an ap keyspace get more time, because conflicting sagas must finish before their ap writes
-  /// can converge.
+  /// Returns the time allowed for recovery after the faults end, in nanoseconds. Runs that change
+  /// members or addresses get the most time. Runs with sagas and an ap keyspace also get extra
+  /// time, because conflicting sagas must finish before their ap writes can converge.
   static func limit(_ profile: SimulationProfile) -> UInt64 {
     if profile.changesMembers { return 60_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }

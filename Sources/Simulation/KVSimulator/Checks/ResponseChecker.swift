@@ -11,8 +11,8 @@ import KVWire
 /// the end of the run, the recorded history is checked for linearizability.
 struct ResponseChecker {
   private(set) var history: [HistoryOperation] = []
-  /// Number of responses by how they were served (for example, under a lease), indexed by the raw
-  /// value of `Receipt.Served`.
+  /// Number of cp responses by how they were served (for example, under a lease), indexed by the
+  /// raw value of `Receipt.Served`.
   private var servedCounts = [UInt64](repeating: 0, count: 8)
 
   func count(of served: Receipt.Served) -> UInt64 { servedCounts[Int(served.rawValue)] }

@@ -8,7 +8,7 @@ import KVState
 struct SagaChecks {
   private var balances: [Bytes: Int64] = [:]
   private var expected: [Bytes: Int64] = [:]
-  /// Number of finished sagas by outcome.
+  /// Number of finished sagas by outcome. The key "restarted" counts those that ran more than once.
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
   /// Key and timestamp of each ap write of a completed saga.

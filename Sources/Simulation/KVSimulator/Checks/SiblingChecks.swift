@@ -9,14 +9,14 @@ import KVLeaderless
 struct SiblingChecks {
   /// The acknowledged writes to a key at one point in time.
   struct Known {
-    /// Versions of the acknowledged puts.
+    /// Versions of the acknowledged puts without a TTL.
     fileprivate(set) var acknowledged: Set<Version> = []
     /// For each version, the number of acknowledged writes that superseded it. Used only for
     /// lookups, so dictionary order cannot affect a run.
     fileprivate var superseded: [Version: Int] = [:]
 
-    /// Forgets a write at level `one` that was lost with the only disk that held it. `shown` lists
-    /// the versions that the write had superseded.
+    /// Forgets a write at level `one` that was lost with the disks that held it. `shown` lists the
+    /// versions that the write had superseded.
     mutating func lose(_ version: Version, shown: [Version]) {
       acknowledged.remove(version)
       for old in shown { superseded[old]? -= 1 }

@@ -29,10 +29,10 @@ package enum Check: String, Sendable, CaseIterable {
   /// A node applies entries in order, exactly once, and only after they are durable on its own
   /// disk.
   case applyOrder = "apply order"
-  /// A follower accepts no more entries once its committed but unapplied entries reach the limit.
+  /// A follower accepts no more entries while its committed but unapplied entries exceed the limit.
   case applyBacklog = "apply backlog"
   /// A vote or acknowledgement is sent only after the state that it reports is durable on the
-  /// sender.
+  /// sender. Writes to an ap keyspace with periodic syncs are exempt.
   case sentBeforeDurable = "sent before durable"
   /// Replicas at the same applied index hold byte-identical records, sessions, configuration and
   /// dropped keyspaces. Each record has the value that follows from the log.
@@ -61,24 +61,26 @@ package enum Check: String, Sendable, CaseIterable {
   case liveness = "liveness"
   /// Replicas converge after all faults are healed.
   case convergence = "convergence"
-  /// Every node is connected to every other node after all faults are healed.
+  /// Every member is connected to every other member after all faults are healed.
   case connection = "connection"
   /// A failed link backs off before it is dialed again.
   case backoff = "back-off"
   /// Every link is in a valid state and waits no longer than its configured timeouts.
   case linkInvariant = "link invariant"
-  /// A node never stops by itself unless its disk fails or is lost, or it has left the cluster.
+  /// A node never stops by itself unless it has left the cluster, or its disk has failed, is lost
+  /// or was rolled back.
   case nodeStopped = "node stopped"
-  /// A node that has lost its disk, or belongs to another cluster, does not participate.
+  /// A node does not participate if its disk is lost or rolled back, or if it belongs to another
+  /// cluster. Neither does a removed replica or an outdated ap coordinator.
   case admission = "admission"
   /// Each version in an ap keyspace identifies exactly one write.
   case versions
   /// In an ap keyspace, replicas with the same stable time hold the same data up to that time,
   /// except for keys that were written later. A replica's stable time, write fence and clock
-  /// ceiling never decrease. `APChecks` defines these three timestamps.
+  /// ceiling never decrease unless the replica is cleared. `APChecks` defines these timestamps.
   case stableTime = "stable time"
-  /// An acknowledged ap write is present, or superseded by a write that has seen it. A write at
-  /// level `one` may be lost with the disks that held it.
+  /// An acknowledged ap write is present, unless it was superseded or has expired. A write at level
+  /// `one` may be lost with the disks that held it.
   case acknowledgedWrite = "acknowledged write"
   /// Nothing leaks. A finished operation releases everything that it counted against a limit,
   /// because a leak would lower the limit permanently. A replica that has moved away leaves no data

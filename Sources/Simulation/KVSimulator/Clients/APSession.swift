@@ -6,7 +6,7 @@ import KVWire
 /// A client's session state for an ap keyspace, used to build requests and to check session reads.
 struct APSession {
   private var memory = SessionMemory()
-  /// For each key, the causal context and the versions that the last read returned.
+  /// For each key, the causal context and the versions from the last read that returned a context.
   private var contexts: [String: (context: Bytes, shown: [Version])] = [:]
   /// For each key, the latest version that the client has written or read.
   private var latest: [String: Version] = [:]
@@ -51,8 +51,8 @@ struct APSession {
   func seen(_ key: String) -> Version { latest[key] ?? .zero }
 
   /// Records a read. For a session read, `seen` is the newest version that the client had seen
-  /// before. Returns a description of the violation if the read returned an older version,
-  /// otherwise `nil`.
+  /// before. Returns a description of the violation if the read returned an older version of a
+  /// `lastWriteWins` key, otherwise `nil`.
   mutating func read(
     _ found: FoundValues, _ receipt: APReceipt, _ key: String, after seen: Version?,
     _ conflict: ConflictPolicy

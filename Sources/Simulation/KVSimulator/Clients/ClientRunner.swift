@@ -6,8 +6,8 @@ import KVWire
 /// Runs the simulated clients.
 ///
 /// Each client has several lanes, which act like threads. During the load, a lane starts an
-/// operation, waits for the response, pauses, and repeats. After the load, the lanes read every key
-/// linearizably (at `quorum` in an ap keyspace), retrying until each read succeeds.
+/// operation, waits for the response, pauses, and repeats. After the load, the lanes read every
+/// non-saga key linearizably (at `quorum` in an ap keyspace), retrying until each read succeeds.
 struct ClientRunner {
   private static let finalReadTimeout = TimeAmount.seconds(3)
 
@@ -63,7 +63,7 @@ struct ClientRunner {
     if clients[index].receive(arrival, &world) { run(clients[index], &world) }
   }
 
-  /// Starts reading every key that was used. Called when the load ends.
+  /// Starts reading the workload's keys, except those that sagas write. Called when the load ends.
   mutating func beginFinalReads(_ world: inout World) {
     let end = world.loadEnds - 1
     keysToRead =

@@ -31,7 +31,7 @@ package enum OperationKind: String, Sendable, CaseIterable {
 
 package struct OperationCount: Hashable, Sendable {
   package var tried: UInt64 = 0
-  /// Number of attempted operations that took effect or, for reads, returned a result.
+  /// Number of operations that are known to have taken effect or, for reads, returned a result.
   package var succeeded: UInt64 = 0
 
   package init() {}

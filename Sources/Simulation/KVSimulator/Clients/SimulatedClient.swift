@@ -15,10 +15,10 @@ final class SimulatedClient {
     var start: UInt64
     /// For each group, the highest index acknowledged to any client when the operation started.
     var floors: [UInt64]
-    /// For a session read, the highest log index that this client had seen in the key's Raft group
-    /// when the read started.
+    /// For a cp session read, the highest log index that this client had seen in the key's Raft
+    /// group when the read started. Zero if the client did not know the key's group yet.
     var after: LogIndex
-    /// For a stale read, the maximum age of the result.
+    /// For a stale read, the maximum age of the result; `nil` if there is no limit.
     var maximumAge: TimeAmount?
     /// For a session read in an ap keyspace, the latest version of the key that this client had
     /// seen when the read started.
@@ -264,7 +264,7 @@ final class SimulatedClient {
     }
   }
 
-  /// For one request in 32, also sends a different command with the same sequence number.
+  /// For one mutation in 32, also sends a different command with the same sequence number.
   private func misuse(_ frame: Frame, _ connection: Int, _ world: inout World) {
     guard random.chance(1, in: 32), let payload = Misuse.request(beside: frame.payload) else {
       return

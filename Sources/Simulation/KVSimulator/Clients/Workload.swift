@@ -80,12 +80,12 @@ package struct Workload: Sendable {
   /// Mean pause between two operations of one simulated client thread, in nanoseconds.
   package var meanPause: UInt64 = 110_000_000
   package var clients = 6
-  /// How many out of every ten reads are stale reads.
+  /// How many out of every ten reads of a cp keyspace are stale reads.
   package var staleOfTen: UInt64 = 1
   package var lanes = 2
-  /// How many out of every twenty operations on an ap keyspace are deletes.
+  /// How many out of every twenty non-saga operations on an ap keyspace are deletes.
   package var deletesOfTwenty: UInt64 = 3
-  /// How many out of every twenty operations start or abort a saga.
+  /// How many out of every twenty operations are saga operations (`PlannedOperation.isSaga`).
   package var sagasOfTwenty: UInt64 = 0
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
   package var script: [SagaPlan]?
@@ -247,7 +247,8 @@ package struct Workload: Sendable {
       let isLast = at == accounts.count - 1
       let delta = isLast ? 0 - sum : Int64(random.below(21)) - 10
       sum += delta
-      // Steps after the pivot may only touch keys that were touched before it.
+      // Only the last step can be the pivot, because a cp step after the pivot may only touch keys
+      // that were changed before it.
       var step = SagaOperation(
         .default, Bytes("\(Self.accountPrefix)\(account)"),
         .add(delta: delta, minimum: -15, maximum: 15),
@@ -268,7 +269,7 @@ package struct Workload: Sendable {
 
   static let accountPrefix = "account "
 
-  /// With probability 1/12, returns an abort of a recently started saga.
+  /// With probability 1/12, returns an abort of a recently generated ID, which may name a saga.
   private mutating func abortOfRecentSaga(_ random: inout SeededRandom) -> PlannedOperation? {
     guard nextValue > 0, random.chance(1, in: 12) else { return nil }
     return PlannedOperation(kind: .abort, key: "v\(nextValue - random.below(min(nextValue, 3)))")
@@ -289,7 +290,7 @@ package struct Workload: Sendable {
     }
   }
 
-  /// Returns every ap key that the workload can have used up to `time`.
+  /// Returns every ap key that the workload can have used up to `time`, except saga keys.
   func apKeys(until time: UInt64) -> [String] {
     (0..<Self.coldRegisters).map { Self.apKey($0, epoch: nil) }
       + (0...(time / epochLength)).flatMap { epoch in
@@ -297,7 +298,7 @@ package struct Workload: Sendable {
       }
   }
 
-  /// Returns every cp key that the workload can have used up to `time`.
+  /// Returns every cp key that the workload can have used up to `time`, except saga keys.
   func keys(until time: UInt64) -> [String] {
     if script != nil { return [] }
     var keys: [String] = []

@@ -21,7 +21,7 @@ struct SimulatedDisk {
   var slowness: UInt64 = 1
   /// Delay before each sync, which models other writes queued on the device.
   var queueNanoseconds: UInt64 = 0
-  /// No disk operation completes before this time.
+  /// New disk operations are stalled until this time.
   var stuckUntil: UInt64 = 0
   /// Whether the next sync fails.
   var failsNextSync = false

@@ -51,7 +51,7 @@ struct SimulatedNetwork {
     var held: UInt64 = 0
     /// Number of items that were sent while the link was slow.
     var delayed: UInt64 = 0
-    /// Probabilities per frame, in thousandths.
+    /// Probabilities per `.peer` frame, in thousandths.
     var lossPerMille: UInt64 = 0
     var duplicatePerMille: UInt64 = 0
     var reorderPerMille: UInt64 = 0
@@ -88,8 +88,8 @@ struct SimulatedNetwork {
   private let latenessNanoseconds: UInt64
   private(set) var links: [Link]
   private(set) var connections: [Connection] = []
-  /// Arrival time of the last item sent, for each connection and direction. The index is 2 × the
-  /// connection ID, plus 1 for the direction toward the opener.
+  /// Arrival time of the last item sent in order, for each connection and direction. The index is 2
+  /// × the connection ID, plus 1 for the direction toward the opener.
   private var lastArrival: [UInt64] = []
   /// Items buffered on a blocked link, indexed like `lastArrival`.
   private var held: [[SimulatedItem]] = []

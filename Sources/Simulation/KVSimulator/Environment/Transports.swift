@@ -126,8 +126,8 @@ struct Transports {
     return (Int(connection.rawValue), false)
   }
 
-  /// Looks up a connection that the core is closing and forgets it, so that the core gets no more
-  /// events for it.
+  /// Looks up a connection that the core is closing. A dialed connection is also forgotten, so that
+  /// the core gets no more events for it.
   private mutating func release(
     _ connection: ConnectionID, of node: Int
   ) -> (network: Int, isOpener: Bool)? {

@@ -15,7 +15,7 @@ package enum Fault: Hashable, Sendable {
   /// its first commit on.
   case muteNewLeaders(longestMilliseconds: UInt64)
   case flapping(a: Int, b: Int, periodMilliseconds: UInt64)
-  /// Frames between nodes are lost, duplicated and reordered. The rates are per thousand frames.
+  /// `.peer` frames between nodes are lost, duplicated and reordered. The rates are in thousandths.
   case unruly(loss: UInt64, duplicate: UInt64, reorder: UInt64)
   case slowLinks(node: Int, milliseconds: Int)
   case breakConnections(ofThousand: UInt64)
@@ -32,7 +32,7 @@ package enum Fault: Hashable, Sendable {
   case slowDisk(node: Int, factor: UInt64)
   case stuckDisk(node: Int)
   case failedSync(node: Int)
-  /// The node's state store reports backpressure, so the node applies no entries.
+  /// The node's state store reports backpressure, so the node applies no Raft entries.
   case storePressure(node: Int)
   /// The node restarts with an empty disk. Its peers must refuse it until its own disk is put back.
   case wipe(node: Int)

@@ -40,7 +40,7 @@ struct FaultInjector {
   }
 
   /// Returns the network or disk counter that measures this fault's effect, such as the number of
-  /// frames held back on its links.
+  /// frames held back on its links. Returns 0 if the fault has no such counter.
   private func effect(_ fault: Fault, _ active: ActiveFault, _ world: World) -> UInt64 {
     let network = world.transports.network
     switch fault {

@@ -40,7 +40,7 @@ package struct FaultPlan: Hashable, Sendable {
   }
 
   /// Shorter `wipe` and `restore` faults are extended to this duration, in nanoseconds, but never
-  /// beyond the end of the plan's time span. The node needs up to 0.6 s to restart and is refused
+  /// beyond the end of the plan's time span. The node needs up to 0.64 s to restart and is refused
   /// only once its peers have responded.
   private static let shortestWipe: UInt64 = 1_200_000_000
 

@@ -28,15 +28,15 @@ struct ActiveFault {
   /// Nodes to restart or resume when the fault ends.
   var nodes: [Int] = []
   var blocked: [(from: Int, to: Int)] = []
-  /// Every link that the fault has affected.
+  /// The links that a network partition or a `slowLinks` fault has affected.
   var links: [(from: Int, to: Int)] = []
   /// The processes that the fault stops. Each is identified by its node and start number, so that a
   /// process that has restarted since still counts as stopped.
   var ended: [SimulatedNode.Life] = []
   /// Number of connections that the fault broke or made half-open.
   var connections = 0
-  /// The fault's effect counter when the fault started. It counts only events on the links, disk or
-  /// frames that the fault targets, such as frames held back or slow syncs.
+  /// The value of the fault's effect counter, such as frames held back or slow syncs, when the
+  /// fault started.
   var before: UInt64 = 0
   var tookEffect = false
 }

@@ -16,7 +16,8 @@ struct LeaderMuting {
   private var faults: [Fault] = []
   /// For each node, the number of overlapping mutes that currently block its outgoing messages.
   private var muted: [Int]
-  /// New leaders that will be muted at their first commit in the given group.
+  /// New leaders that will be muted at their first commit in the given group, if a fault is active
+  /// at that time.
   private var awaitingCommit: [(node: Int, group: GroupID)] = []
 
   init(nodes: Int, random: SeededRandom) {

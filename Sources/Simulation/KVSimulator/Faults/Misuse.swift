@@ -13,7 +13,7 @@ enum Misuse {
   static let streams: UInt32 = 1 << 31
 
   /// Returns a copy of the request that writes a different key of the same partition, or `nil` if
-  /// the request does not mutate a key. No client reads the new key.
+  /// the request does not mutate a text key. No client reads the new key.
   static func request(beside payload: Bytes) -> Bytes? {
     guard var request = try? Request(decoding: payload),
       case .mutate(let command, _) = request.body,

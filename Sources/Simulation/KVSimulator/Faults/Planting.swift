@@ -132,7 +132,7 @@ package enum Planting {
       case .epochIgnored, .joinerNotFilled:
         [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
       case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
-      // Purging tombstones by age also makes the state differ from a replay of its log.
+      // This bug can also fail `.durability`, because log replay may purge different tombstones.
       case .deletionForgottenByAge:
         [.acknowledgedWrite, .stableTime, .linearizability, .durability]
       case .committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst, .markAboveOpenWrite:

@@ -6,15 +6,17 @@ internal import KVBase
 /// With slow nodes, it lasts one minute and measures only traffic and false positives.
 package struct GossipMeasurement: Sendable {
   /// Time from cluster start until every node sees all others as up. This and the following
-  /// durations are in milliseconds, and are `nil` if the state was not reached within a minute.
+  /// durations are in milliseconds. They are `nil` if the run has slow nodes or the state was not
+  /// reached within a minute.
   package private(set) var start: UInt64?
   package private(set) var change: UInt64?
   package private(set) var firstSuspicion: UInt64?
   package private(set) var firstDown: UInt64?
   package private(set) var allDown: UInt64?
-  /// Messages sent per node per second while the cluster is idle.
+  /// Messages sent per node per second while the cluster is idle. With slow nodes, this is the
+  /// average over the whole run.
   package private(set) var messages: Double
-  /// Bytes sent per node per second while the cluster is idle.
+  /// Bytes sent per node per second, over the same period as `messages`.
   package private(set) var bytes: Double
   package private(set) var falsePositives: Int
   private let nodes: Int

@@ -51,7 +51,8 @@ package struct GossipRun {
   package private(set) var now: UInt64 = 0
   package private(set) var messages = 0
   package private(set) var bytes = 0
-  /// Number of ordered pairs of nodes in which the first considers the second up.
+  /// Number of ordered pairs of nodes in which the first considers the second up. Only accurate
+  /// before any node has been stopped.
   private var upPairs = 0
   /// For each node, how many other nodes have declared it down. The count is reset when any node
   /// sees it as up again.
@@ -211,8 +212,8 @@ package struct GossipRun {
     schedule(node)
   }
 
-  /// Sends a message, subject to packet loss. A lost datagram is gone. A lost message on a TCP
-  /// connection is retransmitted after TCP's minimum timeout.
+  /// Sends a message, unless it would cross the network partition. A datagram that hits packet loss
+  /// is gone. On a TCP connection, the message is retransmitted after TCP's minimum timeout.
   private mutating func send(_ message: GossipOutputs.Message, from node: Int) {
     messages += 1
     bytes += message.payload.count

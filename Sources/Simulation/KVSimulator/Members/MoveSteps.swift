@@ -5,8 +5,9 @@ import KVNodeCore
 
 /// Records the steps of a membership change, at which `MoveCrashSweep` later injects crashes.
 ///
-/// Each log write that contains more than client data gives two steps: the time when the node
-/// starts the write, and the time when it learns that the write is durable.
+/// A log write gives two steps: the time when the node starts the write, and the time when it
+/// learns that the write is durable. Writes that contain only client data, hints or timestamp
+/// ceilings are skipped.
 struct MoveSteps {
   private(set) var times: [UInt64] = []
   private var isRecording = false

@@ -1,6 +1,6 @@
 /// Profiles with membership or address changes.
 extension SimulationProfile {
-  /// Nodes join, leave and have their disks replaced, under the faults of `cp`.
+  /// Nodes join, leave and have their disks replaced, under the faults of `cp` except `wipe`.
   package static var members: SimulationProfile { cp.changingMembers(name: "members") }
 
   /// Like `members`, with an ap keyspace.
@@ -10,7 +10,7 @@ extension SimulationProfile {
   /// between nodes.
   package static var sagaMembers: SimulationProfile { sagas.changingMembers(name: "saga-members") }
 
-  /// Three nodes have their disks replaced, under the faults of `cp`.
+  /// Three nodes have their disks replaced, under the faults of `cp` except `wipe`.
   package static var replaced: SimulationProfile { cp.changingMembers(name: "replaced", nodes: 3) }
 
   /// Membership changes whose replica moves are aborted, paused and limited.

@@ -38,7 +38,7 @@ extension SimulatedNode {
   }
 
   /// Applies ap log entries to the state. One call in eight simulates a cache miss, so the entries
-  /// must wait for a disk read. Returns true if any result was passed back to the core.
+  /// may have to wait for a disk read. Returns true if any result was passed back to the core.
   @discardableResult
   func apply(_ requests: [APApplyRequest], now: Now, _ world: inout World) -> Bool {
     do throws(StorageError) {

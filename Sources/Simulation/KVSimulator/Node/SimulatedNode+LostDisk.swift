@@ -109,8 +109,8 @@ extension SimulatedNode {
     return lost.isRefused
   }
 
-  /// Checks that a node that has lost its disk writes nothing to its log. Any write would be for a
-  /// vote or an acknowledgement.
+  /// Checks that a node that has lost its disk writes nothing to its log. A write would mean that
+  /// it is acting as a replica.
   func checkWipedNodeIsInactive(_ carried: NodeOutputs, _ world: inout World) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
     world.violate(

@@ -222,7 +222,7 @@ extension SimulatedNode {
     }
   }
 
-  /// Starts the log thread's queued work if the thread is idle.
+  /// Starts the log thread's queued work if the thread is idle and the process is not paused.
   private func startLogWork(_ world: inout World) {
     guard !process.isPaused else { return }
     do throws(StorageError) {
@@ -302,8 +302,8 @@ extension SimulatedNode {
     }
   }
 
-  /// Applies entries. One call in eight simulates a cache miss, which parks the entries until their
-  /// records have been read from disk.
+  /// Applies entries. One call in eight simulates a cache miss, which parks entries that need
+  /// stored records until those have been read from disk.
   private func apply(
     _ requests: [ApplyRequest], now: Now, _ world: inout World
   ) throws(StorageError) -> Bool {

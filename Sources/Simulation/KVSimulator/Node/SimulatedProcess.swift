@@ -2,7 +2,7 @@ import KVBase
 import KVCommand
 import KVNodeCore
 
-/// The in-memory state of a node's process, which is lost when the process ends.
+/// A node's process. Its core and queued inputs are lost when it ends.
 struct SimulatedProcess {
   /// The node's core, or `nil` while the process is not running.
   private(set) var core: NodeCore?
@@ -11,8 +11,8 @@ struct SimulatedProcess {
   /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
-  /// Number of faults and operator actions that currently keep the process stopped. It can start
-  /// again when the count reaches 0.
+  /// Number of current reasons to keep the process stopped, such as faults and operator actions. It
+  /// can start again when the count reaches 0.
   private var holds = 0
   var turns = TurnQueue()
   private var turnCount: UInt64 = 0

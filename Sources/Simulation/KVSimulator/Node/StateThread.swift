@@ -93,8 +93,8 @@ struct StateThread {
 
   // MARK: Snapshots
 
-  /// Executes a snapshot command. Returns `nil` if the command has no response, or if its group or
-  /// transfer no longer exists.
+  /// Executes a snapshot command. Returns `nil` if the command has no response, or if the group to
+  /// open or the transfer to read no longer exists.
   mutating func execute(
     _ command: NodeOutputs.Snapshot, maximumChunkBytes: Int, _ counts: inout SimulationCounts
   ) throws(StorageError) -> Completion? {

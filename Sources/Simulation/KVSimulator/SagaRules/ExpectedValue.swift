@@ -42,7 +42,8 @@ struct ExpectedValue: CustomStringConvertible {
 
   mutating func undo(_ tag: Tag) {
     if let at = segments.firstIndex(where: { $0.tag == tag }) {
-      // If later additions depend on the value, it becomes permanent instead of being removed.
+      // If the value is current and additions depend on it, it becomes permanent instead of being
+      // removed.
       if at == segments.count - 1, !segments[at].additions.isEmpty {
         segments[at].tag = nil
       } else if segments.count > 1 {

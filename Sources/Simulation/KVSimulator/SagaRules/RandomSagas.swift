@@ -5,7 +5,7 @@ import KVSaga
 /// Generates random sagas over a few keys, so that they conflict.
 struct RandomSagas {
   private let hotKeys: [Int]
-  /// Percentage of compensatable steps that take a lock.
+  /// Percentage of compensatable steps that take a lock. Compensatable deletes always take one.
   private let locks: UInt64
   /// Percentage of compensatable additions that specify their own compensation. Such a compensation
   /// is an addition with bounds, so it may be refused.

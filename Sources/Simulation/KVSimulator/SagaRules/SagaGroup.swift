@@ -13,7 +13,7 @@ struct SagaGroup {
     var expected: ExpectedValue
     /// The record that readers saw when the lock was taken; `nil` if the key is not locked.
     var shownUnderLock: Record??
-    /// Steps whose effects a reader has seen while their saga was in progress.
+    /// Steps whose effects a reader has seen.
     var seen: Set<ExpectedValue.Tag> = []
 
     init(_ value: Bytes) {

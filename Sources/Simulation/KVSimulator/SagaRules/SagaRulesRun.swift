@@ -239,7 +239,8 @@ package struct SagaRulesRun {
   }
 
   /// Checks a finished attempt. It must leave no write intents. If it completed, all of its steps
-  /// must be in effect. If it was compensated or restarts (`outcome` is `nil`), none may be.
+  /// must be in effect. If it was compensated or restarts (`outcome` is `nil`), none may be. Steps
+  /// on ap keys and dropped keys are skipped.
   private func check(_ record: SagaRecord, _ outcome: SagaRecord.Outcome?) throws {
     for (number, operation) in record.operations.enumerated() {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }

@@ -9,7 +9,7 @@ internal import KVLeaderless
 struct APApplier<Store: StateStore> {
   /// Where records may be read from. With `.memory`, an entry that needs a disk read is deferred.
   var tier = ReadTier.all
-  /// Maximum number of keys in one replica's `RecentKeys`.
+  /// Limit on the `weight` of one replica's `RecentKeys`.
   var maxRecentKeys = 0
   #if PlantedFaults
     var plantedFault: PlantedFault?
@@ -192,7 +192,7 @@ struct APApplier<Store: StateStore> {
 
   // MARK: Records
 
-  /// A record to merge. `isFromCoordinator` is false for hints, read repair and anti-entropy.
+  /// A record to merge. `isFromCoordinator` is true for `APEntry.update`, false for `.merge`.
   private struct Incoming {
     let name: KeyName
     let record: APRecord
@@ -332,7 +332,7 @@ struct APApplier<Store: StateStore> {
     return keys
   }
 
-  /// Writes a record. `before` is the purge time of the record that it replaces, if known.
+  /// Writes a record. `before` is the replaced record's purge time, if known and not yet due.
   private mutating func write(
     _ record: APRecord, _ incoming: Incoming, at position: Int?, before: PurgeTime?,
     _ state: inout APState

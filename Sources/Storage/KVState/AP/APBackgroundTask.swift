@@ -2,15 +2,16 @@ internal import KVBase
 internal import KVLeaderless
 
 /// Disk reads for an ap replica that must not block the apply thread. The task finds the records
-/// that are due to be purged and, after a restart, rebuilds the table of recently written keys.
-/// Another thread calls `find`, and the next `APStates.apply` uses the result.
+/// that are due to be purged. After a restart or an `APEntry.join`, it also rebuilds the table of
+/// recently written keys if necessary. Another thread calls `find`, and the next `APStates.apply`
+/// uses the result.
 struct APBackgroundTask: Sendable {
   /// An entry of the store's purge index (see `PurgeSchedule`) that is due.
   struct Due: Sendable {
     var row: Bytes
     var name: KeyName
     var isDeletion: Bool
-    /// Whether the record can be purged. False if a later write has replaced it.
+    /// Whether the record exists and can be purged. A later write may have given it a new value.
     var isGone: Bool
   }
 

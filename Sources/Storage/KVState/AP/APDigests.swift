@@ -35,7 +35,7 @@ struct APDigests {
 struct RecentRecord {
   var slot: RecentSlot
   var digest: RecordDigest
-  /// The latest live version.
+  /// The latest live version, or zero if there is none.
   var version: Version
   var due: PurgeTime?
   /// Size of the key and record, in bytes.
@@ -88,7 +88,7 @@ struct PurgeTime: Equatable {
   var time: HybridTime
   var isDeletion: Bool
 
-  /// Returns `nil` if the record has a value that never expires.
+  /// Returns `nil` if the record is empty or has a value that never expires.
   init?(_ record: APRecord) {
     time = record.seen.latest
     isDeletion = true

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// How much of its log an ap replica has applied, and the replica's metadata at that point. Every
-/// write batch stores it atomically with the data that it describes.
+/// write batch that changes the replica stores it atomically with the data that it describes.
 package struct APProgress: Hashable, Sendable {
   /// The number of tombstones stored in one keyspace.
   package struct TombstoneCount: Hashable, Sendable {

@@ -28,7 +28,7 @@ struct APState {
   /// read from disk.
   var waiting: [APApplyRequest] = []
   var isParked: Bool { !waiting.isEmpty }
-  /// Records that were read from disk for the first waiting request.
+  /// Records that were read in advance for the waiting requests.
   var records = LookedUpRecords()
 
   /// Creates the state of an empty replica.
@@ -46,8 +46,9 @@ struct APState {
 
   var knowsRecentKeys: Bool { recent.unknownThrough <= progress.stable }
 
-  /// Deletes all data. The applied sequence number, the clock's upper bound (`ceiling`) and the
-  /// replica set epoch are kept, because they must never move back.
+  /// Deletes all data. The applied sequence number, the clock's upper bound (`ceiling`), the
+  /// replica set epoch and the set of dropped keyspaces are kept, because they must never move
+  /// back.
   mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
     batch.deleteRange(from: key.start(of: .record), to: key.end)
     var kept = APProgress()
@@ -72,8 +73,8 @@ struct APState {
     scanCursor = key.start(of: .record)
   }
 
-  /// Empties the table of recently written keys. Called when the table is full. Its contents must
-  /// then be read from the store again.
+  /// Empties the table of recently written keys and abandons any scan. Called when the table is
+  /// full. See `RecentKeys` for when it is complete again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
     scanCursor = nil

@@ -28,7 +28,7 @@ package struct APStatus: Sendable, Hashable {
   package var stable: HybridTime = .zero
   package var fence: HybridTime = .zero
   package var ceiling: HybridTime = .zero
-  /// Upper bound for the timestamps of all versions merged so far.
+  /// Upper bound for the timestamps of all stored versions.
   package var latest: HybridTime = .zero
   /// The latest replica set epoch that the replica has adopted. See `APEntry.join`.
   package var joined = Epoch(0)
@@ -36,7 +36,8 @@ package struct APStatus: Sendable, Hashable {
   package var tombstones = 0
   /// Pending hints, sorted by replica. Replicas without hints are omitted.
   package var hints: [HintBacklog] = []
-  /// Keyspaces that had records after the log was replayed at node startup.
+  /// Keyspaces that had records after the log was replayed at node startup. Empty in later
+  /// statuses.
   package var keyspaces: [KeyspaceID] = []
   /// Whether the in-memory table of recently written keys is complete. If not, `APQuery.sums`
   /// cannot return checksums for anti-entropy.
@@ -44,8 +45,8 @@ package struct APStatus: Sendable, Hashable {
 
   package init(partition: PartitionID) { self.partition = partition }
 
-  /// Whether the replica is empty and has made no commitment to other replicas: it has stored no
-  /// write, and its write fence and stable time are both zero.
+  /// Whether the replica is empty and has made no commitment to other replicas: its latest write
+  /// time, write fence and stable time are all zero.
   package var isBlank: Bool { latest == .zero && fence == .zero && stable == .zero }
 }
 
@@ -53,7 +54,7 @@ package struct APStatus: Sendable, Hashable {
 package struct HintBacklog: Sendable, Hashable {
   package var replica: ReplicaID
   package var keys: Int
-  /// Size of the hinted keys and their records, as of when each hint was last updated.
+  /// Approximate size of the hinted keys and their records, as of each hint's last update.
   package var bytes: Int
   /// The approximate time of the first hint: the replica's latest write timestamp when that hint
   /// was stored.
@@ -85,7 +86,7 @@ package struct ParkedAPApply: Sendable {
 }
 
 package struct APApplyOutcome: Sendable {
-  /// The new status of each partition that had anything applied.
+  /// The status of each partition that had a request or a finished background task.
   package var results: [APStatus] = []
   package var parked: [ParkedAPApply] = []
   /// Partitions that need disk reads in the background. For each, call `APStates.runBackgroundTask`

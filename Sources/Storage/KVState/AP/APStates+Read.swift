@@ -2,9 +2,9 @@ package import KVBase
 package import KVLeaderless
 
 extension APStates {
-  /// Runs a query against a replica's current state. Returns `nil` if the data is not available in
-  /// `tier`, which never happens with `.all`. `.sums` and `.outlines` queries must run on the apply
-  /// thread, regardless of the tier. All other queries may run on any thread.
+  /// Runs a query against a replica's current state. Unless `tier` is `.all`, returns `nil` if the
+  /// query needs a store view or data outside `tier`. `.sums` and `.outlines` queries must run on
+  /// the apply thread, regardless of the tier. All other queries may run on any thread.
   package func read(
     _ partition: PartitionID, _ query: APQuery, tier: ReadTier
   ) throws(StorageError) -> APQueryResponse? {

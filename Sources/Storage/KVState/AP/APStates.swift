@@ -6,8 +6,9 @@ internal import KVLeaderless
 ///
 /// **Threading.** At startup, the apply thread (in the server, the event loop thread) calls `open`
 /// for each partition in the log, which may block on disk reads. It then passes to `apply` the log
-/// entries that the state lacks, and from then on each entry as it becomes durable. A partition
-/// that was not opened is empty. `read` and `runBackgroundTask` may be called on any thread.
+/// entries that the state lacks, and from then on each entry as it becomes durable. `apply` opens
+/// any other partition on first use. `runBackgroundTask` and most `read` queries may run on any
+/// thread.
 ///
 /// **Atomicity.** One call of `apply` writes all of its changes, for all partitions, in one batch:
 /// records, hints, purge index rows and each partition's progress. Even after a crash, the store
@@ -120,7 +121,7 @@ package final class APStates<Store: StateStore> {
       state.end = next.end
       state.waiting.removeFirst()
     }
-    // Records read from disk are valid only until the next entry is applied.
+    // Discard the records that were read in advance, because applied entries may have changed them.
     if before != (state.progress.sequence, state.progress.entries) || !state.isParked {
       state.records = LookedUpRecords()
     }
@@ -189,9 +190,9 @@ package final class APStates<Store: StateStore> {
     }
   }
 
-  /// Returns, for each partition, the log position up to which its entries are applied. Capture the
-  /// positions before flushing the store. After the flush, the log before them can be discarded.
-  /// Call on the apply thread.
+  /// Returns the log position up to which each partition's entries are applied. Omits partitions
+  /// that have not completed a request. Capture the positions before flushing the store. After the
+  /// flush, the log before them can be discarded. Call on the apply thread.
   package func releasePositions() -> [(PartitionID, LogPosition)] {
     states.groups.indices.compactMap { slot in
       let partition = states[slot: slot].partition

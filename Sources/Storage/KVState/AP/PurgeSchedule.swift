@@ -61,7 +61,7 @@ struct PurgeSchedule {
 
   func isAnyDue(at stable: HybridTime) -> Bool { next.contains { $0.time <= stable } }
 
-  /// Removes and returns the keyspaces that have records due to be purged at or before `stable`.
+  /// Removes and returns the keyspaces that may have records due at or before `stable`.
   mutating func take(through stable: HybridTime) -> [Next] {
     let due = next.filter { $0.time <= stable }
     next.removeAll { $0.time <= stable }

@@ -32,7 +32,7 @@ struct RecentKeys {
     var first: Int32 = -1
   }
 
-  /// Encoded sizes in bytes of a `KeyDigest` without its key, and of a `SlotSum`.
+  /// Upper bounds on the encoded sizes of a `KeyDigest` without its key, and of a `SlotSum`.
   private static let outlineBytes = 24
   private static let sumBytes = 33
 
@@ -44,7 +44,7 @@ struct RecentKeys {
   private var slots: [Slot] = []
   private var emptySlots = 0
 
-  /// Upper bound for the timestamps of the keys that are missing from the table.
+  /// Upper bound for the timestamps of the recent keys that are missing from the table.
   private(set) var unknownThrough: HybridTime
   /// Number of times that the table has been emptied.
   private(set) var emptied = 0

@@ -17,8 +17,8 @@ package struct ApplyLookups: Sendable {
     let bytes: Int
   }
 
-  /// The most bytes that one `StateMachines.lookUp` call can return. The call stops after the
-  /// record that reaches its limit, so it can exceed that limit by one value.
+  /// Approximately the most bytes that one `StateMachines.lookUp` call can return. The call stops
+  /// after the record that reaches its limit, so it can exceed that limit by one record.
   private static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
 
   private var waiting: [ParkedApply] = []

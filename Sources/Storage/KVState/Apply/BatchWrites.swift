@@ -32,7 +32,7 @@ struct BatchWrites {
   /// Records the write of a mutation that did not read its record.
   mutating func note(_ position: Position) { unindexed.append(position) }
 
-  /// Records the write of a mutation that read its record first. A `nil` record means a delete.
+  /// Records a write under its key. A `nil` record means a delete.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
     latest[Target(group: group, keyspace: keyspace, key: key)] = .some(record)
   }

@@ -18,7 +18,7 @@ internal import KVCommand
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// The store keys of the records that must be read from disk; at most `Limits.applyLookups`.
+  /// The store keys of the records that the next entries need; at most `Limits.applyLookups`.
   package let keys: [Bytes]
 }
 

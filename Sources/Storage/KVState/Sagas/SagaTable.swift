@@ -28,10 +28,10 @@ package struct SagaUpdates: Sendable {
 
 /// A group's saga state, both as a coordinator partition and as a participant.
 ///
-/// All of the state is held in memory. Each change is also written to the store, in the same batch
-/// as the log entry that caused it. The changes go to two internal keyspaces that are not in the
-/// cluster map. `sagas` is keyed by saga ID and is read by clients. The keys of `sagaState` are a
-/// u8 kind followed by the fields of that kind:
+/// The state is held in memory, with only a summary of each ended saga. Each change is also written
+/// to the store, in the same batch as the log entry that caused it. The changes go to two internal
+/// keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by clients.
+/// The keys of `sagaState` are a u8 kind followed by the fields of that kind:
 /// - 1, a key with write intents: u32 keyspace, key
 /// - 2, a step: the saga attempt (`SagaRun`), u8 step number
 /// - 3, a watermark: u32 coordinator group

@@ -12,12 +12,11 @@ internal import KVCommand
 /// next slot, and a checkpoint uses the first. The row with the highest applied index is the
 /// current one. The rows after `sessionsThrough` form the *journal*, which is replayed at startup.
 struct SessionJournal {
-  /// Number of store keys that a group's batches use in rotation for their applied index and
-  /// session changes. When all are used, a checkpoint writes the changed sessions in full.
+  /// Number of slots for a group's progress rows. The batch after the one that uses the last slot
+  /// is a checkpoint.
   private static let slots: UInt8 = 128
 
-  /// Which of the rotating keys the latest batch wrote. The initial value makes the first batch a
-  /// checkpoint.
+  /// The slot that the latest batch wrote. The initial value makes the first batch a checkpoint.
   private var slot = SessionJournal.slots - 1
   /// The log index of the last checkpoint, at which all changed sessions were written in full.
   private var sessionsThrough = LogIndex.zero

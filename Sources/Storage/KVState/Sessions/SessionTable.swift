@@ -27,16 +27,16 @@ enum Admission {
 /// and caches its result. At the end of a batch, `SessionJournal` writes the changes and calls
 /// `batchEnded`.
 ///
-/// **A retry never takes effect twice.** A client in the table gets the result cached in its
-/// session. A client that is not in the table is either new or was evicted. To tell the two apart,
-/// the table keeps a *floor* that is at least the creation time of every evicted client. A client
-/// created after the floor was never evicted and must be new.
+/// **A retry never takes effect twice.** A client in the table gets its cached result, or a
+/// rejection if it has acknowledged that result. A client that is not in the table is either new or
+/// was evicted. To tell the two apart, the table keeps a *floor* that is at least the creation time
+/// of every evicted client. A client created after the floor was never evicted and must be new.
 ///
 /// **No client is locked out.** The floor never passes log time, because a session whose creation
 /// time is ahead of log time is not evicted. Such sessions may fill only part of the table
 /// (`Limits.sessionsAhead`), so there is always another session to evict. A new client ID created
-/// just above the floor or at log time is therefore admitted, and a rejection reports that time
-/// (`renewAt`).
+/// after the floor and not after log time is therefore admitted. A client whose ID is rejected gets
+/// a creation time for its next ID (`renewAt`).
 struct SessionTable {
   /// A client is rejected as expired if it has no session and its ID was created at or before this
   /// time, because its session may have been evicted.
@@ -236,7 +236,7 @@ struct SessionTable {
 
   mutating func markClean(at position: Int) { sessions[position].isDirty = false }
 
-  /// Clears the per-batch change tracking once the batch has been written.
+  /// Clears the per-batch change tracking once the changes have been added to the batch.
   mutating func batchEnded() {
     for client in changed {
       if let position = index(of: client) { sessions[position].batchEnded() }

@@ -126,7 +126,7 @@ extension SnapshotReader: @unchecked Sendable where View: Sendable {}
 
 extension StateMachines {
   /// Takes a consistent snapshot of the group's current state. Returns `nil` if the group is not
-  /// open on this node because it has been removed. May be called on any thread.
+  /// open on this node. May be called on any thread.
   package func beginSnapshot(
     _ group: GroupID
   ) throws(StorageError) -> SnapshotReader<Store.View>? {

@@ -111,6 +111,7 @@ extension StateMachines {
   }
 
   /// Returns the state that a node would load if it started from the store's current contents.
+  /// Returns `nil` if the group is not open or not stored.
   package func storedSnapshot(of group: GroupID) throws(StorageError) -> StateSnapshot? {
     guard let generation = groups[group]?.generation else { return nil }
     let view = try store.makeView()

@@ -14,7 +14,8 @@ package struct GroupProgress: Hashable, Sendable {
 }
 
 /// The value that each apply batch stores for a group: how far the log has been applied, and the
-/// changes that the batch made to client sessions (see `SessionJournal`).
+/// changes that the batch made to client sessions. A batch that stores the changed sessions in full
+/// lists no changes (see `SessionJournal`).
 package struct ProgressRow: Hashable, Sendable {
   package var progress: GroupProgress
   /// The log index at which the sessions were last stored in full. Changes after it must be

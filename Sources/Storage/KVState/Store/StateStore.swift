@@ -69,8 +69,8 @@ package protocol StateStore: AnyObject {
   func makeLoader() -> Loader
   /// Blocks until all earlier writes are durable.
   func flush() throws(StorageError)
-  /// True while writes would be stalled or slowed. Callers must apply backpressure to proposals
-  /// until it is false.
+  /// True while writes are stalled or slowed, or are about to be. Callers must apply backpressure
+  /// to proposals until it is false.
   var isUnderPressure: Bool { get }
   /// Approximate size of the data with `from` ≤ key < `to`. Data that is not yet in files may be
   /// omitted.

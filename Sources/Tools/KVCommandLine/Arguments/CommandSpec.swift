@@ -7,9 +7,10 @@ package struct Flag: Sendable {
   package var help: String
   /// The default value as text, or `nil` if the flag has no default.
   package var defaultValue: String?
-  /// Whether the flag may be given more than once.
+  /// Whether a flag that takes a value may be given more than once.
   package var repeats = false
-  /// Whether the flag can also be set by an environment variable or in the config file.
+  /// Whether the flag can also be set by an environment variable or in the config file. This does
+  /// not apply to `--config`, which can always come from the environment but never from the file.
   package var isSetting = true
 
   /// Creates a flag that takes a value.

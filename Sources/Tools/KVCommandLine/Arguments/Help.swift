@@ -9,7 +9,8 @@ extension CommandSpec {
     return flags.isEmpty ? line : line + " [flags]"
   }
 
-  /// Returns the help text, wrapped at 80 columns, with the examples first.
+  /// Returns the help text, with the examples before the usage line. Prose is wrapped at 80
+  /// columns.
   package func help(environmentPrefix: String?) -> String {
     var lines = TextLayout.wrapped("\(name): \(summary)", width: 80)
     lines.append("")
@@ -58,7 +59,7 @@ extension Flag {
 
 /// Helpers for laying out fixed-width text.
 package enum TextLayout {
-  /// Wraps `text` at spaces into lines of at most `width` columns.
+  /// Wraps `text` at spaces into lines of at most `width` columns. A longer word is not split.
   package static func wrapped(_ text: String, width: Int, indent: Int = 0) -> [String] {
     var lines: [String] = []
     var line = ""

@@ -143,7 +143,8 @@ package struct ClusterStatus: Sendable {
         "\(row.node.node)", row.node.address, state(row),
         "\(leaders.count { $0 == row.node.node })", "\(report.groups.count)",
         "\(lag(report, commits))", Measure.short(bytes: report.logBytes),
-        // The data size is measured periodically. 0 means that it has not been measured yet.
+        // The data size is measured periodically. It is 0 before the first measurement, and may be
+        // 0 while no data has been flushed to files.
         report.stateBytes == 0 ? "-" : Measure.short(bytes: report.stateBytes),
         Measure.short(milliseconds: report.uptimeMilliseconds), report.version,
       ])

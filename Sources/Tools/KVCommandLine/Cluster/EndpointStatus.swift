@@ -1,8 +1,8 @@
 package import KVBase
 package import KVWire
 
-/// The status reports of the nodes at the configured endpoints. Shown when no node returns a
-/// cluster map, because the cluster has not been bootstrapped or is unreachable.
+/// The status reports of the nodes at the configured endpoints. Shown if an endpoint responds but
+/// no node returns a cluster map, for example because the cluster has not been bootstrapped.
 package struct EndpointStatus: Sendable {
   package struct Row: Sendable {
     package var address: String

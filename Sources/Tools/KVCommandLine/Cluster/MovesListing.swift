@@ -56,7 +56,8 @@ package struct MovesListing: ClusterListing {
     }
   }
 
-  /// The number of partitions whose moves have not started yet.
+  /// The number of partitions that must move and have no move in progress, or only one that is
+  /// being aborted.
   private var queued: Int {
     plan.moves.count {
       map.replicaSet(of: $0.group).map { $0.move == nil || $0.isMovingBack } ?? false

@@ -120,8 +120,8 @@ package struct PlanListing: ClusterListing {
   }
 
   /// Returns the `kvctl` commands that remove `node`, which is expected to join but has not done
-  /// so. If too few nodes would remain, the first command cancels the removal of another node that
-  /// is leaving.
+  /// so. If too few nodes would remain and another node is leaving, the first command cancels that
+  /// node's removal.
   private func cancelJoinCommands(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
     guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,
@@ -143,7 +143,7 @@ package struct PlanListing: ClusterListing {
     var warnings: [String] = []
     for member in map.members {
       let node = member.node
-      // 0 means that the free space has not been measured yet.
+      // 0 means that the free space is unknown.
       let free = status.report(of: node)?.replicas.freeBytes ?? 0
       let counts = [gains(node), losses(node)].flatMap {
         $0.isEmpty ? ["-", "-"] : ["\($0.count)", Measure.short(bytes: bytes($0))]

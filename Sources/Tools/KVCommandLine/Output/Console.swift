@@ -3,8 +3,8 @@ internal import Glibc
 /// Terminal and process I/O for the tools. Data goes to standard output and everything else to
 /// standard error.
 package enum Console {
-  /// Writes data to standard output. If the pipe is closed, the process exits quietly with status
-  /// 0, as tools such as `head` expect.
+  /// Writes data to standard output. If the pipe is closed, the process ends quietly, as tools such
+  /// as `head` expect. Its status is then 0 if SIGPIPE is ignored, which `EventLoop` arranges.
   package static func out(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
   package static func out(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
   /// Writes a line to standard error.

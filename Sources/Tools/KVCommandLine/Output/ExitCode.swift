@@ -9,7 +9,8 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
   case notFound = 3
   /// A precondition failed or the request conflicts with the current state.
   case conflict = 4
-  /// No node or no quorum was available. Nothing was changed.
+  /// A node or a quorum was unavailable, or a resource was exhausted. The failed request changed
+  /// nothing, but earlier requests of the same command may have taken effect.
   case unavailable = 5
   /// A timeout expired or the outcome is unknown.
   case unknown = 6

@@ -27,7 +27,8 @@ package struct Progress: Sendable {
   /// The minimum time between two redraws.
   private static let interval = Duration.milliseconds(100)
 
-  /// Redraws the bar. `share` is the completed fraction from 0 to 1, or `nil` if unknown.
+  /// Redraws the bar, at most once per `interval`. `share` is the completed fraction from 0 to 1,
+  /// or `nil` if unknown.
   package mutating func update(count: Int, share: Double?) {
     guard isTerminal else { return }
     let now = clock.now
@@ -43,7 +44,7 @@ package struct Progress: Sendable {
     hasShown = false
   }
 
-  /// Formats a progress line, such as `import  [#####     ]  48 %  120,000 records, 23,104/s`.
+  /// Formats a progress line: the name, the bar if `share` is known, the record count and the rate.
   static func bar(_ name: String, count: Int, share: Double?, seconds: Double) -> String {
     let rate = seconds > 0 ? Int(Double(count) / seconds) : 0
     let figures = "\(Measure.records(count)), \(Measure.grouped(rate))/s"
@@ -51,7 +52,7 @@ package struct Progress: Sendable {
     return "\(name)  \(bar(share))  \(figures)"
   }
 
-  /// Formats a bar with its percentage, such as `[#####     ]  48 %`.
+  /// Formats a bar of 20 cells, followed by its percentage.
   static func bar(_ share: Double) -> String {
     let bounded = min(1, max(0, share))
     let filled = Int(bounded * 20)

@@ -32,7 +32,7 @@ package struct FileWriter: ~Copyable {
       descriptor = opened
       return
     }
-    // If the path is a symbolic link, replace the file it points to and keep the link.
+    // If the path is a symbolic link to an existing file, replace that file and keep the link.
     let target = exists ? Self.resolved(path) : path
     let temporary = "\(target).\(getpid()).part"
     let opened = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
@@ -62,7 +62,7 @@ package struct FileWriter: ~Copyable {
     if buffer.count >= Self.bufferBytes { try flush() }
   }
 
-  /// Flushes the output, then syncs the temporary file and renames it to the target path.
+  /// Flushes the output. If there is a temporary file, syncs it and renames it to the target path.
   package mutating func commit() throws(FileError) {
     try flush()
     guard let (temporary, path) = replacement else { return }

@@ -167,7 +167,8 @@ enum MemberChanges {
       .rejected, .conditionFailed, "\(objection). Nothing was changed; use --force to override")
   }
 
-  /// Returns the address of a responding node other than `node`, for use with `--join`.
+  /// Returns the address of a responding node other than `node`, for use with `--join`. Returns a
+  /// placeholder if there is none.
   private static func contact(for node: NodeID, _ status: ClusterStatus) -> String {
     status.rows.first { $0.node.node != node && $0.report != nil }?.node.address ?? "HOST:PORT"
   }

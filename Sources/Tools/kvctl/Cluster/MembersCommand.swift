@@ -46,8 +46,8 @@ enum MembersCommand {
     ])
     for member in members { table.add(member.cells) }
     var lines: [String] = []
-    // Name the nodes whose view the table shows. The responding node with the lowest ID reports on
-    // all other nodes. The next responding node reports on that first node.
+    // Name the nodes whose view the table shows. Normally, the responding node with the lowest ID
+    // reports on all other nodes, and the next responding node reports on that first node.
     let observers = members.compactMap(\.observer).sorted()
     if let first = observers.first, let second = observers.last {
       lines.append(
@@ -75,8 +75,8 @@ enum MembersCommand {
     return table.text() + (lines.isEmpty ? "" : "\n" + TextLayout.sentences(lines, width: width))
   }
 
-  /// One line of the members table. The member's liveness is reported by another node: the
-  /// responding node with the lowest ID.
+  /// One line of the members table. The member's liveness comes from another node: the one with the
+  /// lowest ID among those that report on the member.
   private struct Row {
     var node: MemberRecord
     var own: NodeReport?

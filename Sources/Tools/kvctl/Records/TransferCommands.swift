@@ -100,8 +100,8 @@ enum TransferCommands {
     return failures.count == 0 ? .ok : .other
   }
 
-  /// Saves the failed lines and returns the file's path. Returns `nil` if no line failed, or if the
-  /// input is standard input and `--failures` was not given.
+  /// Saves the failed lines and returns the file's path. Returns `nil` if `lines` is empty, or if
+  /// the input is standard input and `--failures` was not given.
   private static func saveFailedLines(
     _ lines: [[UInt8]], of path: String, _ settings: Settings
   ) throws(FileError) -> String? {

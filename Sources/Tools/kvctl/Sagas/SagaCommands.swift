@@ -234,7 +234,8 @@ enum SagaCommands {
       options: Options(timeout: context.timeout))
   }
 
-  /// Prints the saga's events as they occur. When the saga ends or is stuck, prints its state.
+  /// Prints the saga's events as they occur, unless the output format is JSON. When the saga ends
+  /// or is stuck, prints its state.
   private static func follow(_ id: String, _ context: Context) async throws -> ExitCode {
     var timeline = SagaTimeline()
     var last: Saga?

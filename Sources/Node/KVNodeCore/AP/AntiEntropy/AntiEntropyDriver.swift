@@ -11,7 +11,7 @@ internal import KVLeaderless
 ///    recently written keys into buckets (`RecentSlot`) and returns a checksum per bucket up to T.
 /// 3. *Exchange*: For buckets whose checksums differ, the driver compares the keys. For keys that
 ///    differ, it merges the whole records and sends the result to each replica that lacks part of
-///    it. This step never deletes data.
+///    it. A version above the stable time is never deleted just because a replica lacks it.
 /// 4. *Commit*: When all replicas have confirmed that the records are durable, T becomes the stable
 ///    time.
 ///

@@ -78,7 +78,7 @@ struct AntiEntropyMember: Sendable {
   ///
   /// - There are writes that no round has covered (`latest` > `stable`).
   /// - A peer has reconnected, so this replica may have missed writes.
-  /// - The last round was long ago.
+  /// - The last round was long ago, and the replica has stored at least one write.
   func isDue(
     _ latest: HybridTime, stable: HybridTime, _ peers: borrowing PeerTable, now: Instant
   ) -> Bool {

@@ -6,9 +6,10 @@ internal import KVLeaderless
 struct ComparedRange: Hashable, Sendable {
   /// The last key of the range, or `nil` for the end of the keyspace.
   var through: Bytes?
-  /// Whether all replicas have the same records in the range.
+  /// Whether the checksums show that all replicas have the same records in the range.
   var isEqual: Bool
-  /// The largest number of records that any replica has in the range.
+  /// The largest number of records that any replica has in the range. 0 if the checksums could not
+  /// be compared.
   var records: UInt64
 
   /// Compares the replicas' per-range checksums, up to the last key that all responses cover.

@@ -23,7 +23,7 @@ struct ScrubMember: Sendable {
     var after: Bytes?
   }
 
-  /// Minimum interval between two alarms about the same nodes.
+  /// Minimum interval between two consecutive alarms about the same nodes.
   private static let alarmInterval = TimeAmount.seconds(60)
 
   private let partition: PartitionID
@@ -181,7 +181,7 @@ struct ScrubMember: Sendable {
   }
 
   /// Returns an alarm message if the step found differences that a merge must not resolve, unless
-  /// the same nodes were reported recently.
+  /// the previous alarm was recent and about the same nodes.
   private mutating func alarm(_ step: RepairStep, now: Instant) -> String? {
     guard let first = step.records.first else { return nil }
     var nodes: [NodeID] = []

@@ -41,7 +41,7 @@ struct HintDelivery: Sendable {
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.
   private var transfer: UInt64
-  /// Whether a batch is in progress for any target.
+  /// Whether any target is in a phase other than `idle`.
   private(set) var isDelivering = false
 
   init(_ random: inout SeededRandom) { transfer = random.next() & (1 << 55 - 1) }
@@ -76,7 +76,8 @@ struct HintDelivery: Sendable {
     return targets.count - 1
   }
 
-  /// Records that a batch is being sent, and returns its transfer ID.
+  /// Records that a batch is being sent, and returns its transfer ID. If the first record is too
+  /// large to send, ends the batch so that the next lookup skips that key.
   mutating func send(
     _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID, now: Instant
   ) -> UInt64 {

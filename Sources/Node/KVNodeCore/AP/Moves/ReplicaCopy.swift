@@ -16,7 +16,7 @@ struct ReplicaCopy: Sendable {
     var fence = HybridTime.zero
     /// The range that was requested last, or the range to request next.
     var range: RecordRange
-    /// When the page was requested. `nil` while a received page is being written.
+    /// When the page was requested. `nil` once it has arrived, until the next request.
     var requestedAt: Instant?
     /// How long to wait before repeating a request, which may be lost or slow.
     var timeout = TimeAmount.seconds(1)

@@ -115,8 +115,8 @@ struct ReplicaMembership: Sendable {
     return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
   }
 
-  /// Returns the progress to report to the meta group's leader, or `nil` if the replica is not
-  /// taking part in a move.
+  /// Returns the progress to report to the meta group's leader. Returns `nil` if the replica is not
+  /// taking part in a move, or if the move has reached the stage `ready`.
   mutating func moveProgress(
     _ status: APStatus, clock: HybridTime
   ) -> (ReplicaID, APMoveProgress)? {

@@ -4,7 +4,7 @@ internal import KVLeaderless
 internal import KVWire
 
 /// Coordinates the gets, multi-gets and scans of one ap replica. Each read queries the local state
-/// first, and then as many other replicas as its consistency level requires.
+/// first, and then other replicas until its consistency level is met.
 struct APReads: Sendable {
   private var keys: PendingTable<ReadOperation>
   private var groups: PendingTable<MultiGetOperation>
@@ -92,8 +92,8 @@ struct APReads: Sendable {
 
   // MARK: Responses
 
-  /// Handles a replica's response to a read and returns the messages to send next. `record` is
-  /// `nil` if the replica has the same record as the coordinator.
+  /// Handles a replica's response to a read and returns the messages to send next. A `nil` `record`
+  /// means that the replica has the same record as the coordinator.
   mutating func responded(
     _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
     clock: HybridTime, _ set: QuorumSet, _ peers: borrowing PeerTable, _ room: inout ReadUsage

@@ -6,7 +6,7 @@ struct QueriedReplicas: Sendable {
   /// Time after which a request without a response is presumed lost with its connection. Doubles
   /// with each retransmission.
   private var timeout: TimeAmount
-  /// When to retransmit. `nil` until the first tick after a request was sent.
+  /// When to retransmit. `nil` until the first call of `dueForRetry` after a request was sent.
   private var repeatAt: Instant?
 
   init(timeout: TimeAmount) { self.timeout = timeout }

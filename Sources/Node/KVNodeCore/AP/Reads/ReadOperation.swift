@@ -30,8 +30,9 @@ struct ReadResponse: Sendable {
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower
-  /// than that of `merged`, and `merged` lacks one of its values from before the higher stable
-  /// time. This response cannot show whether the other replicas deleted that value or lost it.
+  /// than that of `merged`, and `merged` neither has nor replaces one of its unexpired values from
+  /// before the higher stable time. This response cannot show whether the other replicas deleted
+  /// that value or lost it.
   fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
@@ -119,7 +120,7 @@ struct ReadOperation: Sendable {
     case part(of: UInt64, position: Int)
   }
 
-  /// Time without a response after which more replicas are queried or requests are retransmitted.
+  /// Age at which an unfinished read queries the remaining replicas and may retransmit requests.
   static let hedgeDelay = TimeAmount.milliseconds(20)
 
   let request: APRequest
@@ -142,10 +143,10 @@ struct ReadOperation: Sendable {
   /// Replicas that must be queried again because their responses were too outdated to use (their
   /// stable time or clock was behind).
   private(set) var behind: [ReplicaID] = []
-  /// The record that the coordinator read locally. A replica with the same record confirms that
-  /// instead of sending it.
+  /// The record that the coordinator read locally. With `lastWriteWins`, a replica that has the
+  /// same record can confirm that instead of sending it.
   private(set) var known: APRecord?
-  /// Bytes of values held in memory while the read waits for other replicas.
+  /// Bytes of the local record's values, which are held while the read waits for other replicas.
   private(set) var heldBytes = 0
 
   init(
@@ -179,7 +180,8 @@ struct ReadOperation: Sendable {
     return requests(number, to: queried.next(count, of: set, startingAt: start, peers))
   }
 
-  /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
+  /// Returns the retransmissions that are due for replicas that have not responded, in case a
+  /// message was lost. Returns none once the responses are merged.
   mutating func retransmit(_ number: UInt64, now: Instant) -> [(APMessage.Body, ReplicaID)] {
     merged == nil ? requests(number, to: queried.dueForRetry(responders, now: now)) : []
   }
@@ -255,6 +257,7 @@ struct ReadOperation: Sendable {
   }
 
   /// Whether any response is at least as recent as the version that the client's session has seen.
+  /// Always true at levels other than `session`.
   private func isAsNewAsSeen(_ answers: [ReadResponse]) -> Bool {
     guard request.level == .session, let seen = request.terms.seen else { return true }
     return answers.contains { $0.covers(seen) }
@@ -294,8 +297,8 @@ struct ReadOperation: Sendable {
     if !holders.contains(replica) { holders.append(replica) }
   }
 
-  /// Returns the merged result once enough replicas have it. `time` is the coordinator's clock,
-  /// which is ahead of the clocks in all responses.
+  /// Returns the merged result once it meets the rules for read repair and expiry that are
+  /// described on this type. `time` is the coordinator's clock.
   mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadResponse? {
     guard let merged, request.level == .session || isMet(by: holders, set) else { return nil }
     let end = merged.record.live.map(\.expiry).filter { $0 > .zero && $0 <= time }.max()

@@ -49,7 +49,8 @@ struct ScanOperation: Sendable {
     if needed > 1 { heldBytes += page.records.reduce(0) { $0 + $1.size } }
   }
 
-  /// Returns the requests for the other replicas that the consistency level requires.
+  /// Returns the requests for the other replicas that the consistency level requires. In the joint
+  /// phase of a replica move, a scan that needs other replicas queries all reachable ones.
   mutating func queryOthers(
     _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
   ) -> [(APMessage.Body, ReplicaID)] {

@@ -5,11 +5,11 @@ internal import KVWire
 /// Coordinates the ap writes of one partition. Side effects are returned as `ReplicaAction`s.
 ///
 /// After `begin`, a write waits for its sibling count and a quorum of clocks, if it needs them.
-/// `sendReadyWrites` then assigns its version and sends it to all replicas. The client gets a reply
-/// when the consistency level is met. The write is tracked until every replica has acknowledged it
-/// or has a hint for it.
+/// `sendReadyWrites` then assigns its version and sends it to the available replicas. The client
+/// gets a reply when the consistency level is met. The write is tracked until every replica has
+/// acknowledged it or has a hint for it.
 struct APWrites: Sendable {
-  /// A replica that has not acknowledged a write within this time gets a hint.
+  /// After this time, an unacknowledged update is resent, or hinted if the client has its reply.
   private static let acknowledgementTimeout = TimeAmount.seconds(1)
   /// Maximum time that a write waits for other nodes' clocks. Without this limit, a write on an
   /// isolated node would wait for seconds, until the dead connections time out. Nothing has been
@@ -36,7 +36,7 @@ struct APWrites: Sendable {
   /// Whether `siblings` still tracks values although no write is in progress, which is a leak.
   var hasLeakedSiblings: Bool { open.isEmpty && !siblings.isEmpty }
   var isFull: Bool { open.count >= Limits.apOperations }
-  /// Whether any write waits for clocks, for a timestamp, or for replicas with spare capacity.
+  /// Whether `sendReadyWrites` has unsent writes to check.
   var isAnyWaiting: Bool { !awaitingTimestamp.isEmpty }
   /// Bytes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
   var waitingBytes: Int { awaitingTimestamp.reduce(0) { $0 + (open[$1]?.requestBytes ?? 0) } }
@@ -113,7 +113,7 @@ struct APWrites: Sendable {
 
   // MARK: Sending
 
-  /// Assigns versions to the writes that are ready, and sends them to the replicas.
+  /// Assigns versions to the ready writes and sends them, unless they only reserve a version.
   mutating func sendReadyWrites(
     stable: HybridTime, fence: HybridTime, now: Now, _ set: QuorumSet,
     _ peers: borrowing PeerTable, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
@@ -309,7 +309,7 @@ struct APWrites: Sendable {
       isSynced: !operation.request.settings.isPeriodic)
   }
 
-  /// Stops tracking the write, and stores a hint for each replica that does not have it.
+  /// Stops tracking the write, and stores a hint for each replica that lacks both it and a hint.
   private mutating func close(
     _ number: UInt64, _ set: QuorumSet, _ node: inout APSharedState,
     _ actions: inout [ReplicaAction]
@@ -362,8 +362,8 @@ struct APWrites: Sendable {
     }
   }
 
-  /// Fails writes that passed their deadline or cannot reach enough replicas, retransmits updates,
-  /// and stores hints for replicas that have not responded in time.
+  /// Fails writes that passed their deadline. An unsent write also fails if too few replicas are
+  /// reachable or its clock query times out. Resends updates and stores hints for silent replicas.
   mutating func tick(
     now: Now, _ set: QuorumSet, _ peers: borrowing PeerTable, _ node: inout APSharedState,
     _ actions: inout [ReplicaAction]

@@ -22,7 +22,7 @@ struct WriteOperation: Sendable {
   let needed: Int
   /// The epoch of the replica set whose clocks the write waits for. See `QuorumSet.quorumEpoch`.
   var quorumEpoch: Epoch
-  /// When the write started waiting for clocks.
+  /// The start of the clock query timeout: the write's arrival, or the end of its sibling count.
   var startedAt: Instant
   /// The waiting client, or `nil` once the reply has been sent.
   var caller: Caller?
@@ -32,7 +32,8 @@ struct WriteOperation: Sendable {
   /// When to retransmit `update` to the replicas that have not responded.
   var retransmitAt = Instant.distantFuture
   var update: APMessage.Body?
-  /// Replicas that were sent the update. It counts as in flight to each of them until they respond.
+  /// Replicas that were sent the update. It counts as in flight to each of them until that replica
+  /// stores or refuses it, or the write is closed.
   var sentTo: [ReplicaID] = []
   /// Replicas that have acknowledged the write. They have stored it durably, unless the keyspace
   /// syncs periodically.

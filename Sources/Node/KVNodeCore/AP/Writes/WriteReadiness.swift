@@ -5,8 +5,8 @@ internal import KVWire
 /// The conditions that a write must meet before it gets its version and is sent: clock readings
 /// from a quorum, an available timestamp, and enough replicas with spare capacity.
 enum WriteReadiness {
-  /// Returns the phase in which a write starts. It needs no clock query at level `one`, with a
-  /// reserved version, or if this replica is the only one and so forms a quorum by itself.
+  /// Returns a write's first phase after any sibling count. It needs no clock query at level `one`,
+  /// with a reserved version, or if this replica is the only one and so forms a quorum by itself.
   static func firstPhase(
     _ request: APRequest, _ set: QuorumSet, _ node: inout APSharedState
   ) -> WriteOperation.Phase {
