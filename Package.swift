@@ -70,7 +70,7 @@ let package = Package(
   traits: [
     .trait(
       name: "PlantedFaults",
-      description: "Builds in faults that the checks must catch. Never on in a release build.")
+      description: "Builds in bugs that the checks must catch. Never use it in production.")
   ],
   targets: [
     // Layer 0: system libraries.

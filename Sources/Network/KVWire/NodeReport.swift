@@ -61,8 +61,7 @@ package struct NodeReport: Hashable, Sendable {
   package var epoch: Epoch
   package var version: String
   package var uptimeMilliseconds: UInt64
-  /// Retained size of the node's log. `stateBytes` is the size of its state, on disk and in
-  /// memtables.
+  /// Retained size of the node's log. `stateBytes` is the size of its state's files.
   package var logBytes: UInt64
   package var stateBytes: UInt64
   package var clientConnections: UInt32

@@ -116,7 +116,7 @@ import Testing
     // What was set meanwhile is seen without another answer.
     clocks.own += 400
     let sentence = clocks.offsets.quarantineReason(now: clocks.now)
-    #expect(sentence?.hasSuffix("(last compared 600 s ago); correct the clock") ?? false)
+    #expect(sentence?.hasSuffix("(measured 600 s ago); correct the clock") ?? false)
   }
 
   /// A peer that is gone has no say where others have.

@@ -177,7 +177,7 @@ import Testing
       (
         good, "\"keyspace\": \"orders\", \"key\": \"${id}\", \"value\": \", sent\"",
         "\"keyspace\": \"orders\", \"key\": \"x\", \"value\": \", sent\"",
-        "no step before the pivot changes"
+        "a step before the pivot has changed"
       ),
       (good, "500", "5", "between 10 ms and one day"),
       (good, "\"timeout_ms\": 500", "\"retry\": {\"times\": 101}", "between 0 and 100"),

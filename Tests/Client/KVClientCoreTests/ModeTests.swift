@@ -59,10 +59,10 @@ import Testing
       }, advice: "use quorum, one or all"),
     Case(
       keyspace: "carts", operation: get, change: { $0.after = LogIndex(5) },
-      advice: "after a log index; use a session token"),
+      advice: "(option 'after'); use a session token"),
     Case(
       keyspace: "carts", operation: get, change: { $0.context = "c" },
-      advice: "only puts and deletes accept a context"),
+      advice: "only puts and deletes accept a causal context"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .delete()),
       change: { $0.timeToLive = .seconds(1) }, advice: "only puts accept a time to live"),
@@ -133,6 +133,6 @@ import Testing
       Issue.record("\(cluster.completions)")
       return
     }
-    #expect(failure.message.contains("'lww' only"))
+    #expect(failure.message.contains("requires the conflict policy 'lww'"))
   }
 }

@@ -150,7 +150,7 @@ private func status(
     #expect(verdict.witness?.operations.map(\.kind) == [.read])
     #expect(
       verdict.witness?.explanation.contains(
-        "The counter started at 0 and the adds before this operation total at least 3 and at "
+        "The counter started at 0 and the adds before this operation sum to at least 3 and at "
           + "most 5, but the operation saw 2.") == true,
       "\(verdict)")
   }

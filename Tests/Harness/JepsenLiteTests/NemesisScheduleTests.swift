@@ -95,7 +95,7 @@ import Testing
     #expect(NemesisCatalog.problem(["duplicate"], three)?.contains("frames") == true)
     #expect(NemesisCatalog.problem(["slow-disk"], three)?.contains("fault library") == true)
     #expect(
-      NemesisCatalog.problem(["membership"], Self.five)?.contains("membership changes require")
+      NemesisCatalog.problem(["membership"], Self.five)?.contains("changes are supported only by")
         == true)
     #expect(NemesisCatalog.problem(["no-such"], three)?.contains("choose from none") == true)
     #expect(NemesisCatalog.problem([], three) != nil)

@@ -211,8 +211,8 @@ private struct IdleControl: MemberControl {
       let found = stage.unexpectedExits()
       #expect(
         found.map(\.isViolation) == [true] && stage.node(2).allowedExitStatus == nil, "\(found)")
-      #expect(found.first?.text.contains("but with an unexpected status or message (") == true)
-      #expect(found.first?.text.contains("exited after its disk was full") == true)
+      #expect(found.first?.text.contains("but its exit status (") == true)
+      #expect(found.first?.text.contains("allowed to exit because its disk was full") == true)
     }
   }
 

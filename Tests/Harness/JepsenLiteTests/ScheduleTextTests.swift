@@ -148,7 +148,7 @@ import Testing
     done[1].startMilliseconds += 40
     #expect(ReplayCommand.difference(faults(3), done).contains("by at most 40 ms"))
     done[2].action = .kill(.explicit([1]))
-    #expect(ReplayCommand.difference(faults(3), done).contains("different faults"))
+    #expect(ReplayCommand.difference(faults(3), done).contains("the faults differed"))
   }
 }
 

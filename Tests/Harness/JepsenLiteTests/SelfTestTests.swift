@@ -112,7 +112,7 @@ import Testing
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let other = """
       seed 10 at 14.866353: node stopped: n1 stopped
-      the planted fault failed the wrong check: node stopped (expected: real-time order)
+      an unexpected check caught the planted fault: node stopped (expected: real-time order)
       VIOLATED by 1 of 11 seeds
       """
     let found = SelfTestOutput(text: other, backend: simulation).finding(.code(1))
@@ -131,7 +131,7 @@ import Testing
     report.violations = [Violation(timeNanoseconds: 1, check: .liveness, what: "late")]
     #expect(
       SimulationCommand.plantedFaultVerdict(of: "nonsense", report).hasPrefix(
-        "the planted fault failed the wrong check"))
+        "an unexpected check caught the planted fault"))
     #if PlantedFaults
       report.violations[0].check = .sentBeforeDurable
       #expect(

@@ -120,9 +120,9 @@ import Testing
       words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
     )
     #expect(cp.contains("clients of n3 could neither read nor write"))
-    #expect(cp.contains("None of 1,400 acknowledged additions was lost"))
+    #expect(cp.contains("None of 1,400 acknowledged set additions was lost"))
     #expect(one.contains("Clients on both sides continued to read and write"))
-    #expect(one.contains("7 of 1,400 acknowledged additions were lost"))
+    #expect(one.contains("7 of 1,400 acknowledged set additions were lost"))
     #expect(one.contains("400 ms after the failure"))
   }
 

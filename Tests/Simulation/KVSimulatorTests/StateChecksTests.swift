@@ -87,7 +87,8 @@ import Testing
       try write(machines) { $0.delete(key: key) }
     }
     #expect(
-      found.contains { $0.contains("the record of \"b\"") && $0.contains("on n2") }, "\(found)")
+      found.contains { $0.contains("the record of \"b\"") && $0.contains("between n2 and n1") },
+      "\(found)")
   }
 
   @Test func anEffectThatAllReplicasLostIsFoundByTheLog() throws {

@@ -246,7 +246,7 @@ import Testing
         image, NodeID(4), TestLog.digest,
         "is the log of node n3, but the identity file belongs to node n4"
       ),
-      (image, TestLog.node, 1, "and the identity file were created with different"),
+      (image, TestLog.node, 1, "identity file. They were created with different"),
       (
         newer, TestLog.node, TestLog.digest,
         "log format 9 by a newer build, and this build reads format 4: start the newer build again"

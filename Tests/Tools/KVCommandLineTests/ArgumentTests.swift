@@ -53,7 +53,7 @@ import Testing
     #expect(problem(["k", "--time", "1s"])?.contains("did you mean --timeout?") == true)
     #expect(problem(["k", "--xyzzy"])?.contains("did you mean") == false)
     #expect(problem(["k", "-x"])?.contains("unknown flag -x") == true)
-    #expect(problem(["k", "-x"])?.contains("put -- before an argument") == true)
+    #expect(problem(["k", "-x"])?.contains("starts with a dash, put -- before it") == true)
     #expect(problem(["k", "--timeout"]) == "--timeout needs a value: --timeout TIME")
     #expect(problem(["k", "--hex=maybe"])?.contains("invalid value 'maybe' for --hex") == true)
     #expect(problem(["k", "--timeout", "1s", "--timeout", "2s"])?.contains("only once") == true)

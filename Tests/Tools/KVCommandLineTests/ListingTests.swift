@@ -73,7 +73,8 @@ import Testing
     #expect(PlanListing(status(map(), down: 3), after: replaced).objection == nil)
     #expect(
       PlanListing(status(map(), down: 2), after: replaced).objection
-        == "without n2, 5 of 5 groups would lack a majority: 1 of 3 replicas live, 2 needed")
+        == "without n2, 5 of 5 groups would lack a majority: the worst would have 1 of 3 "
+        + "replicas up and needs 2")
     let removal = PlanListing(status(map()), after: map([.removeMember(NodeID(3))]))
     #expect(removal.objection?.contains("2 replicas instead of 3") == true)
     #expect(PlanListing.objection(toDraining: NodeID(1), status(map())) == nil)

@@ -87,8 +87,8 @@ import Testing
     #expect(text.contains("n3  127.0.0.1:7401  refused      -"))
     #expect(
       text.contains(
-        "wrong data directory: n3 was refused by n2 because it is not using the data directory "
-          + "that it registered"),
+        "wrong data directory: n3 was refused by n2 because the cluster has a different data "
+          + "directory registered for n3"),
       "\(text)")
     #expect(text.contains("\(DirectoryAdvice.lostDisk)") && !text.contains("start it (n1"))
     guard case .array(let nodes) = try JSON(parsing: status.json().line.utf8)["nodes"] else {
@@ -168,10 +168,10 @@ import Testing
       text.contains(
         """
 
-        n1: ap: anti-entropy is 2 m 5 s behind (replicas may differ on newer writes);
-        1,200 tombstones; hints for n3: 4,321 records (3.0 MiB); 1 alarm (see the node's
-        log); not coordinating writes: this node's clock is 300 ms ahead of the clocks
-        of the other nodes
+        n1: ap: anti-entropy is 2 m 5 s behind (recent writes may not be on all
+        replicas); 1,200 tombstones; hints for n3: 4,321 records (3.0 MiB); 1 alarm (see
+        the node's log); not coordinating writes: this node's clock is 300 ms ahead of
+        the clocks of the other nodes
         """), "\(text)")
     // There is nothing to do about it.
     #expect(!text.contains("n2: ap:"))
@@ -212,7 +212,8 @@ import Testing
         "1,200 records compared in 2.0 s, 10 differ, 8 repaired; replicas exchanged 2.0",
         "MiB", "unreachable nodes that were not compared: n3",
       ])
-    #expect(lines.allSatisfy { $0.count <= 80 } && lines.last?.contains("delete them") == true)
+    #expect(
+      lines.allSatisfy { $0.count <= 80 } && lines.joined(separator: " ").hasSuffix("delete them."))
     #expect(summary.json(seconds: 2)["undecided"] == .unsigned(1))
   }
 

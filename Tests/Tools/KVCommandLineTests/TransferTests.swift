@@ -64,8 +64,8 @@ import Testing
     #expect(failures.end(5, [5], nil).isEmpty)
     #expect(failures.count == 2 && failures.lines == [[2], [4]])
     #expect(
-      failures.summary(path: "f", command: "again") == ", 2 failed; 1 of the failed lines must "
-        + "be corrected in f; then retry all with 'again'")
+      failures.summary(path: "f", command: "again") == ", 2 failed; 1 of them must "
+        + "be corrected in f before you retry the failed lines with 'again'")
   }
 
   @Test func manyFailuresAreKeptAndTenAreShown() {

@@ -47,7 +47,8 @@ import Testing
   @Test func aReadAtLevelSessionNeedsWhatTheSessionHasSeen() throws {
     let get = try context("get", ["a", "--consistency", "session"])
     let error = #expect(throws: UsageError.self) { try get.options() }
-    #expect(error?.description.contains("requires --session FILE or --after INDEX") == true)
+    let remedy = "Pass --session FILE. In a cp keyspace, you can pass --after INDEX instead"
+    #expect(error?.description.contains(remedy) == true)
   }
 
   @Test func aLevelUnderTheNameOfAnotherCommandsFlagIsGuessed() throws {

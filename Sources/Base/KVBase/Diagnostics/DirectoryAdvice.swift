@@ -77,7 +77,7 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
         + "the whole cluster, the restored one). If that directory is lost or is also rejected, "
         + "\(Self.replace)"
     case .setAside:
-      "The data directory has not been deleted. It may hold the only copy of writes made at "
+      "The data directory is kept on disk. It may hold the only copy of writes made at "
         + "consistency level 'one'. To recover them, print them with "
         + "'kvnode export --id ID --data-dir DIR --keyspace NAME', review them, and "
         + "pass them to 'kvctl import'"

@@ -78,11 +78,10 @@ package enum Planting {
     private static func checks(for fault: PlantedFault) -> [Check] {
       switch fault {
       case .voteBeforePersist: [.electionSafety, .sentBeforeDurable]
-      case .voteForgottenOnRestart: [.durability]
+      case .voteForgottenOnRestart, .fenceJudgedAtReplay: [.durability]
       case .persistedBeforeSync: [.durability, .sentBeforeDurable]
       case .voteWithoutComparingLogs, .commitOldTermByCounting: [.leaderCompleteness]
-      // If two leaders share a term, the checks may see their conflicting entries before they see
-      // the second election.
+      // The checks may see the two leaders' conflicting entries before the second election.
       case .electionWithoutMajority: [.electionSafety, .logMatching]
       case .votesTwice: [.oneVote]
       case .campaignsOnce, .campaignsBeforeDurable: [.liveness]
@@ -138,7 +137,6 @@ package enum Planting {
       case .committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst, .markAboveOpenWrite:
         [.stableTime]
       case .fencedBeforeDurable: [.sentBeforeDurable]
-      case .fenceJudgedAtReplay: [.durability]
       case .exchangeDeletes, .gossipDecidesOwnership: [.stableTime, .acknowledgedWrite]
       case .versionGivenAgain, .futureClockAccepted: [.versions]
       case .contextCoversUnseen, .claimCoversUnseen: [.acknowledgedWrite]

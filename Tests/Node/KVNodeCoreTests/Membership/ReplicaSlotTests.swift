@@ -183,8 +183,9 @@ import Testing
       body: .raft(.timeoutNow)
     ).encode(after: &envelope, into: &writer)
     let payload = writer.take()
-    #expect(throws: WireError.invalid("peer message: the sending replica belongs to another node"))
-    {
+    #expect(
+      throws: WireError.invalid("peer message: the sender ID does not match the connection's node")
+    ) {
       try bench.shard.peerFrame(from: NodeID(2), payload, now: bench.now, &bench.outputs)
     }
   }
