@@ -45,7 +45,7 @@ enum KillAll {
     }
     await crew.close()
     report.addLine(
-      "killed all three nodes at once (kill -9) under load \(rounds) times and read back every key")
+      "\(rounds) rounds under load: killed all three nodes at once (kill -9), read back every key")
     report.times("time to elect all leaders", "to_serve", toServe)
     report.add(crew)
     for violation in crew.violations { report.violated(violation) }

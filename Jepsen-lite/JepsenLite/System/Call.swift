@@ -24,7 +24,7 @@ package enum Call: Hashable, Sendable {
 
   /// The version and causal context of a record, as returned by a read.
   package struct Seen: Hashable, Sendable {
-    /// 0 if the record did not exist, except in an ap keyspace.
+    /// The version that the read returned. In a cp keyspace, 0 means that there was no record.
     package var version: UInt64
     /// The causal context that the read returned; see `CallResult.context`.
     package var context: [UInt8]

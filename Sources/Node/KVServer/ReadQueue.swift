@@ -88,8 +88,8 @@ struct ReadQueue {
 
   mutating func holdAPRead(_ read: Read) { apReads.append(read.detached) }
 
-  /// Marks a connection as congested because its client is not reading replies. Its reads are
-  /// deferred.
+  /// Marks a connection as congested: replies are queued faster than its client reads them. Its
+  /// reads are deferred.
   mutating func congested(_ connection: ConnectionID, now: Instant) {
     if congestions[connection] == nil { congestions[connection] = Congestion(since: now) }
   }

@@ -7,7 +7,7 @@ package struct LogOptions: Sendable {
   /// Maximum number of free segment files to keep for reuse. Additional ones are deleted.
   package var keptSpares: Int
   /// The seed for the per-segment salts that are mixed into checksums. It is random on a real node
-  /// and fixed in tests and simulations, which must be reproducible.
+  /// and fixed if a run must be reproducible, as in simulations.
   package var saltSeed: UInt64
   #if PlantedFaults
     package var plantedFault: PlantedFault?

@@ -279,8 +279,9 @@ enum Kvctl {
 
   static let exitCodes =
     "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed or"
-    + " conflict, 5 unavailable (nothing was changed), 6 timeout or outcome unknown, 7 permission"
-    + " denied, 8 saga compensated, 9 saga needs an operator or was resolved by one."
+    + " conflict, 5 unavailable (the failed request changed nothing), 6 timeout or outcome"
+    + " unknown, 7 permission denied, 8 saga compensated, 9 saga needs an operator or was resolved"
+    + " by one."
 
   static var overview: String {
     var lines = [

@@ -16,7 +16,7 @@ struct Expiry: Hashable, Sendable {
 
   func hasPassed(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
 
-  /// Returns the remaining time to live for rewriting the value. The result is at least 1 ms.
+  /// Returns the time to live to use when the value is written back, at least 1 ms.
   func timeToLive(at wallMilliseconds: UInt64) -> TimeAmount {
     let left = hasPassed(at: wallMilliseconds) ? 1 : milliseconds - wallMilliseconds
     return .milliseconds(min(left, Self.longest))

@@ -25,7 +25,7 @@ struct ClockRounds: Sendable {
   init(_ random: inout SeededRandom) { lastRound = random.next() >> 16 }
 
   /// Requests a round of clock queries and returns its number. The round starts after this call, so
-  /// its responses are newer than the request.
+  /// its clock readings are taken after the call too.
   mutating func requestRound() -> UInt64 {
     isRequested = true
     return lastRound + 1

@@ -16,7 +16,8 @@ struct ReplicaCopy: Sendable {
     var fence = HybridTime.zero
     /// The range that was requested last, or the range to request next.
     var range: RecordRange
-    /// When the page was requested. `nil` once it has arrived, until the next request.
+    /// When the page was requested. `nil` once it has arrived and is being written. The next page
+    /// is requested only after that write.
     var requestedAt: Instant?
     /// How long to wait before repeating a request, which may be lost or slow.
     var timeout = TimeAmount.seconds(1)
