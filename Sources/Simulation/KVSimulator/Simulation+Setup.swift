@@ -21,8 +21,7 @@ extension Simulation {
       case .lease: true
       case .mixed: random.chance(1, in: 2)
       }
-    // With `.mixed` buffers, half of the runs use small Raft buffers, which forces entries to be
-    // read back from the log.
+    // With `.mixed`, half of the runs use small Raft buffers, so entries are reread from the log.
     let hasSmallBuffers = random.chance(1, in: 2)
     let late = lateNode(profile, &random)
     // In half of the ap runs, replicas remember only a few recently written keys. Anti-entropy
