@@ -32,6 +32,7 @@ enum Style {
     th, td { overflow-wrap: anywhere; padding: 5px 10px 5px 0; border-bottom: 1px solid var(--rule);
       vertical-align: top; } td.n, th.n { text-align: right; white-space: nowrap; }
     td.w, th.w { white-space: nowrap; overflow-wrap: normal; }
+    td:first-child:has(+ td > .badge), td:has(> .badge) + td:not(:last-child) { min-width: 14em; }
     svg { width: 100%; height: auto; display: block; }
     svg text { font: 11px system-ui, "DejaVu Sans", sans-serif; fill: var(--soft); }
     svg text.name, svg text.operation-name { fill: var(--ink); }
