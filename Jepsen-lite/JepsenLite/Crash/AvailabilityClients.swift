@@ -8,6 +8,7 @@ internal import Synchronization
 final class AvailabilityClients {
   /// Latencies in nanoseconds and failures, collected during one phase of a scenario.
   struct Results: Sendable {
+    let startedAt = SystemClock.instant()
     var established: [UInt64] = []
     var fresh: [UInt64] = []
     var failures: [String] = []
@@ -82,6 +83,8 @@ final class AvailabilityClients {
       state.lap.withLock { isFresh ? $0.fresh.append(elapsed) : $0.established.append(elapsed) }
     } catch {
       state.lap.withLock {
+        // A client that was turned away in the previous phase may give up only in this one.
+        if isFresh, began < $0.startedAt, error.message.contains("client limit reached") { return }
         $0.failures.append("\(isFresh ? "a new" : "the established") client: \(error.message)")
       }
     }

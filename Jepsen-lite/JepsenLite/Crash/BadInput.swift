@@ -135,7 +135,8 @@ enum BadInput {
   private static func checkLog(_ text: String, _ seconds: UInt64, _ report: inout CrashReport) {
     let lines = text.split(separator: "\n")
     report.addLine("node log: \(lines.count) lines in \(seconds) s, including:")
-    for expected in ["protocol violation", "no HELLO", "connection limit"] {
+    // The log is rate-limited, so it may name only the connection limit or only the client limit.
+    for expected in ["protocol violation", "no HELLO", "limit reached"] {
       guard let line = lines.first(where: { $0.contains(expected) }) else {
         report.violated("the node's log does not contain '\(expected)'")
         continue
