@@ -1,265 +1,246 @@
-#if PlantedFaults
-  /// A deliberate bug that is used to prove that a check can detect it. Each is a kind of bug that
-  /// has occurred in a real system. Planted faults are compiled in only with the package trait
-  /// `PlantedFaults`, and are never part of a release build. At most one is active at a time.
-  package enum PlantedFault: String, Sendable, CaseIterable {
-    // Elections.
+/// A deliberate bug that proves that a check can detect it. Each is a kind of bug that has occurred
+/// in a real system. At most one is active at a time.
+///
+/// The code that a fault changes asks `isPlanted`, in one line. Without the package trait
+/// `PlantedFaults` the answer is the constant `false`, so the compiler removes the faulty branch.
+@usableFromInline package enum PlantedFault: String, Sendable, CaseIterable {
+  // Elections.
 
-    /// A replica sends its vote before the vote is durable, so it may vote twice in one term after
-    /// a crash.
-    case voteBeforePersist
-    /// A restarted node remembers its term but forgets its vote in that term.
-    case voteForgottenOnRestart
-    /// A replica votes for any candidate, no matter how short the candidate's log is.
-    case voteWithoutComparingLogs
-    /// A candidate becomes leader with only its own vote.
-    case electionWithoutMajority
-    /// A replica that has already voted in a term also votes for the next candidate.
-    case votesTwice
-    /// A replica does not retry after a failed pre-vote.
-    case campaignsOnce
-    /// A replica campaigns and grants pre-votes while its last vote is not yet durable.
-    case campaignsBeforeDurable
+  /// A replica sends its vote before the vote is durable, so it may vote twice in one term after
+  /// a crash.
+  case voteBeforePersist
+  /// A restarted node remembers its term but forgets its vote in that term.
+  case voteForgottenOnRestart
+  /// A replica votes for any candidate, no matter how short the candidate's log is.
+  case voteWithoutComparingLogs
+  /// A candidate becomes leader with only its own vote.
+  case electionWithoutMajority
+  /// A replica that has already voted in a term also votes for the next candidate.
+  case votesTwice
+  /// A replica does not retry after a failed pre-vote.
+  case campaignsOnce
+  /// A replica campaigns and grants pre-votes while its last vote is not yet durable.
+  case campaignsBeforeDurable
 
-    // Commit.
+  // Commit.
 
-    /// A leader counts its own copy of an entry toward the majority before that copy is durable.
-    case countLeaderBeforeDurable
-    /// A leader commits entries of earlier terms by counting replicas (Raft paper figure 8).
-    case commitOldTermByCounting
-    /// A leader commits up to the highest match index instead of the majority's match index.
-    case commitAtHighestMatch
-    /// An unconditional put is acknowledged to the client as soon as it is proposed.
-    case acknowledgeBeforeCommit
-    /// A follower acknowledges entries before they are durable in its log.
-    case acknowledgeBeforeDurable
-    /// A follower truncates uncommitted entries that an append overlaps, even without a conflict.
-    case truncateOnEveryAppend
-    /// When a leader appends an entry, it writes the preceding entry to its log a second time.
-    case leaderRewritesEntry
-    /// A leader does not resend appends that were lost in transit.
-    case lostAppendNotRepeated
-    /// Committed entries are applied before they are durable in the node's own log.
-    case appliedBeforeDurable
-    /// A follower that cannot apply entries keeps accepting new ones.
-    case backlogUnbounded
+  /// A leader counts its own copy of an entry toward the majority before that copy is durable.
+  case countLeaderBeforeDurable
+  /// A leader commits entries of earlier terms by counting replicas (Raft paper figure 8).
+  case commitOldTermByCounting
+  /// A leader commits up to the highest match index instead of the majority's match index.
+  case commitAtHighestMatch
+  /// An unconditional put is acknowledged to the client as soon as it is proposed.
+  case acknowledgeBeforeCommit
+  /// A follower acknowledges entries before they are durable in its log.
+  case acknowledgeBeforeDurable
+  /// A follower truncates uncommitted entries that an append overlaps, even without a conflict.
+  case truncateOnEveryAppend
+  /// When a leader appends an entry, it writes the preceding entry to its log a second time.
+  case leaderRewritesEntry
+  /// A leader does not resend appends that were lost in transit.
+  case lostAppendNotRepeated
+  /// Committed entries are applied before they are durable in the node's own log.
+  case appliedBeforeDurable
+  /// A follower that cannot apply entries keeps accepting new ones.
+  case backlogUnbounded
 
-    // Disk.
+  // Disk.
 
-    /// The log reports writes as durable but never syncs.
-    case skippedSync
-    /// A failed log sync is treated as successful.
-    case failedSyncIgnored
-    /// The driver reports log writes as durable before they are synced.
-    case persistedBeforeSync
-    /// A segment of the node's shared log is reused while one replica still needs it, because the
-    /// decision considers only the replica that needs the least log.
-    case neededSegmentRecycled
-    /// When a group's entries are copied to the end of the log to free old segments, only the first
-    /// log record is copied.
-    case rewriteCutShort
-    /// The log is compacted up to the applied index, although the state is not yet flushed that
-    /// far.
-    case compactedPastFlush
-    /// A replica switches to a received snapshot before that snapshot is durable.
-    case installBeforeDurable
+  /// The log reports writes as durable but never syncs.
+  case skippedSync
+  /// A failed log sync is treated as successful.
+  case failedSyncIgnored
+  /// The driver reports log writes as durable before they are synced.
+  case persistedBeforeSync
+  /// A segment of the node's shared log is reused while one replica still needs it, because the
+  /// decision considers only the replica that needs the least log.
+  case neededSegmentRecycled
+  /// When a group's entries are copied to the end of the log to free old segments, only the first
+  /// log record is copied.
+  case rewriteCutShort
+  /// The log is compacted up to the applied index, although the state is not yet flushed that
+  /// far.
+  case compactedPastFlush
+  /// A replica switches to a received snapshot before that snapshot is durable.
+  case installBeforeDurable
 
-    // Membership.
+  // Membership.
 
-    /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
-    /// node ID.
-    case lostDiskAdmitted
-    /// Rollback detection compares only how often a node was started on its data directory, and not
-    /// how much it had written.
-    case copyJudgedByStartCount
-    /// A restarted node forgets how far the logs of its peers had grown, so it cannot detect that a
-    /// peer was restored from an older copy.
-    case positionsForgotten
-    /// A node with an empty data directory participates without waiting for admission by its peers.
-    case formsWithoutAsking
-    /// The configuration in a snapshot omits one voter.
-    case snapshotLacksVoter
+  /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
+  /// node ID.
+  case lostDiskAdmitted
+  /// Rollback detection compares only how often a node was started on its data directory, and not
+  /// how much it had written.
+  case copyJudgedByStartCount
+  /// A restarted node forgets how far the logs of its peers had grown, so it cannot detect that a
+  /// peer was restored from an older copy.
+  case positionsForgotten
+  /// A node with an empty data directory participates without waiting for admission by its peers.
+  case formsWithoutAsking
+  /// The configuration in a snapshot omits one voter.
+  case snapshotLacksVoter
 
-    // Reads.
+  // Reads.
 
-    /// A leader serves lease reads after its lease has expired.
-    case leaseReadAfterLease
-    /// A replica that believes it is the leader serves reads without confirming that with a
-    /// majority.
-    case readWithoutMajority
-    /// A new leader serves reads before an entry of its own term is committed.
-    case readBeforeOwnTermCommit
-    /// A follower serves linearizable reads from its local state.
-    case readFromFollower
-    /// A replica serves a `session` read before it has applied everything that the session has
-    /// seen.
-    case sessionReadTooEarly
-    /// A follower computes its staleness from the arrival time of the leader's heartbeat, so it
-    /// ignores network delay.
-    case ageFromArrival
-    /// A leader tells a follower that it is up to date (by echoing the follower's timestamp) too
-    /// early. A majority has not yet confirmed that the leader still leads and knows the latest
-    /// commit index.
-    case echoBeforeConfirmation
+  /// A leader serves lease reads after its lease has expired.
+  case leaseReadAfterLease
+  /// A replica that believes it is the leader serves reads without confirming that with a
+  /// majority.
+  case readWithoutMajority
+  /// A new leader serves reads before an entry of its own term is committed.
+  case readBeforeOwnTermCommit
+  /// A follower serves linearizable reads from its local state.
+  case readFromFollower
+  /// A replica serves a `session` read before it has applied everything that the session has
+  /// seen.
+  case sessionReadTooEarly
+  /// A follower computes its staleness from the arrival time of the leader's heartbeat, so it
+  /// ignores network delay.
+  case ageFromArrival
+  /// A leader tells a follower that it is up to date (by echoing the follower's timestamp) too
+  /// early. A majority has not yet confirmed that the leader still leads and knows the latest
+  /// commit index.
+  case echoBeforeConfirmation
 
-    // State machine.
+  // State machine.
 
-    /// The condition of a conditional put is ignored.
-    case conditionIgnored
-    /// A retry is executed again, because client sessions are neither recorded nor checked.
-    case sessionsIgnored
-    /// A client session is evicted without recording the eviction. If that client retries, it is
-    /// treated as a new client instead of being rejected as expired.
-    case evictedWithoutFloor
-    /// A restart loses the last-use times of client sessions, so replicas evict different sessions.
-    case lastUseForgotten
-    /// A leader accepts any timestamp in a client ID, even one far in the future.
-    case creationTimeUnchecked
-    /// Retries are matched by sequence number alone, so a different command gets the first
-    /// command's result.
-    case fingerprintIgnored
-    /// A snapshot omits the client sessions, so a later retry takes effect twice.
-    case forgetSessionsInSnapshot
-    /// A snapshot omits some records.
-    case snapshotMissesRecords
-    /// A snapshot transfer resumes from chunks that were received for a different snapshot, because
-    /// indexes and digests are not compared.
-    case snapshotsMixed
-    /// Every eighth entry is applied twice.
-    case appliedTwice
-    /// One replica skips the effect of some entries.
-    case entrySkippedOnOneReplica
-    /// One replica skips the effect of exactly one entry; see `PlantedEntry`.
-    case oneEffectLost
-    /// Deletes are skipped when a node replays its log after a restart.
-    case deleteLostOnRestart
+  /// The condition of a conditional put is ignored.
+  case conditionIgnored
+  /// A retry is executed again, because client sessions are neither recorded nor checked.
+  case sessionsIgnored
+  /// A client session is evicted without recording the eviction. If that client retries, it is
+  /// treated as a new client instead of being rejected as expired.
+  case evictedWithoutFloor
+  /// A restart loses the last-use times of client sessions, so replicas evict different sessions.
+  case lastUseForgotten
+  /// A leader accepts any timestamp in a client ID, even one far in the future.
+  case creationTimeUnchecked
+  /// Retries are matched by sequence number alone, so a different command gets the first
+  /// command's result.
+  case fingerprintIgnored
+  /// A snapshot omits the client sessions, so a later retry takes effect twice.
+  case forgetSessionsInSnapshot
+  /// A snapshot omits some records.
+  case snapshotMissesRecords
+  /// A snapshot transfer resumes from chunks that were received for a different snapshot, because
+  /// indexes and digests are not compared.
+  case snapshotsMixed
+  /// Every eighth entry is applied twice.
+  case appliedTwice
+  /// One replica skips the effect of some entries.
+  case entrySkippedOnOneReplica
+  /// One replica skips the effect of exactly one entry; see `PlantedEntry`.
+  case oneEffectLost
+  /// Deletes are skipped when a node replays its log after a restart.
+  case deleteLostOnRestart
 
-    // Links.
+  // Links.
 
-    /// A link never reconnects after its first failure.
-    case linkNeverReconnects
-    /// A failed link always reconnects immediately, without back-off.
-    case linkWithoutBackoff
-    /// A link stays open although the peer has gone silent.
-    case silentPeerUnnoticed
-    /// A link waits for HELLO much longer than its configured timeout.
-    case helloAwaitedTooLong
-    /// A node sends a second HELLO instead of a PING.
-    case helloInsteadOfPing
+  /// A link never reconnects after its first failure.
+  case linkNeverReconnects
+  /// A failed link always reconnects immediately, without back-off.
+  case linkWithoutBackoff
+  /// A link stays open although the peer has gone silent.
+  case silentPeerUnnoticed
+  /// A link waits for HELLO much longer than its configured timeout.
+  case helloAwaitedTooLong
+  /// A node sends a second HELLO instead of a PING.
+  case helloInsteadOfPing
 
-    // Leaderless replication (ap keyspaces).
+  // Leaderless replication (ap keyspaces).
 
-    /// A hint for a replica is counted as that replica's acknowledgement of the write.
-    case hintCountedAsCopy
-    /// Tombstones are purged after two seconds, even if some replica has not received them.
-    case deletionForgottenByAge
-    /// Anti-entropy advances the stable time (up to which all replicas are known to agree) before
-    /// all replicas have received the records that they lack.
-    case committedBeforeExchange
-    /// A replica accepts updates from a coordinator at or below its write fence, the timestamp up
-    /// to which it has agreed to reject new writes.
-    case fenceIgnored
-    /// A replica confirms a write fence (its agreement to reject writes up to a timestamp) before
-    /// the fence is durable.
-    case fencedBeforeDurable
-    /// Log replay rejects updates that were valid when they were logged, because it checks them
-    /// against the latest write fence (the timestamp up to which new writes are rejected).
-    case fenceJudgedAtReplay
-    /// A replica reports to anti-entropy that its writes up to some timestamp have finished,
-    /// although one of them is still in flight.
-    case markAboveOpenWrite
-    /// Anti-entropy messages wrongly claim that the sender has seen every write that the round
-    /// covers. The receiver then treats values that the sender lacks as deleted.
-    case exchangeDeletes
-    /// The hybrid clock is reset at a restart and ignores the upper bound that it saved on disk, so
-    /// a timestamp can be assigned twice.
-    case versionGivenAgain
-    /// A write's causal context is treated as covering every version that the coordinator has.
-    case contextCoversUnseen
-    /// An update supersedes all earlier versions that its coordinator assigned to the key,
-    /// including versions that the client has not seen.
-    case claimCoversUnseen
-    /// A merge ignores the sender's stable time, up to which the sender has seen every write. Old
-    /// values that the sender has deleted or overwritten therefore survive.
-    case floorNotSeen
-    /// A message reports a newer stable time (up to which all replicas agree), but the receiver
-    /// processes the message without adopting that time first.
-    case commitNotTakenFirst
-    /// A merge receives only the last sibling of a record but treats it as the whole record.
-    case pieceMergedAsWhole
-    /// A `quorum` write is assigned its version without first querying the other replicas' clocks.
-    case writeWithoutClocks
-    /// A read returns before its result has been written back to a majority.
-    case readWithoutWriteBack
-    /// A read does not wait for writes that were acknowledged but are not yet applied.
-    case readBeforeApplied
-    /// If a replica never acknowledges an update, the update's bytes are counted as in flight
-    /// forever.
-    case updateCountedForever
-    /// Clocks and versions are accepted no matter how far in the future they are.
-    case futureClockAccepted
-    // Replica moves.
+  /// A hint for a replica is counted as that replica's acknowledgement of the write.
+  case hintCountedAsCopy
+  /// Tombstones are purged after two seconds, even if some replica has not received them.
+  case deletionForgottenByAge
+  /// Anti-entropy advances the stable time (up to which all replicas are known to agree) before
+  /// all replicas have received the records that they lack.
+  case committedBeforeExchange
+  /// A replica accepts updates from a coordinator at or below its write fence, the timestamp up
+  /// to which it has agreed to reject new writes.
+  case fenceIgnored
+  /// A replica confirms a write fence (its agreement to reject writes up to a timestamp) before
+  /// the fence is durable.
+  case fencedBeforeDurable
+  /// Log replay rejects updates that were valid when they were logged, because it checks them
+  /// against the latest write fence (the timestamp up to which new writes are rejected).
+  case fenceJudgedAtReplay
+  /// A replica reports to anti-entropy that its writes up to some timestamp have finished,
+  /// although one of them is still in flight.
+  case markAboveOpenWrite
+  /// Anti-entropy messages wrongly claim that the sender has seen every write that the round
+  /// covers. The receiver then treats values that the sender lacks as deleted.
+  case exchangeDeletes
+  /// The hybrid clock is reset at a restart and ignores the upper bound that it saved on disk, so
+  /// a timestamp can be assigned twice.
+  case versionGivenAgain
+  /// A write's causal context is treated as covering every version that the coordinator has.
+  case contextCoversUnseen
+  /// An update supersedes all earlier versions that its coordinator assigned to the key,
+  /// including versions that the client has not seen.
+  case claimCoversUnseen
+  /// A merge ignores the sender's stable time, up to which the sender has seen every write. Old
+  /// values that the sender has deleted or overwritten therefore survive.
+  case floorNotSeen
+  /// A message reports a newer stable time (up to which all replicas agree), but the receiver
+  /// processes the message without adopting that time first.
+  case commitNotTakenFirst
+  /// A merge receives only the last sibling of a record but treats it as the whole record.
+  case pieceMergedAsWhole
+  /// A `quorum` write is assigned its version without first querying the other replicas' clocks.
+  case writeWithoutClocks
+  /// A read returns before its result has been written back to a majority.
+  case readWithoutWriteBack
+  /// A read does not wait for writes that were acknowledged but are not yet applied.
+  case readBeforeApplied
+  /// If a replica never acknowledges an update, the update's bytes are counted as in flight
+  /// forever.
+  case updateCountedForever
+  /// Clocks and versions are accepted no matter how far in the future they are.
+  case futureClockAccepted
+  // Replica moves.
 
-    /// A new replica installs a snapshot that was taken before the replica joined the group. The
-    /// snapshot lists an earlier replica on the same node, and after a restart the new replica
-    /// wrongly adopts that earlier replica's ID.
-    case replicaTakenForAnother
-    /// After a crash, a node creates and removes replicas according to a possibly stale cluster
-    /// map.
-    case staleMapObeyed
-    /// Replicas accept requests from coordinators that use an outdated replica set.
-    case epochIgnored
-    /// The old replicas leave before the new replica has copied their data.
-    case joinerNotFilled
-    /// A node with a replacement disk recreates the lost disk's replicas, empty and under their old
-    /// IDs.
-    case lostReplicasMadeAnew
-    /// Elections use the last applied configuration instead of the last appended one.
-    case configurationAtApply
-    /// A removed replica is still asked for its vote, and the vote counts.
-    case removedReplicaVotes
-    /// Members that gossip reports as down are left out of the replica sets of ap partitions.
-    case gossipDecidesOwnership
-    /// Cluster IDs are not compared, so a node of another cluster at a member's address is
-    /// accepted.
-    case clustersMerged
-    /// While ap replicas are moving, operations need quorums of both the old and the new replicas.
-    /// With this fault, a quorum of the old replicas is enough.
-    case jointQuorumIgnored
+  /// A new replica installs a snapshot that was taken before the replica joined the group. The
+  /// snapshot lists an earlier replica on the same node, and after a restart the new replica
+  /// wrongly adopts that earlier replica's ID.
+  case replicaTakenForAnother
+  /// After a crash, a node creates and removes replicas according to a possibly stale cluster
+  /// map.
+  case staleMapObeyed
+  /// Replicas accept requests from coordinators that use an outdated replica set.
+  case epochIgnored
+  /// The old replicas leave before the new replica has copied their data.
+  case joinerNotFilled
+  /// A node with a replacement disk recreates the lost disk's replicas, empty and under their old
+  /// IDs.
+  case lostReplicasMadeAnew
+  /// Elections use the last applied configuration instead of the last appended one.
+  case configurationAtApply
+  /// A removed replica is still asked for its vote, and the vote counts.
+  case removedReplicaVotes
+  /// Members that gossip reports as down are left out of the replica sets of ap partitions.
+  case gossipDecidesOwnership
+  /// Cluster IDs are not compared, so a node of another cluster at a member's address is
+  /// accepted.
+  case clustersMerged
+  /// While ap replicas are moving, operations need quorums of both the old and the new replicas.
+  /// With this fault, a quorum of the old replicas is enough.
+  case jointQuorumIgnored
 
-    // Sagas.
+  // Sagas.
 
-    /// A new leader of a saga coordinator partition tells participants which sagas have ended
-    /// before it has loaded the list of running sagas.
-    case sagasJudgedEarly
-    /// A participant does not remember which saga steps it has already executed.
-    case sagaStepRepeated
+  /// A new leader of a saga coordinator partition tells participants which sagas have ended
+  /// before it has loaded the list of running sagas.
+  case sagasJudgedEarly
+  /// A participant does not remember which saga steps it has already executed.
+  case sagaStepRepeated
 
-    /// Whether rollback detection stays enabled with this fault. It is disabled for the other
-    /// faults so that their own checks catch them. Otherwise a log that loses acknowledged writes
-    /// would first be rejected as a rolled-back data directory.
-    package var comparesStarts: Bool {
-      self == .copyJudgedByStartCount || self == .positionsForgotten
-    }
+  // The driver.
 
-    /// Whether the fault is active on `node`. The two faults that skip entries on one replica are
-    /// planted only on node 2, so that it differs from the others.
-    package func isPlanted(in node: NodeID) -> Bool {
-      switch self {
-      case .entrySkippedOnOneReplica, .oneEffectLost: node.rawValue == 2
-      default: true
-      }
-    }
-  }
-
-  /// The log entry affected by a planted fault that targets a single entry.
-  package struct PlantedEntry: Hashable, Sendable {
-    package var group: GroupID
-    package var index: LogIndex
-
-    package init(group: GroupID = GroupID(1), index: LogIndex = LogIndex(20)) {
-      self.group = group
-      self.index = index
-    }
-  }
-#endif
+  /// The driver starts the reads of a client that is not reading its replies.
+  case congestionIgnored
+  /// The driver applies entries that waited for a lookup although a snapshot has replaced the
+  /// group's state in the meantime.
+  case lookupOutlivesState
+}
