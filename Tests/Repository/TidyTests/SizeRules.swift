@@ -11,8 +11,6 @@ enum Sizes {
       "every kind of entry in one place; what each does is decided by its parts",
     "Sources/Node/KVNodeCore/RaftGroup/RaftGroup.swift":
       "every input of an engine in one place; what each means is decided by its parts",
-    "Sources/Node/KVNodeCore/Host/Host.swift":
-      "every input of a host in one place; what each means is decided by its parts",
     "Sources/Node/KVNodeCore/Shard/Shard.swift":
       "every input of a shard in one place; the engines and the ap plane decide",
     "Sources/Node/KVNodeCore/AP/APReplica.swift":

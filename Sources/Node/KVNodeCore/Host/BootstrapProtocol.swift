@@ -104,7 +104,7 @@ struct BootstrapProtocol: Sendable {
     voters = Array(members.prefix(Limits.metaVoters))
     state =
       if !groups.isEmpty { .admitted } else if others.isEmpty { .forming } else {
-        .asking(Inquiry())
+        PlantedFault.formsWithoutAsking.isPlanted ? .forming : .asking(Inquiry())
       }
   }
 
@@ -229,23 +229,10 @@ struct BootstrapProtocol: Sendable {
     for (group, set) in map.replicaSets.enumerated() where group > 0 {
       // Do not recreate replicas that were on a lost disk. A replica move restores them.
       guard let id = set.replica(on: configuration.node),
-        map.member(configuration.node)?.hasLost(id) == false || makesLostReplicas
+        map.member(configuration.node)?.hasLost(id) == false
+          || PlantedFault.lostReplicasMadeAnew.isPlanted
       else { continue }
       shardInputs.append(.addReplica(GroupID(UInt32(group)), id, set))
     }
   }
-
-  private var makesLostReplicas: Bool {
-    #if PlantedFaults
-      return plantedFault == .lostReplicasMadeAnew
-    #else
-      return false
-    #endif
-  }
-
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-
-    mutating func skipQueries() { if case .asking = state { state = .forming } }
-  #endif
 }

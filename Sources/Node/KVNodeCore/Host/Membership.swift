@@ -232,7 +232,7 @@ struct Membership: Sendable {
     // admission.
     if hello.bootstrapState != .active, let member = map.member(hello.node),
       member.directoryID != 0,
-      member.directoryID != hello.directoryID, !admitsLostDisks
+      member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted
     {
       return Goaway(
         .wipedDisk,
@@ -269,21 +269,7 @@ struct Membership: Sendable {
   }
 
   private func isOfAnotherCluster(_ hello: Hello) -> Bool {
-    #if PlantedFaults
-      if plantedFault == .clustersMerged { return false }
-    #endif
+    if PlantedFault.clustersMerged.isPlanted { return false }
     return hello.clusterID != 0 && clusterID != 0 && hello.clusterID != clusterID
   }
-
-  private var admitsLostDisks: Bool {
-    #if PlantedFaults
-      return plantedFault == .lostDiskAdmitted
-    #else
-      return false
-    #endif
-  }
-
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
 }

@@ -35,7 +35,7 @@ struct PeerDirectory: Sendable {
   enum Change: Sendable {
     case none
     case validate(NodeID, Hello)
-    case up(NodeID, ConnectionID)
+    case up(NodeID, ConnectionID, Hello.BootstrapState)
     case down(NodeID, LinkEnd)
   }
 
@@ -128,9 +128,6 @@ struct PeerDirectory: Sendable {
         continue
       }
       var link = Link(dialing: .dialsAsNode, settings: .toNode, random: random.fork())
-      #if PlantedFaults
-        link.plantedFault = plantedFault
-      #endif
       let action = link.dial(now: now)
       peers.append(
         Peer(
@@ -244,7 +241,7 @@ struct PeerDirectory: Sendable {
     guard let connection = peers[at].connection, peers[at].link.isReady else { return .none }
     peers[at].record(hello)
     peers[at].since = now
-    return .up(node, connection)
+    return .up(node, connection, hello.bootstrapState)
   }
 
   mutating func tick(hello: Hello, now: Instant, _ outputs: inout NodeOutputs) -> [Change] {
@@ -272,17 +269,12 @@ struct PeerDirectory: Sendable {
     case .open:
       open(at, &outputs)
       return .none
+    case .sendPing where PlantedFault.helloInsteadOfPing.isPlanted: fallthrough
     case .sendHello:
       if let connection { outputs.send(hello, on: connection) }
       return .none
     case .validate(let hello): return .validate(peers[at].node, hello)
     case .sendPing:
-      #if PlantedFaults
-        if plantedFault == .helloInsteadOfPing, let connection {
-          outputs.send(hello, on: connection)
-          return .none
-        }
-      #endif
       if let connection { outputs.sendPing(on: connection) }
       return .none
     case .sendGoaway(let goaway):
@@ -323,13 +315,4 @@ struct PeerDirectory: Sendable {
     }
     peers[at].connection = nil
   }
-
-  #if PlantedFaults
-    private var plantedFault: PlantedFault?
-
-    mutating func plant(_ fault: PlantedFault) {
-      plantedFault = fault
-      for at in peers.indices { peers[at].link.plantedFault = fault }
-    }
-  #endif
 }

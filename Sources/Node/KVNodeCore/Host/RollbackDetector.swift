@@ -50,7 +50,10 @@ struct RollbackDetector: Sendable {
   private var saveAt: Instant?
   private var isSaving = false
 
-  init(_ history: DirectoryHistory) { self.history = history }
+  init(_ history: DirectoryHistory) {
+    self.history = history
+    if PlantedFault.positionsForgotten.isPlanted { self.history.peers = [] }
+  }
 
   /// Checks whether the member that sent `hello` runs on a rolled-back or duplicated data
   /// directory. `open` lists the connections that this node already has from a process with the
@@ -109,9 +112,7 @@ struct RollbackDetector: Sendable {
   }
 
   private func isOlder(_ starts: StartHistory, than seen: DirectoryHistory.Peer) -> Bool {
-    #if PlantedFaults
-      if plantedFault == .copyJudgedByStartCount { return starts.count < seen.start }
-    #endif
+    if PlantedFault.copyJudgedByStartCount.isPlanted { return starts.count < seen.start }
     return starts.lacks(start: seen.start, nonce: seen.nonce, position: seen.position)
   }
 
@@ -188,10 +189,4 @@ struct RollbackDetector: Sendable {
   }
 
   mutating func saved() { isSaving = false }
-
-  #if PlantedFaults
-    var plantedFault: PlantedFault? {
-      didSet { if plantedFault == .positionsForgotten { history.peers = [] } }
-    }
-  #endif
 }
