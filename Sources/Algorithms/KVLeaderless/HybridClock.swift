@@ -32,16 +32,6 @@ package struct HybridClock: Sendable {
   /// Timestamps received from other nodes advance the hybrid clock in either case.
   package var followsPhysical = true
 
-  #if PlantedFaults
-    private var plantedFault: PlantedFault?
-
-    /// Enables a planted fault. Call immediately after startup.
-    package mutating func plant(_ fault: PlantedFault) {
-      plantedFault = fault
-      if fault == .versionGivenAgain { time = .zero }
-    }
-  #endif
-
   /// Creates the clock at node startup.
   ///
   /// - Parameter ceiling: The highest upper bound on assigned timestamps found in the log.
@@ -50,6 +40,7 @@ package struct HybridClock: Sendable {
     time = max(ceiling, latest)
     self.ceiling = ceiling
     start = time
+    if PlantedFault.versionGivenAgain.isPlanted { time = .zero }
   }
 
   /// A time that all future timestamps from this clock will exceed, even after a crash. In an
@@ -87,12 +78,7 @@ package struct HybridClock: Sendable {
   ///   margin for nodes whose physical clocks are behind this node's.
   package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
-    #if PlantedFaults
-      if plantedFault == .versionGivenAgain {
-        time = next
-        return next
-      }
-    #endif
+    if PlantedFault.versionGivenAgain.isPlanted { return assign(next) }
     if let start {
       let near = HybridTime(milliseconds: physical)
         .adding(milliseconds: Limits.clockAheadMilliseconds / 2)
@@ -100,14 +86,16 @@ package struct HybridClock: Sendable {
       self.start = nil
     }
     guard next > time, next <= ceiling, next <= latestAccepted(physical) else { return nil }
+    return assign(next)
+  }
+
+  private mutating func assign(_ next: HybridTime) -> HybridTime {
     time = next
     return next
   }
 
   private func latestAccepted(_ physical: UInt64) -> HybridTime {
-    #if PlantedFaults
-      if plantedFault == .futureClockAccepted { return HybridTime(.max) }
-    #endif
+    if PlantedFault.futureClockAccepted.isPlanted { return HybridTime(.max) }
     return HybridTime(milliseconds: physical).adding(milliseconds: Limits.clockAheadMilliseconds)
   }
 

@@ -65,18 +65,17 @@ struct PersistentState: Sendable {
     durability.hardStateChanged()
   }
 
-  #if PlantedFaults
-    mutating func forgetVote() { hardState.vote = nil }
+  /// Planted fault: allows a second vote in the current term.
+  mutating func forgetVote() { hardState.vote = nil }
 
-    /// Planted fault: makes the next persist request also rewrite the entry before its first entry.
-    /// This applies only if that entry is from the current term and comes after `commit`.
-    mutating func writeAgain(after commit: LogIndex) {
-      guard let from = durability.dirtyFrom, from.previous > commit,
-        from.previous >= log.tailFirst, log.term(at: from.previous) == term
-      else { return }
-      durability.appended(from: from.previous)
-    }
-  #endif
+  /// Planted fault: makes the next persist request also rewrite the entry before its first entry.
+  /// This applies only if that entry is from the current term and comes after `commit`.
+  mutating func writeAgain(after commit: LogIndex) {
+    guard let from = durability.dirtyFrom, from.previous > commit,
+      from.previous >= log.tailFirst, log.term(at: from.previous) == term
+    else { return }
+    durability.appended(from: from.previous)
+  }
 
   // MARK: Log
 

@@ -48,6 +48,13 @@ extension RaftCore {
     }
   }
 
+  /// Whether the latest term and vote are durable. Until they are, this replica neither requests
+  /// nor grants pre-votes.
+  private var isVoteDurable: Bool {
+    if PlantedFault.campaignsBeforeDurable.isPlanted { return true }
+    return persistent.durability.outstandingHardState == nil
+  }
+
   /// Advances to the next term and requests votes. The requests are held until the new term and
   /// this replica's own vote are durable.
   private mutating func startElection(
@@ -102,9 +109,7 @@ extension RaftCore {
       handlePreVoteRequest(request, term: term, from: from, now: now, into: &outputs)
       return
     }
-    #if PlantedFaults
-      if has(.votesTwice) { persistent.forgetVote() }
-    #endif
+    if PlantedFault.votesTwice.isPlanted { persistent.forgetVote() }
     let isFree: Bool
     if let vote = persistent.hardState.vote {
       isFree = vote == from
@@ -127,9 +132,7 @@ extension RaftCore {
   }
 
   private var votePersistToken: PersistToken? {
-    #if PlantedFaults
-      if has(.voteBeforePersist) { return nil }
-    #endif
+    if PlantedFault.voteBeforePersist.isPlanted { return nil }
     return persistent.durability.outstanding
   }
 
@@ -156,14 +159,25 @@ extension RaftCore {
   /// Returns whether the candidate's log is at least as up to date as the local log, comparing the
   /// last term first and then the last index (Raft paper §5.4.1).
   private func isUpToDate(_ request: RaftMessage.VoteRequest) -> Bool {
-    #if PlantedFaults
-      if has(.voteWithoutComparingLogs) { return true }
-    #endif
+    if PlantedFault.voteWithoutComparingLogs.isPlanted { return true }
     return (request.lastTerm, request.lastIndex)
       >= (persistent.log.lastTerm, persistent.log.lastIndex)
   }
 
   // MARK: Counting votes
+
+  /// The configuration that determines the voters in an election: the latest one in the candidate's
+  /// log, whether or not it is committed (Raft paper §6).
+  private var electorate: GroupConfiguration {
+    if PlantedFault.configurationAtApply.isPlanted { return appliedConfiguration }
+    if PlantedFault.removedReplicaVotes.isPlanted, !configuration.isJoint { return allKnownVoters }
+    return configuration
+  }
+
+  private var electionOutcome: VoteTally.Outcome {
+    if PlantedFault.removedReplicaVotes.isPlanted, hasEnoughVotesFromAnyReplicas { return .won }
+    return election.outcome(in: electorate)
+  }
 
   mutating func handleVoteResponse(
     _ response: RaftMessage.VoteResponse, term: Term, from: ReplicaID, now: Instant,
@@ -202,10 +216,7 @@ extension RaftCore {
   }
 
   private mutating func decideElection(now: Instant, into outputs: inout RaftOutputs) {
-    #if PlantedFaults
-      if has(.electionWithoutMajority) { return becomeLeader(now: now, into: &outputs) }
-    #endif
-    switch electionOutcome {
+    switch PlantedFault.electionWithoutMajority.isPlanted ? .won : electionOutcome {
     case .won: becomeLeader(now: now, into: &outputs)
     case .lost: loseElection(now: now, into: &outputs)
     case .pending: break
@@ -215,5 +226,22 @@ extension RaftCore {
   private mutating func loseElection(now: Instant, into outputs: inout RaftOutputs) {
     becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
     election.rearmAfterFailure(now: now)
+  }
+
+  // MARK: Used only by planted faults
+
+  private var appliedConfiguration: GroupConfiguration {
+    let known = persistent.log.outline.configurations
+    return known.last { $0.index <= appliedIndex }?.configuration ?? configuration
+  }
+
+  private var allKnownVoters: GroupConfiguration {
+    let removed = persistent.log.outline.configurations.flatMap(\.configuration.outgoing)
+    return GroupConfiguration(voters: configuration.voters + removed)
+  }
+
+  private var hasEnoughVotesFromAnyReplicas: Bool {
+    !configuration.isJoint
+      && election.grantedBy.count >= Quorum.size(of: configuration.voters.count)
   }
 }

@@ -40,9 +40,7 @@ extension RaftCore {
       reject(request, from: from, into: &outputs)
       return
     }
-    #if PlantedFaults
-      truncateAnyway(request.entries, into: &outputs)
-    #endif
+    if PlantedFault.truncateOnEveryAppend.isPlanted { truncateOverlap(request, into: &outputs) }
     let acceptsEntries = !volatile.condition.contains(.refusesEntries)
     switch persistent.merge(
       acceptsEntries ? request.entries : [], commitIndex: volatile.commitIndex, into: &outputs)
@@ -68,20 +66,19 @@ extension RaftCore {
   }
 
   private var entriesPersistToken: PersistToken? {
-    #if PlantedFaults
-      if has(.acknowledgeBeforeDurable) { return nil }
-    #endif
+    if PlantedFault.acknowledgeBeforeDurable.isPlanted { return nil }
     return persistent.durability.outstanding
   }
 
-  #if PlantedFaults
-    private mutating func truncateAnyway(_ entries: [LogEntry], into outputs: inout RaftOutputs) {
-      guard has(.truncateOnEveryAppend), let first = entries.first,
-        first.index > volatile.commitIndex, first.index <= persistent.log.lastIndex
-      else { return }
-      persistent.truncate(after: first.index.previous, into: &outputs)
-    }
-  #endif
+  /// Planted fault: truncates the uncommitted entries that `request` overlaps.
+  private mutating func truncateOverlap(
+    _ request: RaftMessage.AppendRequest, into outputs: inout RaftOutputs
+  ) {
+    guard let first = request.entries.first?.index, first > volatile.commitIndex,
+      first <= persistent.log.lastIndex
+    else { return }
+    persistent.truncate(after: first.previous, into: &outputs)
+  }
 
   /// Checks that the request's indexes are contiguous, its terms do not decrease, and its
   /// configurations decode. A request that fails the check comes from a faulty peer and is dropped.
@@ -145,9 +142,9 @@ extension RaftCore {
   }
 
   private func echoed(by heartbeat: RaftMessage.Heartbeat, now: Instant) -> FollowerStamp? {
-    #if PlantedFaults
-      if has(.ageFromArrival) { return heartbeat.echo.map { _ in volatile.stamp(at: now) } }
-    #endif
+    if PlantedFault.ageFromArrival.isPlanted, heartbeat.echo != nil {
+      return volatile.stamp(at: now)
+    }
     return heartbeat.echo
   }
 

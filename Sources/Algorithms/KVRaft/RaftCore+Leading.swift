@@ -43,6 +43,9 @@ extension RaftCore {
   /// Returns the time at which a majority, including this replica, was last heard from.
   func majorityContact(now: Instant) -> Instant { replication.majorityContact(now: now) }
 
+  /// Planted fault: writes an uncommitted entry of the current term a second time.
+  mutating func rewriteEntry() { persistent.writeAgain(after: volatile.commitIndex) }
+
   // MARK: Responses
 
   mutating func handleAppendResponse(
@@ -64,13 +67,19 @@ extension RaftCore {
     guard roleState.isLeader, let position = replication.position(of: from) else { return }
     recordResponse(fromPeerAt: position, round: response.round, now: now, into: &outputs)
     if let stamp = response.stamp {
-      replication.received(
-        stamp, fromPeerAt: position, during: stampArrivalRound, confirmed: rounds.confirmed)
+      // The timestamp is echoed to the follower only after a majority has confirmed a later round.
+      let round = PlantedFault.echoBeforeConfirmation.isPlanted ? 0 : rounds.current
+      replication.received(stamp, fromPeerAt: position, during: round, confirmed: rounds.confirmed)
     }
     replication.noteCondition(response.condition, ofPeerAt: position)
-    guard checksForLostAppends(atPeerAt: position) else { return }
+    if PlantedFault.lostAppendNotRepeated.isPlanted, isReplicating(toPeerAt: position) { return }
+    // A heartbeat response triggers the check for lost appends.
     replication.receiveHeartbeatResponse(
       fromPeerAt: position, log: persistent.log, header, now: now, into: &outputs)
+  }
+
+  private func isReplicating(toPeerAt position: Int) -> Bool {
+    replication.peers[position].state == .replicate
   }
 
   mutating func handleSnapshotEnd(
@@ -111,36 +120,25 @@ extension RaftCore {
   /// §5.4.2, figure 8).
   mutating func advanceCommitByMajority(now: Instant, into outputs: inout RaftOutputs) {
     let held = heldByMajority
-    guard held > volatile.commitIndex, leadership.hasCommittedInOwnTerm(held) || commitsOldTerms
+    guard held > volatile.commitIndex,
+      leadership.hasCommittedInOwnTerm(held) || PlantedFault.commitOldTermByCounting.isPlanted
     else { return }
     advanceCommit(to: held, into: &outputs)
     followUpCommit(now: now, into: &outputs)
   }
 
   private var heldByMajority: LogIndex {
-    #if PlantedFaults
-      if has(.commitAtHighestMatch) {
-        return replication.peers.map(\.match).reduce(ownMatch, max)
-      }
-    #endif
+    if PlantedFault.commitAtHighestMatch.isPlanted { return highestMatch }
     return replication.majorityMatch(own: ownMatch)
   }
+
+  private var highestMatch: LogIndex { replication.peers.map(\.match).reduce(ownMatch, max) }
 
   /// The last index at which the leader counts itself toward a majority. Only durable entries
   /// count, so the leader may trail its followers.
   private var ownMatch: LogIndex {
-    #if PlantedFaults
-      if has(.countLeaderBeforeDurable) { return persistent.log.lastIndex }
-    #endif
+    if PlantedFault.countLeaderBeforeDurable.isPlanted { return persistent.log.lastIndex }
     return persistent.stableIndex
-  }
-
-  private var commitsOldTerms: Bool {
-    #if PlantedFaults
-      return has(.commitOldTermByCounting)
-    #else
-      return false
-    #endif
   }
 
   /// Continues a membership change once its configuration is committed. The leader leaves a joint

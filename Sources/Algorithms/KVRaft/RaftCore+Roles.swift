@@ -38,9 +38,7 @@ extension RaftCore {
     election.beginCount()
     election.record(true, from: id)
     election.rearmAfterFailure(now: now)
-    #if PlantedFaults
-      if has(.campaignsOnce) { election.disableTimer() }
-    #endif
+    if PlantedFault.campaignsOnce.isPlanted { election.disableTimer() }
   }
 
   /// Advances to the next term and votes for this replica. The vote counts only once it is durable,

@@ -49,9 +49,7 @@ extension RaftCore {
   /// an earlier leader may have committed more than this leader knows, even if a majority follows
   /// this leader.
   private var roundForEchoes: UInt64? {
-    #if PlantedFaults
-      if has(.echoBeforeConfirmation) { return rounds.current }
-    #endif
+    if PlantedFault.echoBeforeConfirmation.isPlanted { return rounds.current }
     return leadership.hasCommittedInOwnTerm(volatile.commitIndex) ? rounds.confirmed : nil
   }
 
@@ -63,9 +61,7 @@ extension RaftCore {
   }
 
   private var majorityRound: UInt64 {
-    #if PlantedFaults
-      if has(.readWithoutMajority) { return rounds.current }
-    #endif
+    if PlantedFault.readWithoutMajority.isPlanted { return rounds.current }
     return replication.majorityRound(own: rounds.current)
   }
 
@@ -73,16 +69,7 @@ extension RaftCore {
   /// current term is committed, the commit index may be lower than an index that an earlier leader
   /// acknowledged to clients (dissertation §6.4, step 1).
   private var readIndexForNewRound: LogIndex? {
-    #if PlantedFaults
-      if has(.readBeforeOwnTermCommit) { return volatile.commitIndex }
-    #endif
+    if PlantedFault.readBeforeOwnTermCommit.isPlanted { return volatile.commitIndex }
     return leadership.hasCommittedInOwnTerm(volatile.commitIndex) ? volatile.commitIndex : nil
-  }
-
-  func hasLease(now: Instant) -> Bool {
-    #if PlantedFaults
-      if has(.leaseReadAfterLease) { return rounds.hasEndlessLease }
-    #endif
-    return rounds.hasLease(now: now)
   }
 }

@@ -63,11 +63,6 @@ package struct RaftCore: Sendable {
   var replication: Replication
   var rounds: ReadRounds
   var leadership: Leadership = .none
-  #if PlantedFaults
-    package var plantedFault: PlantedFault?
-    /// Protocol violations that would have crashed a build without planted faults.
-    package internal(set) var violations: [String] = []
-  #endif
 
   package init(
     group: GroupID, id: ReplicaID, settings: RaftSettings, recovery: RaftRecovery,
@@ -267,7 +262,7 @@ package struct RaftCore: Sendable {
   /// Returns the index that must be applied before a linearizable lease read (dissertation §6.4.1).
   /// Returns `nil` if there is no valid lease; use `requestRead` in that case.
   package func leaseRead(now: Instant) -> LogIndex? {
-    hasCommittedInOwnTerm && hasLease(now: now) ? volatile.commitIndex : nil
+    hasCommittedInOwnTerm && rounds.hasLease(now: now) ? volatile.commitIndex : nil
   }
 
   // MARK: - Flushing and storage
@@ -275,7 +270,9 @@ package struct RaftCore: Sendable {
   /// Ends an event loop iteration. Emits one persist request for all changes, starts a heartbeat
   /// round for the new reads, and sends appends for the new proposals.
   package mutating func flush(now: Instant, into outputs: inout RaftOutputs) {
-    var batch = emitPersist(into: &outputs)
+    // A leader never rewrites an entry in its own log (Raft paper §5.3).
+    if PlantedFault.leaderRewritesEntry.isPlanted, roleState.isLeader { rewriteEntry() }
+    var batch = persistent.emitPersist(into: &outputs)
     guard roleState.isLeader else { return }
     startReadRound(now: now, into: &outputs)
     replication.sendEntries(
@@ -320,8 +317,8 @@ package struct RaftCore: Sendable {
 
   /// Returns the next committed and locally durable entries to apply. Each is returned only once.
   package mutating func nextToApply(maxBytes: Int) -> NextToApply {
-    let ready = volatile.readyToApply(stable: applicableThrough)
-    guard let (from, through) = ready else { return .nothing }
+    let stable = PlantedFault.appliedBeforeDurable.isPlanted ? lastIndex : stableIndex
+    guard let (from, through) = volatile.readyToApply(stable: stable) else { return .nothing }
     guard from >= persistent.log.tailFirst else {
       let end = min(through, persistent.log.tailFirst.previous)
       volatile.markDispatched(through: end)

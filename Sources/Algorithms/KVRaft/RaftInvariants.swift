@@ -2,25 +2,16 @@ internal import KVBase
 
 /// Invariant checks for one replica.
 extension RaftCore {
-  /// Crashes because another replica violated the Raft protocol. If a fault is planted, records the
-  /// violation for the checks to find and returns false instead.
-  mutating func protocolViolation(_ message: String) -> Bool {
-    #if PlantedFaults
-      if plantedFault != nil {
-        if violations.count < 64 { violations.append(describe(message)) }
-        return false
-      }
-    #endif
+  /// Crashes because another replica violated the Raft protocol. If a fault is planted, returns
+  /// false instead, so that the fault is left for the checks to find.
+  func protocolViolation(_ message: String) -> Bool {
+    if PlantedFault.isAnyPlanted { return false }
     preconditionFailure(describe(message))
   }
 
   private func describe(_ message: String) -> String {
     "group \(group), replica \(id), term \(persistent.term): \(message)"
   }
-
-  #if PlantedFaults
-    func has(_ fault: PlantedFault) -> Bool { plantedFault == fault }
-  #endif
 
   /// Checks the invariants of each component and the invariants between components.
   func checkComponents() {

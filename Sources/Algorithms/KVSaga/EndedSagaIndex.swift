@@ -30,7 +30,7 @@ struct EndedSagaIndex: Sendable {
 
   /// Returns whether `id` is so old that a saga with this ID may have run and been purged.
   func isExpired(_ id: SagaID) -> Bool {
-    guard let floorMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
+    guard let floorMilliseconds, !PlantedFault.idStartsAnew.isPlanted else { return false }
     return id.createdMilliseconds <= floorMilliseconds
   }
 

@@ -52,6 +52,13 @@ package enum FaultPlanting {
       try body()
     }
   #endif
+
+  /// Activates a fault with the default target entry while `body` runs.
+  package static func with<Value>(
+    fault: PlantedFault?, _ body: () throws -> Value
+  ) rethrows -> Value {
+    try with(fault.map { Plant($0) }, body)
+  }
 }
 
 extension PlantedFault {
@@ -64,11 +71,25 @@ extension PlantedFault {
     #endif
   }
 
-  @usableFromInline var isActive: Bool { FaultPlanting.active?.fault == self }
+  /// Whether any fault is active.
+  @inlinable @inline(__always) package static var isAnyPlanted: Bool {
+    #if PlantedFaults
+      isAnyActive
+    #else
+      false
+    #endif
+  }
 
   /// Whether this fault is active and targets the given log entry.
-  package func targets(_ index: LogIndex, of group: GroupID) -> Bool {
-    isPlanted && FaultPlanting.active.map { $0.group == group && $0.index == index } == true
+  @inlinable @inline(__always) package func targets(_ index: LogIndex, of group: GroupID) -> Bool {
+    isPlanted && Self.isTarget(index, of: group)
+  }
+
+  @usableFromInline var isActive: Bool { FaultPlanting.active?.fault == self }
+  @usableFromInline static var isAnyActive: Bool { FaultPlanting.active != nil }
+
+  @usableFromInline static func isTarget(_ index: LogIndex, of group: GroupID) -> Bool {
+    FaultPlanting.active.map { $0.group == group && $0.index == index } ?? false
   }
 
   /// Whether rollback detection stays enabled with this fault. It is disabled for the other faults

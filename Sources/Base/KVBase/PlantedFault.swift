@@ -130,7 +130,7 @@
   case appliedTwice
   /// One replica skips the effect of some entries.
   case entrySkippedOnOneReplica
-  /// One replica skips the effect of exactly one entry; see `PlantedEntry`.
+  /// One replica skips the effect of exactly one entry; see `targets`.
   case oneEffectLost
   /// Deletes are skipped when a node replays its log after a restart.
   case deleteLostOnRestart
@@ -199,6 +199,7 @@
   case updateCountedForever
   /// Clocks and versions are accepted no matter how far in the future they are.
   case futureClockAccepted
+
   // Replica moves.
 
   /// A new replica installs a snapshot that was taken before the replica joined the group. The
@@ -235,6 +236,49 @@
   case sagasJudgedEarly
   /// A participant does not remember which saga steps it has already executed.
   case sagaStepRepeated
+
+  // The saga rules, which are checked against a model without a cluster.
+
+  /// A compensation takes effect every time that it is delivered.
+  case undoneTwice
+  /// A step takes effect although it was cancelled before it arrived.
+  case fenceForgotten
+  /// A lock is not released when its saga ends.
+  case lockLeftBehind
+  /// The step after the pivot is sent before the pivot has completed.
+  case pivotNotAwaited
+  /// A participant forgets a step as soon as the saga ends or restarts, although duplicates of
+  /// the step can still arrive.
+  case rowRemovedEarly
+  /// A step that timed out is treated as rejected, so it is not compensated.
+  case silenceTakenForRefusal
+  /// Readers see a saga's writes to a locked key before the lock is released.
+  case pendingShown
+  /// A coordinator tells participants that a saga has ended while it is still running.
+  case watermarkPassesLive
+  /// A saga that restarts after a conflict loses its original start time, which is its
+  /// priority in conflicts.
+  case ageForgotten
+  /// A key does not record the oldest saga that is waiting for it.
+  case reservationForgotten
+  /// After a saga restarts, a delayed end message from the earlier attempt removes the new
+  /// attempt's write intent.
+  case markOfSaga
+  /// A participant does not record that a step hit a conflict, so a duplicate of the step may
+  /// take effect later.
+  case diedWithoutRow
+  /// A compensation restores the previous value even if the key has been written since.
+  case undoOverwrites
+  /// Other sagas can add to a locked record.
+  case lockShared
+  /// An abort compensates the acknowledged steps but not the step in flight.
+  case abortForgetsLastStep
+  /// A pivot that timed out is treated as rejected.
+  case pivotTakenForRefused
+  /// A step in an ap keyspace is written with a new version each time that it is sent.
+  case versionGivenAnew
+  /// A saga ID can start a second saga once the first one has been purged.
+  case idStartsAnew
 
   // The driver.
 

@@ -60,9 +60,6 @@ package struct Link: Sendable {
   /// For an outbound link, whether the owner wants it to be connected.
   private var isWanted: Bool
   private(set) var backoff: Backoff
-  #if PlantedFaults
-    package var plantedFault: PlantedFault?
-  #endif
 
   /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
@@ -114,11 +111,16 @@ package struct Link: Sendable {
     case .greeting(let greeting): return greeting.giveUpAt
     case .ready(let ready):
       guard ready.isMonitored else { return nil }
-      let end = noticesSilence ? ready.silentSince + settings.silenceLimit : .distantFuture
+      let end = silenceDeadline(ready)
       return pingDeadline(ready).map { min($0, end) } ?? end
     case .draining(let draining): return draining.giveUpAt
     case .backingOff(let until): return settings.staysConnected ? until : nil
     }
+  }
+
+  private func silenceDeadline(_ ready: Ready) -> Instant {
+    if PlantedFault.silentPeerUnnoticed.isPlanted, side != .accepted { return .distantFuture }
+    return ready.silentSince + settings.silenceLimit
   }
 
   private func pingDeadline(_ ready: Ready) -> Instant? {
@@ -142,7 +144,7 @@ package struct Link: Sendable {
   /// Ends the back-off early, if `staysConnected`, because the other side showed a sign of life.
   package mutating func otherSideAppeared(now: Instant) -> LinkAction {
     switch state {
-    case .backingOff where settings.staysConnected && reconnects:
+    case .backingOff where settings.staysConnected && !PlantedFault.linkNeverReconnects.isPlanted:
       backoff.reset()
       return open(now)
     case .idle, .connecting, .greeting, .ready, .draining, .backingOff: return .none
@@ -160,7 +162,8 @@ package struct Link: Sendable {
   package mutating func opened(now: Instant) -> LinkAction {
     switch state {
     case .connecting:
-      state = .greeting(Greeting(giveUpAt: now + greetingLimit))
+      let limit = settings.helloTimeout * (PlantedFault.helloAwaitedTooLong.isPlanted ? 100 : 1)
+      state = .greeting(Greeting(giveUpAt: now + limit))
       return .sendHello
     case .idle, .greeting, .ready, .draining, .backingOff: return .none
     }
@@ -298,9 +301,7 @@ package struct Link: Sendable {
       return now >= greeting.giveUpAt ? endGreeting(now) : .none
     case .ready(var ready):
       guard ready.isMonitored else { return .none }
-      if noticesSilence, now >= ready.silentSince + settings.silenceLimit {
-        return end(.silence, .close, now)
-      }
+      if now >= silenceDeadline(ready) { return end(.silence, .close, now) }
       guard let due = pingDeadline(ready), now >= due else { return .none }
       ready.pingedAt = now
       state = .ready(ready)
@@ -383,9 +384,9 @@ package struct Link: Sendable {
       state = .idle
       return .end(end)
     }
-    if !reconnects {
+    if PlantedFault.linkNeverReconnects.isPlanted {
       state = .backingOff(until: .distantFuture)
-    } else if (isStable && cause.isNetworkFailure) || !backsOff {
+    } else if (isStable && cause.isNetworkFailure) || PlantedFault.linkWithoutBackoff.isPlanted {
       state = .idle
       if settings.staysConnected {
         end.reopens = true

@@ -43,11 +43,10 @@ package struct LogGroups: Sendable, Hashable {
     }
   }
 
-  #if PlantedFaults
-    mutating func forgetVotes() {
-      for group in sorted.map(\.group) { logs[group]?.hardState.vote = nil }
-    }
-  #endif
+  /// Planted fault: erases every group's vote.
+  mutating func forgetVotes() {
+    for group in sorted.map(\.group) { logs[group]?.hardState.vote = nil }
+  }
 
   private static func unknown(_ group: GroupID) -> StorageError {
     .misuse("the log has no group \(group): write a reset record first to create the group")

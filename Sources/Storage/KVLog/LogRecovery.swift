@@ -68,10 +68,8 @@ struct LogRecovery<Directory: SegmentDirectory> {
     }
   }
 
-  #if PlantedFaults
-    mutating func forgetVotes() { groups.forgetVotes() }
-    mutating func plant(_ fault: PlantedFault?) { state.plantedFault = fault }
-  #endif
+  /// Planted fault: erases the recovered votes.
+  mutating func forgetVotes() { groups.forgetVotes() }
 
   private func open(
     _ sequence: UInt64

@@ -61,9 +61,6 @@ final class RecordIndex<File: SegmentFile>: Sendable {
     var statistics = LogStatistics()
     /// Cached result of `findOldestNeeded`. It is reset whenever the result may have changed.
     private var oldestNeeded: OldestNeeded = .unknown
-    #if PlantedFaults
-      var plantedFault: PlantedFault?
-    #endif
   }
 
   private enum OldestNeeded {
@@ -110,13 +107,9 @@ extension RecordIndex.State {
 
   private func combine(_ position: LogPosition?, into oldest: inout LogPosition?) {
     guard let position else { return }
-    #if PlantedFaults
-      if plantedFault == .neededSegmentRecycled {
-        oldest = oldest.map { max($0, position) } ?? position
-        return
-      }
-    #endif
-    oldest = oldest.map { min($0, position) } ?? position
+    let other = oldest ?? position
+    oldest =
+      PlantedFault.neededSegmentRecycled.isPlanted ? max(other, position) : min(other, position)
   }
 
   /// Returns the segment that contains `position`, or `nil` if that segment has been recycled.

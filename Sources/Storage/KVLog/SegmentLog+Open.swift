@@ -27,9 +27,6 @@ extension SegmentLog {
       from: SegmentWriter.Spare(name: name, file: file), in: directory)
     var state = RecordIndex<Directory.File>.State()
     state.segments = [active]
-    #if PlantedFaults
-      state.plantedFault = options.plantedFault
-    #endif
     var writer = SegmentWriter(
       directory: directory, identity: identity, options: options,
       index: RecordIndex(state), groups: groups, active: active, isSealed: true, spares: [],
@@ -47,10 +44,7 @@ extension SegmentLog {
     var recovery = LogRecovery(
       directory: directory, identity: identity, segmentBytes: options.segmentBytes)
     try recovery.run()
-    #if PlantedFaults
-      if options.plantedFault == .voteForgottenOnRestart { recovery.forgetVotes() }
-      recovery.plant(options.plantedFault)
-    #endif
+    if PlantedFault.voteForgottenOnRestart.isPlanted { recovery.forgetVotes() }
     guard let active = recovery.state.segments.last else {
       preconditionFailure("the recovered log has no segments")
     }

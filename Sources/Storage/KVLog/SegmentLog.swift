@@ -9,9 +9,6 @@ package struct LogOptions: Sendable {
   /// The seed for the per-segment salts that are mixed into checksums. It is random on a real node
   /// and fixed if a run must be reproducible, as in simulations.
   package var saltSeed: UInt64
-  #if PlantedFaults
-    package var plantedFault: PlantedFault?
-  #endif
 
   package init(segmentBytes: Int = 16 << 20, keptSpares: Int = 2, saltSeed: UInt64) {
     precondition(
@@ -97,25 +94,18 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
   }
 
   package func sync() throws(StorageError) {
-    #if PlantedFaults
-      if plantedFault == .skippedSync { return }
-      if plantedFault == .failedSyncIgnored {
-        return writer.withLock { $0.syncIgnoringFailure() }
-      }
-    #endif
+    if PlantedFault.skippedSync.isPlanted { return }
+    if PlantedFault.failedSyncIgnored.isPlanted { return syncIgnoringFailure() }
     try withWriter { (writer) throws(StorageError) in try writer.sync() }
   }
 
   package func seal() throws(StorageError) {
-    #if PlantedFaults
-      if plantedFault == .skippedSync || plantedFault == .failedSyncIgnored { return }
-    #endif
+    if PlantedFault.skippedSync.isPlanted || PlantedFault.failedSyncIgnored.isPlanted { return }
     try withWriter { (writer) throws(StorageError) in try writer.seal() }
   }
 
-  #if PlantedFaults
-    package var plantedFault: PlantedFault? { options.plantedFault }
-  #endif
+  /// Planted fault: treats a failed sync as successful.
+  private func syncIgnoringFailure() { writer.withLock { $0.syncIgnoringFailure() } }
 
   private func withWriter<R: Sendable>(
     _ body: (inout SegmentWriter<Directory>) throws(StorageError) -> R
@@ -154,9 +144,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
       records += part.records.map(\.record)
       next = part.next
     }
-    #if PlantedFaults
-      if plantedFault == .rewriteCutShort { records = Array(records.prefix(1)) }
-    #endif
+    if PlantedFault.rewriteCutShort.isPlanted { records = Array(records.prefix(1)) }
     try append(records)
   }
 

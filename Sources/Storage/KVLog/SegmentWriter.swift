@@ -151,11 +151,10 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
       salt: active.salt, in: &buffer)
   }
 
-  #if PlantedFaults
-    mutating func syncIgnoringFailure() {
-      do { try sync() } catch { synced = active.end }
-    }
-  #endif
+  /// Planted fault: treats a failed sync as successful.
+  mutating func syncIgnoringFailure() {
+    do { try sync() } catch { synced = active.end }
+  }
 
   /// Ends the active segment and starts the next one, with a checkpoint of all replicas and space
   /// for a batch of `room` bytes. Then recycles the segments that no replica needs.

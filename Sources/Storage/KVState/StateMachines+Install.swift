@@ -94,11 +94,8 @@ extension StateMachines {
     }
     var batch = Store.Batch()
     do throws(WireError) {
-      #if PlantedFaults
-        let chunk = install.disguise(try SnapshotFormat.decode(bytes), plantedFault)
-      #else
-        let chunk = try SnapshotFormat.decode(bytes)
-      #endif
+      var chunk = try SnapshotFormat.decode(bytes)
+      if PlantedFault.snapshotsMixed.isPlanted { install.disguise(&chunk) }
       guard try install.accept(chunk, group: group) else { return nil }
       let prefix = StateKey(group, generation).prefix
       install.bytes += bytes.count
@@ -204,17 +201,11 @@ extension StateMachines {
 }
 
 extension Installation {
-  #if PlantedFaults
-    /// Makes a chunk of a different snapshot look like a chunk of the snapshot being installed.
-    fileprivate func disguise(_ chunk: SnapshotChunk, _ fault: PlantedFault?) -> SnapshotChunk {
-      guard fault == .snapshotsMixed, chunk.sequence > 0 else { return chunk }
-      var disguised = chunk
-      disguised.index = index
-      disguised.term = term
-      disguised.digestBefore = digest
-      return disguised
-    }
-  #endif
+  /// Planted fault: makes a chunk of another snapshot look like a chunk of this one.
+  fileprivate func disguise(_ chunk: inout SnapshotChunk) {
+    guard chunk.sequence > 0 else { return }
+    (chunk.index, chunk.term, chunk.digestBefore) = (index, term, digest)
+  }
 
   /// Validates a chunk against the earlier chunks and records it. Returns false if the chunk was
   /// already accepted.

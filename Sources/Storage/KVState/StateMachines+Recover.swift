@@ -56,9 +56,7 @@ extension StateMachines {
     _ group: GroupID, generation: Generation, log: (base: LogIndex, last: LogIndex),
     configuration: GroupConfiguration?
   ) throws(StorageError) -> GroupStatus {
-    #if PlantedFaults
-      replayedThrough[group] = log.last
-    #endif
+    if PlantedFault.deleteLostOnRestart.isPlanted { applier.replayedThrough[group] = log.last }
     guard let status = try open(group, generation: generation) else {
       guard log.base == .zero, let configuration else {
         throw .damaged(
@@ -75,6 +73,12 @@ extension StateMachines {
           + "is at entry \(status.appliedIndex), but its log holds entries \(log.base.next) to "
           + "\(log.last)): \(DirectoryAdvice.mixed)")
     }
+    if PlantedFault.lastUseForgotten.isPlanted { forgetLastUses(of: group) }
     return status
+  }
+
+  /// Planted fault: erases the last-use index of every client session.
+  private func forgetLastUses(of group: GroupID) {
+    if let slot = groups.slot(of: group) { groups[slot: slot].sessions.forgetLastUses() }
   }
 }

@@ -45,13 +45,6 @@ package final class StateMachines<Store: StateStore> {
   package let store: Store
   /// Maximum number of client sessions per group. Must be the same on all replicas.
   package let sessionLimit: Int
-  #if PlantedFaults
-    /// A deliberate bug, used to verify that the checks detect it.
-    package var plantedFault: PlantedFault?
-    package var plantedEntry = PlantedEntry()
-    /// Each group's last log index at startup. Entries up to this index are being replayed.
-    package var replayedThrough: [GroupID: LogIndex] = [:]
-  #endif
 
   var groups = GroupSlots<GroupState>()
   var installs: [GroupID: Installation<Store.Loader>] = [:]
@@ -63,7 +56,7 @@ package final class StateMachines<Store: StateStore> {
   /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
-  private var applier = BatchApplier<Store>()
+  var applier = BatchApplier<Store>()
 
   /// A simulation can pass a small `sessionLimit`, so that sessions are evicted constantly.
   package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
@@ -87,12 +80,6 @@ package final class StateMachines<Store: StateStore> {
   private func apply(
     _ requests: [ApplyRequest], tier: ReadTier
   ) throws(StorageError) -> ApplyOutcome {
-    #if PlantedFaults
-      if plantedFault == .lastUseForgotten { forgetLastUses() }
-      applier.plantedFault = plantedFault
-      applier.plantedEntry = plantedEntry
-      applier.replayedThrough = replayedThrough
-    #endif
     let outcome = try applier.apply(requests, to: &groups, of: store, tier: tier)
     guard !applier.touched.isEmpty else {
       applier.end()
@@ -117,18 +104,6 @@ package final class StateMachines<Store: StateStore> {
     applier.end()
     return outcome
   }
-
-  #if PlantedFaults
-    /// Planted fault: erases the last-use index of every session. Runs in the first apply after
-    /// startup, because faults are planted only after the groups have been opened.
-    private func forgetLastUses() {
-      for group in replayedThrough.keys.sorted() {
-        guard let slot = groups.slot(of: group) else { continue }
-        groups[slot: slot].sessions.forgetLastUses()
-      }
-      replayedThrough = [:]
-    }
-  #endif
 
   /// Opens the given copy (generation) of a group's state, or returns `nil` if the store does not
   /// have it. Deletes the group's other generations, which an interrupted snapshot installation may

@@ -90,10 +90,8 @@ struct ElectionState: Sendable {
     }
   }
 
-  #if PlantedFaults
-    /// Planted fault: never campaigns again, unless a message from a leader resets the timer.
-    mutating func disableTimer() { deadline = .distantFuture }
-  #endif
+  /// Planted fault: never campaigns again, unless a message from a leader resets the timer.
+  mutating func disableTimer() { deadline = .distantFuture }
 
   /// Records that this replica became a candidate and started to write its own vote.
   mutating func campaignBegan(now: Instant) {

@@ -98,12 +98,9 @@ struct ReadRounds: Sendable {
 
   // MARK: Lease
 
-  func hasLease(now: Instant) -> Bool { !isLeaseRevoked && now < leaseUntil }
-
-  #if PlantedFaults
-    /// Planted fault: whether the lease would be valid if leases never expired.
-    var hasEndlessLease: Bool { !isLeaseRevoked }
-  #endif
+  func hasLease(now: Instant) -> Bool {
+    !isLeaseRevoked && (now < leaseUntil || PlantedFault.leaseReadAfterLease.isPlanted)
+  }
 
   mutating func revokeLease() { isLeaseRevoked = true }
 

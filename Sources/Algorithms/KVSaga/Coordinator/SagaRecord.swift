@@ -124,8 +124,8 @@ package struct SagaRecord: Hashable, Sendable {
       note(.timedOut, number)
       cause = .timedOut(step: number)
       compensate(
-        mayHaveRun: !SagaFault.silenceTakenForRefusal.isPlanted, restarts: false)
-    case .pivot where SagaFault.pivotTakenForRefused.isPlanted:
+        mayHaveRun: !PlantedFault.silenceTakenForRefusal.isPlanted, restarts: false)
+    case .pivot where PlantedFault.pivotTakenForRefused.isPlanted:
       compensate(mayHaveRun: false, restarts: false)
     case .pivot:
       running.isCancelling = true
@@ -181,7 +181,7 @@ package struct SagaRecord: Hashable, Sendable {
   /// Records the version that an ap replica reserved for the step. Only the first one is kept.
   package mutating func handleVersion(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step,
-      running.version == nil || SagaFault.versionGivenAnew.isPlanted, operations[number].isAP
+      running.version == nil || PlantedFault.versionGivenAnew.isPlanted, operations[number].isAP
     else { return }
     running.version = version
     state = .running(running)
@@ -378,7 +378,7 @@ package struct SagaRecord: Hashable, Sendable {
         state = .running(running)
       } else {
         cause = .aborted(step: running.step)
-        compensate(mayHaveRun: !SagaFault.abortForgetsLastStep.isPlanted, restarts: false)
+        compensate(mayHaveRun: !PlantedFault.abortForgetsLastStep.isPlanted, restarts: false)
       }
     case .compensating(var undoing):
       note(.aborted, cause?.step ?? 0)

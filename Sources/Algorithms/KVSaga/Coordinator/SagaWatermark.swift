@@ -22,7 +22,7 @@ package struct SagaWatermark: Hashable, Sendable {
     live: [LogIndex], applied: LogIndex, limit: Int = Limits.unfinishedSagasNamed
   ) {
     var rising = live.sorted()
-    if SagaFault.watermarkPassesLive.isPlanted, !rising.isEmpty { rising.removeFirst() }
+    if PlantedFault.watermarkPassesLive.isPlanted, !rising.isEmpty { rising.removeFirst() }
     unfinished = Array(rising.prefix(limit))
     through = rising.count > limit ? unfinished[limit - 1] : applied
   }

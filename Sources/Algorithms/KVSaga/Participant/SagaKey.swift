@@ -89,10 +89,10 @@ package struct SagaKey: Hashable, Sendable {
   mutating func admits(_ step: SagaStep) -> Bool {
     let others = intents.filter { $0.run != step.run }
     let isOpen =
-      others.allSatisfy { $0.isShared && !$0.isLock || SagaFault.lockShared.isPlanted }
+      others.allSatisfy { $0.isShared && !$0.isLock || PlantedFault.lockShared.isPlanted }
       && step.operation.isShared
     if !others.isEmpty, !isOpen {
-      if reservation.map({ step.age < $0.age }) ?? !SagaFault.reservationForgotten.isPlanted {
+      if reservation.map({ step.age < $0.age }) ?? !PlantedFault.reservationForgotten.isPlanted {
         reservation = Reservation(age: step.age, saga: step.saga)
       }
       return false
@@ -133,8 +133,8 @@ package struct SagaKey: Hashable, Sendable {
   /// restart, so its reservation of the key is removed too.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     intents.removeAll {
-      ($0.run == run || $0.saga == saga && SagaFault.markOfSaga.isPlanted)
-        && !($0.isLock && SagaFault.lockLeftBehind.isPlanted)
+      ($0.run == run || $0.saga == saga && PlantedFault.markOfSaga.isPlanted)
+        && !($0.isLock && PlantedFault.lockLeftBehind.isPlanted)
     }
     if isFinal, reservation?.saga == saga { reservation = nil }
   }

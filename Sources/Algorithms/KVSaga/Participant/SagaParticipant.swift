@@ -34,7 +34,9 @@ package struct SagaParticipant: Sendable {
   // MARK: Steps
 
   package mutating func step(_ step: SagaStep) -> SagaStepResponse {
-    if let row, !isReopened(row, by: step), !(row.isClosed && SagaFault.rowRemovedEarly.isPlanted) {
+    if let row, !isReopened(row, by: step),
+      !(row.isClosed && PlantedFault.rowRemovedEarly.isPlanted)
+    {
       return response(row, to: step)
     }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
@@ -42,7 +44,7 @@ package struct SagaParticipant: Sendable {
     if step.operation.role == .retriable {
       if key.isBusy(for: step) { return .busy }
     } else if !key.admits(step) {
-      if !SagaFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
+      if !PlantedFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
       return .died(isNext: key.reservation?.saga == step.saga)
     }
     guard record?.value.count ?? 0 <= Limits.sagaValueBytes else {
@@ -68,7 +70,7 @@ package struct SagaParticipant: Sendable {
   /// Returns whether `step` is a new attempt at a step that was rejected, so that it must be
   /// executed again.
   private func isReopened(_ row: SagaRow, by step: SagaStep) -> Bool {
-    if case .cancelled = row.state, SagaFault.fenceForgotten.isPlanted { return true }
+    if case .cancelled = row.state, PlantedFault.fenceForgotten.isPlanted { return true }
     guard case .refused = row.state else { return false }
     return step.attempt > row.attempt && !row.isClosed
   }
@@ -89,7 +91,7 @@ package struct SagaParticipant: Sendable {
 
   /// Makes the saga's record visible to readers, or keeps it pending if the key is locked.
   private mutating func updateVisibility() {
-    if key.lock == nil || SagaFault.pendingShown.isPlanted {
+    if key.lock == nil || PlantedFault.pendingShown.isPlanted {
       key.pending = nil
       visibleRecord = record
     } else {
@@ -115,7 +117,7 @@ package struct SagaParticipant: Sendable {
       // Use the maximum attempt number, so that a delayed retry of the step is not executed.
       self.row?.attempt = .max
       return .never
-    case .undone where !SagaFault.undoneTwice.isPlanted: return .undone
+    case .undone where !PlantedFault.undoneTwice.isPlanted: return .undone
     case .applied where row.isClosed: return .closed
     case .applied(let result), .undone(let result):
       if !isDropped {
@@ -139,7 +141,7 @@ package struct SagaParticipant: Sendable {
       key.stepCompensated(row, isAddition: mutation.kind == .add, at: index)
       return nil
     }
-    if key.origin == row.origin || SagaFault.undoOverwrites.isPlanted {
+    if key.origin == row.origin || PlantedFault.undoOverwrites.isPlanted {
       // Restore the old value under a new version, so that a reader that saw the step's write never
       // sees the version go backwards. If readers still see the old record, keep its version.
       record =

@@ -1,20 +1,15 @@
 import KVBase
-import KVSaga
 
 /// The `saga-rules` profile of `jepsen-lite sim`.
 extension SagaRulesRun {
   package static let profile = "saga-rules"
 
   /// Performs a mix of short and long model runs from one seed. This profile has no simulated
-  /// clock, so `seconds` is used as the number of runs. `plant` names a `SagaFault` to enable.
+  /// clock, so `seconds` is used as the number of runs. `plant` names a `PlantedFault` to enable.
   package static func report(seed: UInt64, seconds: UInt64, plant: String?) -> SimulationReport {
-    #if PlantedFaults
-      return SagaFault.$planted.withValue(plant.flatMap { SagaFault(rawValue: $0) }) {
-        report(seed: seed, seconds: seconds)
-      }
-    #else
-      return report(seed: seed, seconds: seconds)
-    #endif
+    FaultPlanting.with(fault: plant.flatMap { PlantedFault(rawValue: $0) }) {
+      report(seed: seed, seconds: seconds)
+    }
   }
 
   private static func report(seed: UInt64, seconds: UInt64) -> SimulationReport {

@@ -11,9 +11,6 @@ struct APApplier<Store: StateStore> {
   var tier = ReadTier.all
   /// Limit on the `weight` of one replica's `RecentKeys`.
   var maxRecentKeys = 0
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
   private var batch = Store.Batch()
   private var writes = APBatchWrites()
   private var scratch = RowScratch()
@@ -37,9 +34,7 @@ struct APApplier<Store: StateStore> {
   mutating func apply(
     _ entry: APEntry, to state: inout APState, _ store: Store
   ) throws(StorageError) -> Bool {
-    #if PlantedFaults
-      forgetByAge(&state)
-    #endif
+    if PlantedFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
     switch entry {
     case .update(let record, let floor, let hints):
       guard !state.isDropped(record.name.keyspace) else { return true }
@@ -103,21 +98,19 @@ struct APApplier<Store: StateStore> {
     if state.recent.weight > maxRecentKeys { state.forgetRecentKeys() }
   }
 
-  #if PlantedFaults
-    private mutating func forgetByAge(_ state: inout APState) {
-      guard plantedFault == .deletionForgottenByAge else { return }
-      let latest = state.progress.latest.milliseconds
-      let age = HybridTime(milliseconds: max(latest, 2_000) - 2_000)
-      for (name, policy, due) in state.recent.deletions(before: age) {
-        let hash = digests.hash(of: name)
-        batch.delete(key: state.key.record(name.keyspace, name.key))
-        writes.note(state.partition, name, APRecord(policy))
-        setDue(due, name, isPresent: false, &state)
-        let position = state.recent.position(of: name, hash: hash)
-        state.recent.set(name, hash: hash, at: position, to: nil)
-      }
+  /// Planted fault: purges the tombstones that are older than two seconds.
+  private mutating func forgetByAge(_ state: inout APState) {
+    let latest = state.progress.latest.milliseconds
+    let age = HybridTime(milliseconds: max(latest, 2_000) - 2_000)
+    for (name, policy, due) in state.recent.deletions(before: age) {
+      let hash = digests.hash(of: name)
+      batch.delete(key: state.key.record(name.keyspace, name.key))
+      writes.note(state.partition, name, APRecord(policy))
+      setDue(due, name, isPresent: false, &state)
+      let position = state.recent.position(of: name, hash: hash)
+      state.recent.set(name, hash: hash, at: position, to: nil)
     }
-  #endif
+  }
 
   private mutating func addHint(
     _ replica: ReplicaID, _ name: KeyName, hash: UInt64, bytes: UInt32, _ state: inout APState

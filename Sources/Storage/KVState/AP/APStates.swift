@@ -32,10 +32,6 @@ package final class APStates<Store: StateStore> {
   private var runningTasks: [PartitionID] = []
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   let published = Locked<[PartitionID: PublishedAPState]>([:])
-  #if PlantedFaults
-    /// A deliberate bug to enable, to verify that the simulator's checks detect it.
-    package var plantedFault: PlantedFault?
-  #endif
 
   /// `recentKeyLimit` is the total number of recently written keys to track in memory. Pass a lower
   /// value than the default to test overflow.
@@ -85,9 +81,6 @@ package final class APStates<Store: StateStore> {
   ) throws(StorageError) -> APApplyOutcome {
     var outcome = APApplyOutcome()
     applier.tier = tier
-    #if PlantedFaults
-      applier.plantedFault = plantedFault
-    #endif
     var touched = applyFinishedTasks()
     for request in requests {
       let slot = try slot(of: request.partition)

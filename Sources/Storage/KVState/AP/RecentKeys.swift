@@ -63,18 +63,17 @@ struct RecentKeys {
   func due(at position: Int) -> PurgeTime? { elements[position].record.due }
   func bytes(at position: Int) -> UInt32 { elements[position].record.bytes }
 
-  #if PlantedFaults
-    func deletions(
-      before time: HybridTime
-    ) -> [(name: KeyName, policy: ConflictPolicy, due: PurgeTime)] {
-      elements.compactMap { element in
-        guard !element.isFree, let due = element.record.due, due.isDeletion, due.time < time else {
-          return nil
-        }
-        return (element.name, element.record.outline == nil ? .lastWriteWins : .siblings, due)
+  /// Planted fault: lists the tombstones that are older than `time`.
+  func deletions(
+    before time: HybridTime
+  ) -> [(name: KeyName, policy: ConflictPolicy, due: PurgeTime)] {
+    elements.compactMap { element in
+      guard !element.isFree, let due = element.record.due, due.isDeletion, due.time < time else {
+        return nil
       }
+      return (element.name, element.record.outline == nil ? .lastWriteWins : .siblings, due)
     }
-  #endif
+  }
 
   /// Marks the table as complete: it now has every recently written key.
   mutating func complete() { unknownThrough = .zero }

@@ -31,11 +31,9 @@ struct BatchApplier<Store: StateStore> {
     var saga: SagaEntry?
   }
 
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-    var plantedEntry = PlantedEntry()
-    var replayedThrough: [GroupID: LogIndex] = [:]
-  #endif
+  /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
+  /// active.
+  var replayedThrough: [GroupID: LogIndex] = [:]
 
   /// Fills the batch. The caller then calls `write` and `end`.
   mutating func apply(
@@ -197,11 +195,9 @@ struct BatchApplier<Store: StateStore> {
       state.changed.insert(.configuration)
       return .done
     }
-    #if PlantedFaults
-      if plantedFault == .appliedTwice, entry.index.rawValue % 8 == 0 {
-        _ = try execute(command, at: entry.index, position, on: &state, store)
-      }
-    #endif
+    if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
+      _ = try execute(command, at: entry.index, position, on: &state, store)
+    }
     return try applyOnce(command, of: entry, position, to: &state, store)
   }
 
@@ -212,11 +208,7 @@ struct BatchApplier<Store: StateStore> {
   ) throws(StorageError) -> CommandResult {
     let index = entry.index
     let command = decoded.command
-    var hasSession = command.session.client != .none
-    #if PlantedFaults
-      if plantedFault == .sessionsIgnored { hasSession = false }
-    #endif
-    guard hasSession else {
+    guard command.session.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
       return try execute(decoded, at: index, position, on: &state, store)
     }
     if case .endSession = command.body {
@@ -226,9 +218,6 @@ struct BatchApplier<Store: StateStore> {
     let use = SessionUse(
       stamp: command.session, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
       index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
-    #if PlantedFaults
-      state.sessions.plantedFault = plantedFault
-    #endif
     switch state.sessions.admit(use) {
     case .respond(let result):
       return result
@@ -293,9 +282,7 @@ struct BatchApplier<Store: StateStore> {
   ) throws(StorageError) -> CommandResult {
     let current = try current(keyspace, key, of: state, store)
     prefetchedRecord = .none
-    #if PlantedFaults
-      let mutation = planted(mutation)
-    #endif
+    let mutation = PlantedFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation
     let effect = mutation.effect(on: current, at: index)
     if write(effect.change, keyspace, key, at: index, on: state) {
       let record: Record? =
@@ -331,9 +318,7 @@ struct BatchApplier<Store: StateStore> {
     case .message(let message, let watermark):
       let (keyspace, key) = (message.operation.keyspace, message.operation.key)
       let isDropped = state.isDropped(keyspace)
-      #if PlantedFaults
-        if plantedFault == .sagaStepRepeated { state.sagas.forgetSteps() }
-      #endif
+      if PlantedFault.sagaStepRepeated.isPlanted { state.sagas.forgetSteps() }
       let before = isDropped ? nil : try current(keyspace, key, of: state, store)
       prefetchedRecord = .none
       let after = state.sagas.execute(
@@ -431,37 +416,29 @@ struct BatchApplier<Store: StateStore> {
     _ change: MutationEffect.Change, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
     on state: GroupState
   ) -> Bool {
-    #if PlantedFaults
-      if isSkipped(change, at: index, of: state.group) { return false }
-    #endif
+    if PlantedFault.oneEffectLost.targets(index, of: state.group) { return false }
     switch change {
     case .none: return false
+    case .put where PlantedFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5:
+      return false
+    case .delete where PlantedFault.deleteLostOnRestart.isPlanted && isReplayed(index, state):
+      return false
     case .put(let value): write(Record(version: index, value: value), keyspace, key, of: state)
     case .delete: write(nil, keyspace, key, of: state)
     }
     return true
   }
 
-  #if PlantedFaults
-    private func planted(_ mutation: KeyMutation) -> KeyMutation {
-      guard plantedFault == .conditionIgnored, case .put(var put) = mutation else {
-        return mutation
-      }
-      put.condition = .always
-      return .put(put)
-    }
+  /// Planted fault: removes the condition of a put.
+  private func unconditional(_ mutation: KeyMutation) -> KeyMutation {
+    guard case .put(var put) = mutation else { return mutation }
+    put.condition = .always
+    return .put(put)
+  }
 
-    private func isSkipped(
-      _ change: MutationEffect.Change, at index: LogIndex, of group: GroupID
-    ) -> Bool {
-      switch (change, plantedFault) {
-      case (.put, .entrySkippedOnOneReplica): index.rawValue % 8 == 5
-      case (_, .oneEffectLost): index == plantedEntry.index && group == plantedEntry.group
-      case (.delete, .deleteLostOnRestart): index <= replayedThrough[group] ?? .zero
-      default: false
-      }
-    }
-  #endif
+  private func isReplayed(_ index: LogIndex, _ state: GroupState) -> Bool {
+    index <= replayedThrough[state.group] ?? .zero
+  }
 }
 
 extension RecordFormat {

@@ -111,9 +111,8 @@ struct SagaTable {
     change(name) { key.encode(into: &$0) }
   }
 
-  #if PlantedFaults
-    mutating func forgetSteps() { steps = [:] }
-  #endif
+  /// Planted fault: erases the record of executed steps.
+  mutating func forgetSteps() { steps = [:] }
 
   // MARK: Participant
 

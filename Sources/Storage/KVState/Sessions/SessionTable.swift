@@ -52,9 +52,6 @@ struct SessionTable {
   private let resultLimit: Int
   /// Total number of cached results in all sessions.
   private var resultCount = 0
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
 
   /// Clients whose sessions the current batch changed, without duplicates. The batch may also have
   /// evicted some of them.
@@ -113,9 +110,7 @@ struct SessionTable {
   }
 
   private func isSame(_ kept: CachedResult, _ use: SessionUse) -> Bool {
-    #if PlantedFaults
-      if plantedFault == .fingerprintIgnored { return true }
-    #endif
+    if PlantedFault.fingerprintIgnored.isPlanted { return true }
     return kept.fingerprint == use.fingerprint
   }
 
@@ -197,9 +192,7 @@ struct SessionTable {
     resultCount -= sessions.remove(at: position).results.count
     ranks.remove(at: position)
     evicted.append(client)
-    #if PlantedFaults
-      if plantedFault == .evictedWithoutFloor { return }
-    #endif
+    if PlantedFault.evictedWithoutFloor.isPlanted { return }
     floorMilliseconds = max(floorMilliseconds, client.createdMilliseconds)
   }
 
@@ -245,14 +238,13 @@ struct SessionTable {
     evicted.removeAll(keepingCapacity: true)
   }
 
-  #if PlantedFaults
-    mutating func forgetLastUses() {
-      for position in ranks.indices {
-        sessions[position].use(at: .zero)
-        ranks[position] = sessions[position].evictionRank
-      }
+  /// Planted fault: erases the last-use index of every session.
+  mutating func forgetLastUses() {
+    for position in ranks.indices {
+      sessions[position].use(at: .zero)
+      ranks[position] = sessions[position].evictionRank
     }
-  #endif
+  }
 
   /// At startup, applies a change that was recorded after the session was last stored in full.
   /// Returns the session's array index.

@@ -12,16 +12,13 @@ package final class SnapshotReader<View: StateView> {
   /// The client sessions, which are sent in client order. They are not scanned from the store like
   /// records, because a stored session may lack its latest changes (see `SessionJournal`).
   private let sessions: SessionTable
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
 
-  init(_ state: GroupState, view: View, forgettingSessions: Bool) {
+  init(_ state: GroupState, view: View) {
     group = state.group
     status = state.status
     key = state.key
     self.view = view
-    sessions = forgettingSessions ? SessionTable() : state.sessions
+    sessions = PlantedFault.forgetSessionsInSnapshot.isPlanted ? SessionTable() : state.sessions
     header = SnapshotHeader(
       progress: state.progress, configuration: state.configuration, dropped: state.dropped,
       meta: state.meta, sessionCount: UInt32(sessions.count))
@@ -41,10 +38,11 @@ package final class SnapshotReader<View: StateView> {
     } catch {
       throw .misuse("invalid cursor for a snapshot of \(group): \(error)")
     }
+    let header = PlantedFault.snapshotLacksVoter.isPlanted ? headerLackingVoter : header
     var writer = SnapshotFormat.Writer(
       group: group, index: header.progress.index, term: header.progress.term,
       sequence: from.sequence, digestBefore: from.digest,
-      head: from.sequence == 0 ? firstChunkHeader : nil, capacity: min(maxBytes, Limits.frameBytes))
+      head: from.sequence == 0 ? header : nil, capacity: min(maxBytes, Limits.frameBytes))
     var following = try appendSessions(from: from.suffix, to: &writer, maxBytes: maxBytes)
     if following == nil {
       following = try appendRecords(from: from.suffix, to: &writer, maxBytes: maxBytes)
@@ -60,18 +58,13 @@ package final class SnapshotReader<View: StateView> {
     return (bytes, next.encoded)
   }
 
-  /// The header to send in the first chunk.
-  private var firstChunkHeader: SnapshotHeader {
-    #if PlantedFaults
-      if plantedFault == .snapshotLacksVoter {
-        var other = header
-        other.configuration = GroupConfiguration(
-          voters: header.configuration.voters.dropLast(), learners: header.configuration.learners,
-          move: header.configuration.move)
-        return other
-      }
-    #endif
-    return header
+  /// Planted fault: the header without its last voter.
+  private var headerLackingVoter: SnapshotHeader {
+    var other = header
+    other.configuration = GroupConfiguration(
+      voters: header.configuration.voters.dropLast(), learners: header.configuration.learners,
+      move: header.configuration.move)
+    return other
   }
 
   /// Appends sessions, starting at the key `suffix` (a store key without its prefix). Returns the
@@ -110,9 +103,7 @@ package final class SnapshotReader<View: StateView> {
     var following: Bytes?
     try view.scan(from: from, to: key.end, descending: false) { stored, value in
       let suffix = StateKey.suffix(of: stored)
-      #if PlantedFaults
-        if plantedFault == .snapshotMissesRecords, XXH3.hash(suffix) % 4 == 0 { return true }
-      #endif
+      if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
       if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
       following = suffix
       return false
@@ -130,19 +121,11 @@ extension StateMachines {
   package func beginSnapshot(
     _ group: GroupID
   ) throws(StorageError) -> SnapshotReader<Store.View>? {
-    var forgettingSessions = false
-    #if PlantedFaults
-      forgettingSessions = plantedFault == .forgetSessionsInSnapshot
-    #endif
     while let seen = published.withLock({ $0[group] }) {
       // Load everything from the view, because the in-memory state may be one batch ahead of it.
       let view = try store.makeView()
       if let state = try load(group, seen.generation, from: view) {
-        let reader = SnapshotReader(state, view: view, forgettingSessions: forgettingSessions)
-        #if PlantedFaults
-          reader.plantedFault = plantedFault
-        #endif
-        return reader
+        return SnapshotReader(state, view: view)
       }
       // The view lacks the group's state. That is expected if the group's generation changed in the
       // meantime, because a snapshot was installed or the replica was removed, so retry. Otherwise
