@@ -5,7 +5,7 @@ internal import KVWire
 
 /// Decides from the responses of peers whether this node may run its replicas. A new node needs
 /// admission (`BootstrapProtocol`), a restarted node waits for its peers' checks (`Participation`),
-/// and a final rejection stops the node. `StartupMonitor` describes what the node is waiting for.
+/// and a final rejection stops the node. `StartupMonitor` describes the reason for a wait.
 struct Readiness: Sendable {
   /// The cluster has removed or rejected this node.
   typealias Ban = (reason: String, cause: Participation.FenceCause)
