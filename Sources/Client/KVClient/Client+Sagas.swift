@@ -11,6 +11,7 @@ extension Client {
   /// carries a timestamp. If this machine's clock differs from the nodes' clocks, the request may
   /// be refused and is then resent with a corrected timestamp.
   private static let maximumStartAttempts = 8
+  private static let mapRefetchPause = Duration.milliseconds(20)
 
   /// Starts a saga from a JSON definition. Once this method returns, the cluster keeps running the
   /// saga even if the client or a node fails.
@@ -153,7 +154,14 @@ extension Client {
   private func plan(
     _ definition: SagaDefinition, inputs: [String: String], _ options: Options
   ) async throws(KVError) -> SagaPlan {
-    let keyspaces = try await map(options.core()).map.keyspaces
+    let names = Set(definition.steps.map(\.mutation.keyspace))
+    var keyspaces = try await map(options.core()).map.keyspaces
+    // The first map may come from a node that lags. Refetches prefer the meta group's leader.
+    for _ in 0..<ClientSettings.mapRefetches where !names.isSubset(of: keyspaces.map(\.name)) {
+      // If the task is cancelled during the pause, the fetch reports it.
+      try? await Task.sleep(for: Self.mapRefetchPause)
+      keyspaces = try await map(options.core()).map.keyspaces
+    }
     do throws(SagaProblem) {
       return try definition.plan(
         inputs: inputs, createdMilliseconds: SystemClock.wallMilliseconds()

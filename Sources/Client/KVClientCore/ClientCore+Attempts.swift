@@ -148,9 +148,7 @@ extension ClientCore {
       return false
     }
     calls[slot].keyspaceMisses += 1
-    // A node's cluster map may lag, so refetch it up to three times before reporting that the
-    // keyspace does not exist.
-    if calls[slot].keyspaceMisses <= 3 { return waitForMap(slot, now) }
+    if calls[slot].keyspaceMisses <= ClientSettings.mapRefetches { return waitForMap(slot, now) }
     let name = calls[slot].options.keyspace
     let failure = Failure(
       .notFound, .unknownKeyspace, notStarted: true,

@@ -29,6 +29,9 @@ package struct ClientSettings: Sendable {
   /// The minimum time from a successful internal fetch of the cluster map to the next internal
   /// fetch. A `map` call by the application is not delayed.
   package var mapInterval: TimeAmount = .milliseconds(20)
+  /// A node's cluster map may lag, so a call refetches the map this many times before it reports
+  /// that a keyspace does not exist.
+  package static let mapRefetches = 3
 
   package init(endpoints: [Endpoint]) {
     self.endpoints = endpoints

@@ -61,6 +61,23 @@ import Testing
     #expect(error?.kind == .cancelled && error?.outcome == .rejected)
   }
 
+  @Test(arguments: 0...4)
+  func aSagaRefetchesAMapThatLacksItsKeyspace(staleMaps: Int) async throws {
+    try await with { server, client in
+      server.shared.withLock { $0.staleMaps = staleMaps }
+      var saga = SagaBuilder("count")
+      saga.add("counter", 1, as: SagaStepOptions(keyspace: "new"))
+      do throws(KVError) {
+        try await client.startSaga(saga)
+        #expect(staleMaps <= 3)
+      } catch {
+        #expect(staleMaps > 3)
+        #expect(error.kind == .invalidArgument && error.message.contains("unknown keyspace 'new'"))
+      }
+      #expect(server.shared.withLock { $0.maps } == min(staleMaps + 1, 4))
+    }
+  }
+
   @Test func conditionsAreErrorsWithTheVersionThatWasThere() async throws {
     try await with { _, client in
       let first = try await client.put("lock", "me", if: .absent)

@@ -23,6 +23,10 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var pongs = 0
     /// Groups that were told that a client leaves.
     var left: [GroupID?] = []
+    /// The number of cluster maps that the server has returned.
+    var maps = 0
+    /// The keyspace `new` is missing from this many cluster maps, as on a node that lags.
+    var staleMaps = Int.max
   }
 
   let loop: EventLoop
@@ -164,6 +168,10 @@ extension LoopbackServer {
       var map = ClusterMap(
         forming: 7, members: [node], replicaSets: [set, set], defaultMode: .cp)
       map.keyspaces.append(LoopbackQuorum.keyspace)
+      shared.withLock { $0.maps += 1 }
+      if shared.withLock({ $0.maps > $0.staleMaps }) {
+        map.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(3), name: "new", mode: .cp))
+      }
       return .map(ClusterView(map: map, leaders: [NodeID(1), NodeID(1)]))
     case .mutate(let command, _):
       if command.body == .endSession { shared.withLock { $0.left.append(request.group) } }
