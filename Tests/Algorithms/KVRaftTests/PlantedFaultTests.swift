@@ -3,14 +3,12 @@ import Testing
 
 @testable import KVRaft
 
-/// Scenarios in which a fault of a kind that real systems had would break a guarantee. The code as
-/// it is comes through; with the fault planted (`swift test --traits PlantedFaults`) the checks of
-/// `Cluster+Checks.swift` find it.
+/// Scenarios in which a planted fault breaks a guarantee. Each passes without the fault. With the
+/// fault, the checks in `Cluster+Checks.swift` report the violation.
 @Suite struct PlantedFaultTests {
   /// r1 and r2 don't hear each other; r3 votes for both, with a crash between.
-  private func crashBetweenTwoVotes(_ plant: (Cluster) -> Void) -> Cluster {
+  private func crashBetweenTwoVotes() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
-    plant(cluster)
     cluster.startAll()
     cluster.block(1, 2)
     cluster.block(2, 1)
@@ -29,9 +27,8 @@ import Testing
 
   /// The leader's disk stands still, it and one follower hold an entry; then it crashes, and the
   /// follower is cut off.
-  private func leaderLosesWhatItCounted(_ plant: (Cluster) -> Void) -> Cluster {
+  private func leaderLosesWhatItCounted() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
-    plant(cluster)
     cluster.startAll()
     cluster.hosts[0].core?.campaignSoon(now: cluster.now)
     cluster.input(0) { _, _ in }
@@ -49,11 +46,10 @@ import Testing
   }
 
   /// Figure 8: an entry of term 2 is on a majority, and a leader with one of term 3 replaces it.
-  private func figure8(_ plant: (Cluster) -> Void) -> Cluster {
+  private func figure8() -> Cluster {
     var options = Cluster.Options()
     options.settings.appendBytes = 1
     let cluster = Cluster(GroupConfiguration(1...5), options: options)
-    plant(cluster)
     let logs: [[UInt64]] = [[1, 2], [1, 2], [1], [1], [1, 3]]
     for (host, terms) in logs.enumerated() {
       cluster.hosts[host].durable.entries = entries(terms)
@@ -81,9 +77,8 @@ import Testing
   }
 
   /// A leader is cut off, and the others, who were told, elect before it notices.
-  private func readAfterTheLease(_ plant: (Cluster) -> Void) -> Cluster {
+  private func readAfterTheLease() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
-    plant(cluster)
     cluster.startAll()
     cluster.hosts[0].core?.campaignSoon(now: cluster.now)
     cluster.input(0) { _, _ in }
@@ -103,32 +98,34 @@ import Testing
 
   @Test func theCodeAsItIsComesThrough() {
     for cluster in [
-      crashBetweenTwoVotes { _ in }, leaderLosesWhatItCounted { _ in }, figure8 { _ in },
-      readAfterTheLease { _ in },
+      crashBetweenTwoVotes(), leaderLosesWhatItCounted(), figure8(),
+      readAfterTheLease(),
     ] {
       #expect(cluster.findings == [])
     }
   }
 
-  #if PlantedFaults
-    @Test func voteBeforePersistIsFound() {
-      let found = crashBetweenTwoVotes { $0.plantedFault = .voteBeforePersist }
-      #expect(found.findings.first == "election safety: r1 and r2 lead term 1")
-    }
+  @Test(.enabled(if: FaultPlanting.isAvailable))
+  func voteBeforePersistIsFound() {
+    let found = FaultPlanting.with(fault: .voteBeforePersist, crashBetweenTwoVotes)
+    #expect(found.findings.first == "election safety: r1 and r2 lead term 1")
+  }
 
-    @Test func countLeaderBeforeDurableIsFound() {
-      let found = leaderLosesWhatItCounted { $0.plantedFault = .countLeaderBeforeDurable }
-      #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
-    }
+  @Test(.enabled(if: FaultPlanting.isAvailable))
+  func countLeaderBeforeDurableIsFound() {
+    let found = FaultPlanting.with(fault: .countLeaderBeforeDurable, leaderLosesWhatItCounted)
+    #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
+  }
 
-    @Test func commitOldTermByCountingIsFound() {
-      let found = figure8 { $0.plantedFault = .commitOldTermByCounting }
-      #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
-    }
+  @Test(.enabled(if: FaultPlanting.isAvailable))
+  func commitOldTermByCountingIsFound() {
+    let found = FaultPlanting.with(fault: .commitOldTermByCounting, figure8)
+    #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
+  }
 
-    @Test func leaseReadAfterLeaseIsFound() {
-      let found = readAfterTheLease { $0.plantedFault = .leaseReadAfterLease }
-      #expect(found.findings.first?.hasPrefix("stale lease read") ?? false)
-    }
-  #endif
+  @Test(.enabled(if: FaultPlanting.isAvailable))
+  func leaseReadAfterLeaseIsFound() {
+    let found = FaultPlanting.with(fault: .leaseReadAfterLease, readAfterTheLease)
+    #expect(found.findings.first?.hasPrefix("stale lease read") ?? false)
+  }
 }

@@ -1,5 +1,5 @@
 import Foundation
-import KVSaga
+import KVBase
 import KVSimulator
 import Testing
 
@@ -12,9 +12,7 @@ import Testing
   @Test func theCatalogueNamesWhatThereIs() {
     let names = SelfTestCatalogue.all.map(\.name)
     #expect(Set(names).count == names.count)
-    #if PlantedFaults
-      #expect(names == Planting.all.map(\.name))
-    #endif
+    #expect(names == Planting.table.map(\.name))
     for fault in SelfTestCatalogue.all {
       #expect(!fault.text.isEmpty)
       #expect(fault.backends.contains { $0.isSimulation }, "\(fault.name)")
@@ -28,11 +26,9 @@ import Testing
           }
         }
       }
-      #if PlantedFaults
-        // What `sim --plant list` recommends is what the self-test does.
-        let profile = Planting.all.first { $0.name == fault.name }?.profile ?? ""
-        #expect(fault.backends.contains(.simulation(profile: profile)), "\(fault.name)")
-      #endif
+      // The self-test uses the profile that `sim --plant list` recommends.
+      let profile = Planting.table.first { $0.name == fault.name }?.profile ?? ""
+      #expect(fault.backends.contains(.simulation(profile: profile)), "\(fault.name)")
     }
   }
 
@@ -42,15 +38,8 @@ import Testing
     return try String(contentsOf: root.appending(path: path), encoding: .utf8)
   }
 
-  /// As text, since a build without planted faults has none of them.
-  @Test func theCatalogueHasEachFaultThatCanBePlanted() throws {
-    let source = try text(of: "Sources/Base/KVBase/PlantedFault.swift")
-    let faults = source.split(separator: "\n").compactMap { line in
-      let words = line.split(separator: " ")
-      return words.count == 2 && words[0] == "case" ? String(words[1]) : nil
-    }
-    let ofSagas = SagaFault.allCases.map(\.rawValue)
-    #expect(faults + ofSagas == SelfTestCatalogue.all.map(\.name))
+  @Test func theCatalogueHasEachFaultThatCanBePlanted() {
+    #expect(PlantedFault.allCases.map(\.rawValue) == SelfTestCatalogue.all.map(\.name))
   }
 
   @Test func theReadmeHasARowForEachFault() throws {
@@ -132,12 +121,6 @@ import Testing
     #expect(
       SimulationCommand.plantedFaultVerdict(of: "nonsense", report).hasPrefix(
         "an unexpected check caught the planted fault"))
-    #if PlantedFaults
-      report.violations[0].check = .sentBeforeDurable
-      #expect(
-        SimulationCommand.plantedFaultVerdict(of: "skippedSync", report)
-          == SimulationCommand.caught + "sent before durable")
-    #endif
   }
 
   private func row(

@@ -52,14 +52,6 @@ import Testing
         == .passed)
     if Planting.all.isEmpty {
       #expect(await SimulationCommand.run(["--plant", "list"]) == .usage)
-    } else {
-      #expect(await SimulationCommand.run(["--plant", "list"]) == .passed)
-      #expect(await SimulationCommand.run(["--plant", "nonsense"]) == .usage)
-      #expect(
-        await SimulationCommand.run([
-          "--plant", Planting.all[1].name, "--profile", Planting.all[1].profile, "--seeds", "1..4",
-          "--seconds", "5", "--first", "--no-shrink",
-        ]) == .violated)
     }
   }
 

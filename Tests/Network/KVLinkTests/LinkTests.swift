@@ -276,28 +276,4 @@ import Testing
     #expect(broken(link, after: .zero) == nil)
   }
 
-  #if PlantedFaults
-    @Test func aLinkThatNeverReconnectsBreaksAnInvariant() {
-      var link = ready()
-      link.plantedFault = .linkNeverReconnects
-      _ = link.closed(isRefused: false, now: now)
-      #expect(link.brokenInvariant(now: now)?.contains("back-off delay") ?? false)
-    }
-
-    @Test mutating func plantedFaultsTakeTheirRuleAway() {
-      var never = ready()
-      never.plantedFault = .linkNeverReconnects
-      _ = never.closed(isRefused: false, now: now)
-      #expect(never.tick(now: now + .seconds(3600)) == .none)
-      #expect(never.otherSideAppeared(now: now) == .none)
-      var eager = dialed()
-      eager.plantedFault = .linkWithoutBackoff
-      _ = eager.dial(now: now)
-      #expect(end(eager.closed(isRefused: true, now: now))?.reopens == true)
-      var deaf = ready()
-      deaf.plantedFault = .silentPeerUnnoticed
-      now = now + .seconds(3600)
-      #expect(deaf.tick(now: now) == .sendPing)
-    }
-  #endif
 }

@@ -197,30 +197,4 @@ import Testing
     }
   }
 
-  #if PlantedFaults
-    /// Each planted fault is caught from outside within some seeds of its profile, and by a check
-    /// that is there for it: that anything at all fails would show little.
-    @Test(arguments: Planting.all.map(\.name))
-    func plantedFaultsAreCaught(name: String) throws {
-      let planting = try #require(Planting.all.first { $0.name == name })
-      let profile = try #require(SimulationProfile.named(planting.profile))
-      // Rare ones are begun with a seed that showed them before.
-      let known: [String: UInt64] = [
-        "commitOldTermByCounting": 7, "readWithoutMajority": 9, "leaseReadAfterLease": 58,
-        "voteBeforePersist": 45, "forgetSessionsInSnapshot": 21, "readBeforeOwnTermCommit": 4,
-        "compactedPastFlush": 76, "fenceJudgedAtReplay": 29, "readWithoutWriteBack": 14,
-      ]
-      for seed in [known[name] ?? 1] + Array(1...400) {
-        var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
-        options.plant = name
-        let violations = try Simulation(options).run().violations
-        guard let first = violations.first else { continue }
-        #expect(
-          planting.checks.contains(first.check), "seed \(seed): \(first.check), \(first.what)")
-        if first.check == .linearizability { #expect(first.witness != nil) }
-        return
-      }
-      Issue.record("\(name) was not caught")
-    }
-  #endif
 }

@@ -159,24 +159,4 @@ import Testing
     #expect(status.sessionFloorMilliseconds == 1_000 && status.sessionCount == 1)
   }
 
-  #if PlantedFaults
-    /// What the checks of a simulation are there to catch, shown on one replica.
-    @Test func plantedFaultsDoWhatTheySay() throws {
-      func results(_ fault: PlantedFault?, _ commands: [(SessionStamp, CommandBody)]) throws
-        -> [CommandResult]
-      {
-        var (machines, log) = try fresh(limit: 2)
-        machines.plantedFault = fault
-        return try commands.map { try machines.apply($0.1, $0.0, to: &log) }
-      }
-      let evicted = client(900)
-      let evicting = [evicted, client(901), client(902), evicted].map { (stamp($0), put()) }
-      #expect(try results(nil, evicting)[3] == .sessionExpired(renewAt: 1_000))
-      #expect(
-        try results(.evictedWithoutFloor, evicting)[3] == .written(version: LogIndex(4)))
-      let twice = [(stamp(evicted), put("a")), (stamp(evicted), put("b"))]
-      #expect(try results(nil, twice)[1] == .sequenceReused)
-      #expect(try results(.fingerprintIgnored, twice)[1] == .written(version: LogIndex(1)))
-    }
-  #endif
 }

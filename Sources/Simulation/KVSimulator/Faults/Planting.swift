@@ -8,12 +8,16 @@ import KVNodeCore
 
 /// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
-  /// The valid values of `SimulationOptions.plant`. Each planted fault is listed with a profile
-  /// that exposes it and the checks that are expected to catch it. The fault does not count as
-  /// caught if a different check fails first. Empty in a build without planted faults.
-  package static var all: [(name: String, profile: String, checks: [Check])] {
-    guard FaultPlanting.isAvailable else { return [] }
-    return PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
+  /// A planted fault with a profile that exposes it and the checks that are expected to catch it.
+  /// The fault does not count as caught if a different check fails first.
+  package typealias Row = (name: String, profile: String, checks: [Check])
+
+  /// The valid values of `SimulationOptions.plant`. Empty in a build without planted faults.
+  package static var all: [Row] { FaultPlanting.isAvailable ? table : [] }
+
+  /// Every planted fault, whether or not this build can plant it.
+  package static var table: [Row] {
+    PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
   }
 
   private static func profile(for fault: PlantedFault) -> String {

@@ -6,9 +6,6 @@ import KVBase
 extension Cluster {
   func check(_ host: Int, after outputs: RaftOutputs) {
     guard let core = hosts[host].core else { return }
-    #if PlantedFaults
-      findings += core.violations
-    #endif
     if core.role == .leader { checkElectionSafety(core) }
     checkReads(of: host, after: outputs)
     checkFreshness(of: core)

@@ -10,12 +10,9 @@ extension Cluster {
     hosts[host].completed = PersistToken(0)
     hosts[host].wakeAt = .distantFuture
     hosts[host].written = hosts[host].durable
-    var core = RaftCore(
+    let core = RaftCore(
       group: GroupID(1), id: hosts[host].id, settings: options.settings,
       recovery: hosts[host].durable.recovery, random: random.fork(), now: now)
-    #if PlantedFaults
-      core.plantedFault = plantedFault
-    #endif
     hosts[host].core = core
     transcript?.note(now, "\(hosts[host].id) starts")
     input(host) { _, _ in }

@@ -70,9 +70,6 @@ final class Cluster {
   var readsServed = 0
   var leaseReadsServed = 0
   var transcript: Transcript?
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
 
   init(
     _ configuration: GroupConfiguration, spares: [ReplicaID] = [], seed: UInt64 = 1,

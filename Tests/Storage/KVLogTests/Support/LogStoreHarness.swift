@@ -63,11 +63,8 @@ final class TestLog {
     self.store = store
   }
 
-  static func create(
-    _ kind: LogKind, segmentBytes: Int = 4096, configure: (inout LogOptions) -> Void = { _ in }
-  ) throws -> TestLog {
-    var options = LogOptions(segmentBytes: segmentBytes, saltSeed: 7)
-    configure(&options)
+  static func create(_ kind: LogKind, segmentBytes: Int = 4096) throws -> TestLog {
+    let options = LogOptions(segmentBytes: segmentBytes, saltSeed: 7)
     switch kind {
     case .real:
       let directory = try ScratchDirectory()

@@ -24,12 +24,9 @@ struct LogExperiment {
   var tornTails = 0
   var recycled = 0
 
-  init(
-    _ kind: LogKind, seed: UInt64, segmentBytes: Int,
-    configure: (inout LogOptions) -> Void = { _ in }
-  ) throws {
+  init(_ kind: LogKind, seed: UInt64, segmentBytes: Int) throws {
     random = SeededRandom(seed: seed)
-    log = try TestLog.create(kind, segmentBytes: segmentBytes, configure: configure)
+    log = try TestLog.create(kind, segmentBytes: segmentBytes)
   }
 
   mutating func run(steps: Int) throws -> String? {

@@ -1,0 +1,31 @@
+import KVBase
+import Testing
+
+@testable import KVSimulator
+
+/// The simulator catches each planted fault within 400 seeds of its profile. The check that fails
+/// must be one that is meant to detect the fault.
+@Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
+  @Test(arguments: Planting.all.map(\.name))
+  func plantedFaultsAreCaught(name: String) throws {
+    let planting = try #require(Planting.all.first { $0.name == name })
+    let profile = try #require(SimulationProfile.named(planting.profile))
+    // A fault that rarely shows starts with a seed that has exposed it before.
+    let known: [String: UInt64] = [
+      "commitOldTermByCounting": 7, "readWithoutMajority": 9, "leaseReadAfterLease": 58,
+      "voteBeforePersist": 45, "forgetSessionsInSnapshot": 21, "readBeforeOwnTermCommit": 4,
+      "compactedPastFlush": 76, "readWithoutWriteBack": 14,
+    ]
+    for seed in [known[name] ?? 1] + Array(1...400) {
+      var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
+      options.plant = name
+      let violations = try Simulation(options).run().violations
+      guard let first = violations.first else { continue }
+      #expect(
+        planting.checks.contains(first.check), "seed \(seed): \(first.check), \(first.what)")
+      if first.check == .linearizability { #expect(first.witness != nil) }
+      return
+    }
+    Issue.record("\(name) was not caught")
+  }
+}

@@ -1,0 +1,40 @@
+import KVBase
+import KVCommand
+import KVState
+import Testing
+
+/// The planted faults in client sessions have the documented effect on one replica.
+@Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
+  /// Applies one put per element, as the client's first command, with room for two sessions.
+  private func results(
+    _ fault: PlantedFault?, _ puts: [(clientCreated: UInt64, key: Bytes)]
+  ) throws -> [CommandResult] {
+    let machines = StateMachines(store: MemoryState(), sessionLimit: 2)
+    var log = StateTestLog(GroupID(1))
+    try machines.createGroup(log.group)
+    return try FaultPlanting.with(fault: fault) {
+      try puts.map { created, key in
+        let client = ClientID(createdMilliseconds: created, random: 1)
+        let stamp = SessionStamp(client: client, sequence: 1, lowestUnacknowledged: 1)
+        let put = CommandBody.mutate(keyspace: .default, key: key, .put(value: "v"))
+        return try machines.apply(put, stamp, to: &log)
+      }
+    }
+  }
+
+  @Test func anEvictionWithoutAFloorExecutesARetry() throws {
+    let puts: [(UInt64, Bytes)] = [(900, "k"), (901, "k"), (902, "k"), (900, "k")]
+    #expect(try results(nil, puts)[3] == .sessionExpired(renewAt: 1_000))
+    #expect(try results(.evictedWithoutFloor, puts)[3] == .written(version: LogIndex(4)))
+  }
+
+  @Test func anIgnoredFingerprintReturnsAnotherCommandsResult() throws {
+    let puts: [(UInt64, Bytes)] = [(900, "a"), (900, "b")]
+    #expect(try results(nil, puts)[1] == .sequenceReused)
+    #expect(try results(.fingerprintIgnored, puts)[1] == .written(version: LogIndex(1)))
+  }
+
+  @Test func aSnapshotWithoutSessionsExecutesARetry() throws {
+    #expect(try !FaultPlanting.with(fault: .forgetSessionsInSnapshot, retryCountsOnceAfterInstall))
+  }
+}
