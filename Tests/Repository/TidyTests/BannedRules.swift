@@ -37,6 +37,8 @@ enum Banned {
   }
 
   static let adviceFile = "Sources/Base/KVBase/Diagnostics/DirectoryAdvice.swift"
+  /// The only file that may be compiled conditionally on the trait for planted faults.
+  static let plantingFile = "Sources/Base/KVBase/FaultPlanting.swift"
 
   @Sendable private static func source(_ file: SourceFile) -> Bool { file.isSource }
   @Sendable private static func everything(_ file: SourceFile) -> Bool { true }
@@ -61,6 +63,9 @@ enum Banned {
     Rule(
       word: "DESIGN" + ".md", instead: "a page of docs/internals", inText: true, applies: everything
     ),
+    Rule(word: "PlantedFaults", instead: "isPlanted or FaultPlanting.isAvailable, without #if") {
+      $0.isSwift && $0.path != plantingFile
+    },
     Rule(word: "print(", instead: "an event, or a tool's own output") {
       $0.isSource && !tools.contains($0.module)
     },

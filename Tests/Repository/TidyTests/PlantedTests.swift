@@ -115,6 +115,8 @@ import Testing
     ("deploy/planted", "cd /~root/kv"), ("README.md", "see /~home/me/kv"),
     (anywhere, "let path = \"/~tmp/kv\""), ("README.md", "see DESIGN~.md"),
     (".ci/run", "cd /~work/kv"), (anywhere, "\"choose another --data-dir\""),
+    (core, "#if PlantedFaults"), (anywhere, "#if DEBUG || !PlantedFaults"),
+    ("Tests/Algorithms/KVRaftTests/Planted.swift", "#if PlantedFaults"),
   ]
 
   @Test(arguments: banned)
@@ -132,6 +134,8 @@ import Testing
     ("Tests/Algorithms/KVRaftTests/Planted.swift", "print(1)"), (anywhere, "func f(_ a: any P)"),
     ("deploy/planted", "cd \"$root/build\""), (core, "let isUnsafe = 1"),
     ("Sources/Tools/kvctl/main.swift", "\"kvctl import data.jsonl\""),
+    (Banned.plantingFile, "#if PlantedFaults"), (core, "if PlantedFault.votesTwice.isPlanted {"),
+    (anywhere, "let flags = \"--traits PlantedFaults\""),
   ]
 
   @Test(arguments: allowed)

@@ -32,7 +32,9 @@ import Testing
   }
 
   @Test func exemptFilesExist() {
-    for path in Array(Sizes.longFiles.keys) + Banned.unsafeCores + [Banned.adviceFile] {
+    for path in Array(Sizes.longFiles.keys) + Banned.unsafeCores + [
+      Banned.adviceFile, Banned.plantingFile,
+    ] {
       #expect(Repository.files.contains { $0.path == path }, "\(path) is gone: remove its row")
     }
   }
