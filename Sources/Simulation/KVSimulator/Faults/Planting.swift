@@ -17,142 +17,118 @@ package enum Planting {
 
   /// Every planted fault, whether or not this build can plant it.
   package static var table: [Row] {
-    PlantedFault.allCases.map { ($0.rawValue, profile(for: $0), checks(for: $0)) }
-  }
-
-  private static func profile(for fault: PlantedFault) -> String {
-    switch fault {
-    case .voteBeforePersist, .voteForgottenOnRestart, .countLeaderBeforeDurable,
-      .persistedBeforeSync, .skippedSync, .acknowledgeBeforeDurable, .votesTwice,
-      .leaderRewritesEntry, .appliedBeforeDurable:
-      "crash-votes"
-    case .commitOldTermByCounting: "figure-8"
-    case .leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit,
-      .readFromFollower, .electionWithoutMajority:
-      "lease"
-    case .forgetSessionsInSnapshot, .snapshotMissesRecords, .snapshotsMixed,
-      .compactedPastFlush, .installBeforeDurable, .snapshotLacksVoter:
-      "snapshot"
-    case .voteWithoutComparingLogs, .commitAtHighestMatch, .acknowledgeBeforeCommit,
-      .truncateOnEveryAppend, .campaignsOnce, .lostAppendNotRepeated:
-      "network"
-    case .failedSyncIgnored, .deleteLostOnRestart, .neededSegmentRecycled, .lostDiskAdmitted,
-      .formsWithoutAsking:
-      "disk"
-    case .sessionsIgnored, .evictedWithoutFloor, .lastUseForgotten,
-      .creationTimeUnchecked, .fingerprintIgnored:
-      "sessions"
-    case .copyJudgedByStartCount, .positionsForgotten: "restored"
-    case .rewriteCutShort: "members"
-    case .ageFromArrival: "stale"
-    case .echoBeforeConfirmation: "succession"
-    case .campaignsBeforeDurable: "disk-queue"
-    case .backlogUnbounded, .congestionIgnored, .lookupOutlivesState: "pressure"
-    case .sessionReadTooEarly: "cp"
-    case .conditionIgnored, .appliedTwice, .entrySkippedOnOneReplica, .oneEffectLost: "cp"
-    case .linkNeverReconnects, .linkWithoutBackoff, .silentPeerUnnoticed, .helloAwaitedTooLong,
-      .helloInsteadOfPing:
-      "links"
-    case .fencedBeforeDurable, .markAboveOpenWrite, .versionGivenAgain,
-      .writeWithoutClocks, .readWithoutWriteBack:
-      "ap"
-    case .hintCountedAsCopy, .deletionForgottenByAge, .committedBeforeExchange, .fenceIgnored,
-      .exchangeDeletes, .commitNotTakenFirst, .updateCountedForever, .gossipDecidesOwnership:
-      "ap-away"
-    case .contextCoversUnseen, .claimCoversUnseen, .floorNotSeen, .pieceMergedAsWhole:
-      "ap-siblings"
-    case .futureClockAccepted, .fenceJudgedAtReplay: "ap-clocks"
-    case .readBeforeApplied: "ap-periodic"
-    case .sagasJudgedEarly, .sagaStepRepeated: "sagas"
-    case .staleMapObeyed, .lostReplicasMadeAnew, .configurationAtApply, .removedReplicaVotes:
-      "members"
-    case .replicaTakenForAnother: "replaced"
-    case .epochIgnored, .joinerNotFilled, .jointQuorumIgnored: "ap-members"
-    case .clustersMerged: "addresses"
-    case .undoneTwice, .fenceForgotten, .lockLeftBehind, .pivotNotAwaited, .rowRemovedEarly,
-      .silenceTakenForRefusal, .pendingShown, .watermarkPassesLive, .ageForgotten,
-      .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
-      .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew:
-      SagaRulesRun.profile
+    PlantedFault.allCases.flatMap { fault in
+      groups.filter { $0.faults.contains(fault) }.map { (fault.rawValue, $0.profile, $0.checks) }
     }
   }
 
-  private static func checks(for fault: PlantedFault) -> [Check] {
-    switch fault {
-    case .voteBeforePersist: [.electionSafety, .sentBeforeDurable]
-    case .voteForgottenOnRestart, .fenceJudgedAtReplay: [.durability]
-    case .persistedBeforeSync: [.durability, .sentBeforeDurable]
-    case .voteWithoutComparingLogs, .commitOldTermByCounting: [.leaderCompleteness]
+  /// Faults that share a profile and checks. A test verifies that each fault is listed once.
+  private static let groups: [(faults: [PlantedFault], profile: String, checks: [Check])] = [
+    ([.voteBeforePersist], "crash-votes", [.electionSafety, .sentBeforeDurable]),
+    ([.voteForgottenOnRestart], "crash-votes", [.durability]),
+    ([.fenceJudgedAtReplay], "ap-clocks", [.durability]),
+    ([.persistedBeforeSync], "crash-votes", [.durability, .sentBeforeDurable]),
+    ([.voteWithoutComparingLogs], "network", [.leaderCompleteness]),
+    ([.commitOldTermByCounting], "figure-8", [.leaderCompleteness]),
     // The checks may see the two leaders' conflicting entries before the second election.
-    case .electionWithoutMajority: [.electionSafety, .logMatching]
-    case .votesTwice: [.oneVote]
-    case .campaignsOnce, .campaignsBeforeDurable: [.liveness]
-    case .leaderRewritesEntry: [.leaderAppendOnly]
-    case .lostAppendNotRepeated: [.convergence]
-    case .appliedBeforeDurable: [.applyOrder]
-    case .backlogUnbounded: [.applyBacklog]
-    case .congestionIgnored, .lookupOutlivesState: [.nodeStopped]
-    case .snapshotLacksVoter: [.configuration]
-    case .countLeaderBeforeDurable, .commitAtHighestMatch: [.durableMajority]
-    case .acknowledgeBeforeDurable: [.durableMajority, .sentBeforeDurable]
-    case .acknowledgeBeforeCommit: [.realTime, .linearizability]
-    case .truncateOnEveryAppend: [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
+    ([.electionWithoutMajority], "lease", [.electionSafety, .logMatching]),
+    ([.votesTwice], "crash-votes", [.oneVote]),
+    ([.campaignsOnce], "network", [.liveness]),
+    ([.campaignsBeforeDurable], "disk-queue", [.liveness]),
+    ([.leaderRewritesEntry], "crash-votes", [.leaderAppendOnly]),
+    ([.lostAppendNotRepeated], "network", [.convergence]),
+    ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
+    ([.backlogUnbounded], "pressure", [.applyBacklog]),
+    ([.congestionIgnored, .lookupOutlivesState], "pressure", [.nodeStopped]),
+    ([.snapshotLacksVoter], "snapshot", [.configuration]),
+    ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
+    ([.commitAtHighestMatch], "network", [.durableMajority]),
+    ([.acknowledgeBeforeDurable], "crash-votes", [.durableMajority, .sentBeforeDurable]),
+    ([.acknowledgeBeforeCommit], "network", [.realTime, .linearizability]),
+    (
+      [.truncateOnEveryAppend], "network",
+      [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
+    ),
     // Opening the log fails if it lacks entries that the state has already applied.
-    case .skippedSync, .failedSyncIgnored: [.durability, .nodeStopped, .sentBeforeDurable]
-    case .rewriteCutShort: [.durability, .nodeStopped]
-    case .leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit,
-      .readFromFollower:
-      [.realTime]
-    case .sessionReadTooEarly: [.sessionOrder]
-    case .sessionsIgnored: [.exactlyOnce, .commandIdentity]
-    case .evictedWithoutFloor: [.exactlyOnce]
+    ([.skippedSync], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
+    ([.failedSyncIgnored], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
+    ([.rewriteCutShort], "members", [.durability, .nodeStopped]),
+    (
+      [.leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit, .readFromFollower],
+      "lease", [.realTime]
+    ),
+    ([.sessionReadTooEarly], "cp", [.sessionOrder]),
+    ([.sessionsIgnored], "sessions", [.exactlyOnce, .commandIdentity]),
+    ([.evictedWithoutFloor], "sessions", [.exactlyOnce]),
     // Replicas that evict different client sessions return different results.
-    case .lastUseForgotten, .forgetSessionsInSnapshot: [.stateMachineSafety, .equalState]
-    case .creationTimeUnchecked: [.creationTime]
-    case .fingerprintIgnored: [.commandIdentity]
-    case .ageFromArrival, .echoBeforeConfirmation: [.staleness]
-    case .conditionIgnored: [.stateMachineSafety]
-    case .snapshotMissesRecords, .snapshotsMixed, .entrySkippedOnOneReplica,
-      .deleteLostOnRestart, .appliedTwice:
+    ([.lastUseForgotten], "sessions", [.stateMachineSafety, .equalState]),
+    ([.forgetSessionsInSnapshot], "snapshot", [.stateMachineSafety, .equalState]),
+    ([.creationTimeUnchecked], "sessions", [.creationTime]),
+    ([.fingerprintIgnored], "sessions", [.commandIdentity]),
+    ([.ageFromArrival], "stale", [.staleness]),
+    ([.echoBeforeConfirmation], "succession", [.staleness]),
+    ([.conditionIgnored], "cp", [.stateMachineSafety]),
+    (
+      [.snapshotMissesRecords, .snapshotsMixed], "snapshot",
       [.stateMachineSafety, .readContent, .equalState]
-    case .oneEffectLost: [.equalState]
+    ),
+    (
+      [.entrySkippedOnOneReplica, .appliedTwice], "cp",
+      [.stateMachineSafety, .readContent, .equalState]
+    ),
+    ([.deleteLostOnRestart], "disk", [.stateMachineSafety, .readContent, .equalState]),
+    ([.oneEffectLost], "cp", [.equalState]),
     // These bugs leave a gap between the applied state and the first log entry after a crash.
-    case .compactedPastFlush, .installBeforeDurable, .neededSegmentRecycled: [.nodeStopped]
+    ([.compactedPastFlush, .installBeforeDurable], "snapshot", [.nodeStopped]),
+    ([.neededSegmentRecycled], "disk", [.nodeStopped]),
     // The checks may first notice that entries the node once acknowledged are missing, and only
     // later that the node was wrongly admitted.
-    case .lostDiskAdmitted, .formsWithoutAsking: [.admission, .stateMachineSafety]
-    case .linkNeverReconnects, .silentPeerUnnoticed: [.connection]
-    case .linkWithoutBackoff: [.backoff]
-    case .helloAwaitedTooLong: [.linkInvariant]
-    case .helloInsteadOfPing: [.peerProtocol]
-    case .hintCountedAsCopy, .jointQuorumIgnored: [.acknowledgedWrite]
-    case .updateCountedForever: [.leftOver]
-    case .sagasJudgedEarly, .sagaStepRepeated, .undoneTwice, .fenceForgotten, .lockLeftBehind,
-      .pivotNotAwaited, .rowRemovedEarly, .silenceTakenForRefusal, .pendingShown,
-      .watermarkPassesLive, .ageForgotten, .reservationForgotten, .markOfSaga, .diedWithoutRow,
-      .undoOverwrites, .lockShared, .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew,
-      .idStartsAnew:
-      [.sagas]
-    case .copyJudgedByStartCount, .positionsForgotten: [.admission]
-    case .replicaTakenForAnother, .clustersMerged: [.admission]
-    case .configurationAtApply, .removedReplicaVotes: [.electionQuorum]
-    case .epochIgnored, .joinerNotFilled:
+    ([.lostDiskAdmitted, .formsWithoutAsking], "disk", [.admission, .stateMachineSafety]),
+    ([.linkNeverReconnects, .silentPeerUnnoticed], "links", [.connection]),
+    ([.linkWithoutBackoff], "links", [.backoff]),
+    ([.helloAwaitedTooLong], "links", [.linkInvariant]),
+    ([.helloInsteadOfPing], "links", [.peerProtocol]),
+    ([.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),
+    ([.jointQuorumIgnored], "ap-members", [.acknowledgedWrite]),
+    ([.updateCountedForever], "ap-away", [.leftOver]),
+    ([.sagasJudgedEarly, .sagaStepRepeated], "sagas", [.sagas]),
+    (
+      [
+        .undoneTwice, .fenceForgotten, .lockLeftBehind, .pivotNotAwaited, .rowRemovedEarly,
+        .silenceTakenForRefusal, .pendingShown, .watermarkPassesLive, .ageForgotten,
+        .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
+        .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
+      ], SagaRulesRun.profile, [.sagas]
+    ),
+    ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
+    ([.replicaTakenForAnother], "replaced", [.admission]),
+    ([.clustersMerged], "addresses", [.admission]),
+    ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),
+    (
+      [.epochIgnored, .joinerNotFilled], "ap-members",
       [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
-    case .staleMapObeyed, .lostReplicasMadeAnew: [.admission, .durability, .configuration]
+    ),
+    (
+      [.staleMapObeyed, .lostReplicasMadeAnew], "members",
+      [.admission, .durability, .configuration]
+    ),
     // This bug can also fail `.durability`, because log replay may purge different tombstones.
-    case .deletionForgottenByAge:
+    (
+      [.deletionForgottenByAge], "ap-away",
       [.acknowledgedWrite, .stableTime, .linearizability, .durability]
-    case .committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst, .markAboveOpenWrite:
-      [.stableTime]
-    case .fencedBeforeDurable: [.sentBeforeDurable]
-    case .exchangeDeletes, .gossipDecidesOwnership: [.stableTime, .acknowledgedWrite]
-    case .versionGivenAgain, .futureClockAccepted: [.versions]
-    case .contextCoversUnseen, .claimCoversUnseen: [.acknowledgedWrite]
-    case .floorNotSeen, .pieceMergedAsWhole: [.acknowledgedWrite, .stableTime]
-    case .writeWithoutClocks: [.realTime, .linearizability]
-    case .readWithoutWriteBack, .readBeforeApplied: [.linearizability]
-    }
-  }
+    ),
+    ([.committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst], "ap-away", [.stableTime]),
+    ([.markAboveOpenWrite], "ap", [.stableTime]),
+    ([.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
+    ([.exchangeDeletes, .gossipDecidesOwnership], "ap-away", [.stableTime, .acknowledgedWrite]),
+    ([.versionGivenAgain], "ap", [.versions]),
+    ([.futureClockAccepted], "ap-clocks", [.versions]),
+    ([.contextCoversUnseen, .claimCoversUnseen], "ap-siblings", [.acknowledgedWrite]),
+    ([.floorNotSeen, .pieceMergedAsWhole], "ap-siblings", [.acknowledgedWrite, .stableTime]),
+    ([.writeWithoutClocks], "ap", [.realTime, .linearizability]),
+    ([.readWithoutWriteBack], "ap", [.linearizability]),
+    ([.readBeforeApplied], "ap-periodic", [.linearizability]),
+  ]
 }
 
 extension SimulationOptions {
