@@ -108,8 +108,9 @@ let package = Package(
     library("KVFiles", in: .storage, ["KVLog"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
-    library("KVServer", in: .node, ["KVNodeCore", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
-    library("KVSimulator", in: .simulation, ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
+    library("KVDriver", in: .node, ["KVNodeCore"]),
+    library("KVServer", in: .node, ["KVDriver", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
+    library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves"]),
@@ -169,7 +170,7 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
-    tests("KVNodeCoreTests", in: .node, ["KVNodeCore", "GoldenBytes"]),
+    tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),

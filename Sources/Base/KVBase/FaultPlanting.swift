@@ -59,6 +59,9 @@ package enum FaultPlanting {
   ) rethrows -> Value {
     try with(fault.map { Plant($0) }, body)
   }
+
+  /// Whether rollback detection is enabled; see `PlantedFault.comparesStarts`.
+  package static var comparesStarts: Bool { active?.fault.comparesStarts ?? true }
 }
 
 extension PlantedFault {

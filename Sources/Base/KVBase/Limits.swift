@@ -187,9 +187,6 @@ package enum Limits {
   /// Maximum groups that fetch records from disk at once, and total bytes fetched. Others wait.
   @inlinable package static var applyLookupGroups: Int { 8 }
   @inlinable package static var nodeLookupBytes: Int { 16 << 20 }
-  /// Maximum time per event loop iteration for follow-up work that the node generates itself. The
-  /// rest waits until sockets and timers have been serviced.
-  @inlinable package static var turnLength: TimeAmount { .milliseconds(5) }
   /// Number of threads per pool for state store reads, and for scans. Further jobs are queued.
   @inlinable package static var readThreads: Int { 4 }
   @inlinable package static var scanThreads: Int { 2 }
@@ -197,14 +194,6 @@ package enum Limits {
   @inlinable package static var waitingEvents: Int { 65_536 }
   /// Maximum number of lines queued for standard error. Further lines are dropped.
   @inlinable package static var waitingReports: Int { 1024 }
-  /// Maximum time a congested client may read none of its replies. It is then disconnected.
-  @inlinable package static var longestCongestion: TimeAmount { .seconds(30) }
-  /// Bytes of replies in one event loop iteration after which further reads wait for the next.
-  @inlinable package static var turnReplyBytes: Int { 4 << 20 }
-  /// Maximum number of concurrent client reads from disk; others wait. The first limit is for
-  /// single records. The second is for scans and multi-gets, whose replies can be megabytes each.
-  @inlinable package static var recordReads: Int { 32 }
-  @inlinable package static var pageReads: Int { 8 }
   /// Approximate bytes of one snapshot chunk. A single large record can exceed this.
   @inlinable package static var snapshotChunkBytes: Int { 256 << 10 }
 
@@ -220,9 +209,6 @@ package enum Limits {
   @inlinable package static var clientQueries: Int { 32_768 }
   @inlinable package static var readQueries: Int { 49_152 }
   @inlinable package static var queries: Int { 65_536 }
-  /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.
-  /// Further reads wait, because all of these values could be sent to one client at once.
-  @inlinable package static var apReadBytes: Int { 16 << 20 }
   /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
   @inlinable package static var outstandingUpdateBytes: Int { 8 << 20 }
   /// Maximum number of siblings of one key, including writes in progress. A write that would add

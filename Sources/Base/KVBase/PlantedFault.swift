@@ -282,8 +282,8 @@
 
   // The driver.
 
-  /// The driver starts the reads of a client that is not reading its replies.
-  case congestionIgnored
+  /// The driver starts every client read from disk at once, however many are already running.
+  case diskReadsUnbounded
   /// The driver applies entries that waited for a lookup although a snapshot has replaced the
   /// group's state in the meantime.
   case lookupOutlivesState

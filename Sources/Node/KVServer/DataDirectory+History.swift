@@ -1,8 +1,9 @@
-internal import KVBase
-internal import KVFiles
-internal import KVNodeCore
+package import KVBase
+internal import KVDriver
+package import KVFiles
+package import KVNodeCore
 
-extension DataDirectory {
+extension DataDirectory: DirectoryFiles {
   /// Maximum size of the `history` file, in bytes. A valid `DirectoryHistory` is always smaller.
   private static let historyBytes = 64 << 10
 
@@ -18,7 +19,14 @@ extension DataDirectory {
     }
   }
 
-  func save(_ history: DirectoryHistory) throws(StorageError) {
+  package func save(clusterID: UInt64) throws(StorageError) {
+    var directory = self
+    try directory.setClusterID(clusterID)
+  }
+
+  package func save(incarnation: UInt64) throws(StorageError) { try setIncarnation(incarnation) }
+
+  package func save(_ history: DirectoryHistory) throws(StorageError) {
     try Files.replace("history", in: path, with: history.encoded)
   }
 }

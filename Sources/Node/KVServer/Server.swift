@@ -1,6 +1,7 @@
 internal import Glibc
 internal import KVBase
 internal import KVCommand
+internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
@@ -120,9 +121,6 @@ struct OpenedStores: Sendable {
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
     options.segmentBytes = configuration.segmentBytes
-    #if PlantedFaults
-      options.plantedFault = configuration.plantedFault
-    #endif
     if directory.isNew {
       log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
@@ -133,9 +131,7 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
-    // Wrapping the stores in `Unchecked` to share them across threads is safe. The log allows one
-    // thread to read while another writes. Threads other than the event loop call only those
-    // methods of the state machines that are documented as callable from any thread.
+    // `NodeStores` explains why the stores may be shared between threads.
     var state = RocksOptions()
     if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
@@ -145,17 +141,9 @@ struct OpenedStores: Sendable {
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
     configuration.node.clientLimit = Listener.defaultConnectionLimit
-    let machines = machines.value
-    var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
-      try machines.recover(
-        group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
-        configuration: log.configurations.first?.configuration)
-    }
-    recovery.orphanedStates = try machines.removeOrphanedState(
-      besides: recovery.groups.map(\.group))
-    apStates = Unchecked(APStates(store: machines.store))
-    try recovery.openPartitions(log, apStates.value)
-    self.recovery = recovery
+    apStates = Unchecked(APStates(store: machines.value.store))
+    recovery = try NodeStores(log: log, machines: machines.value, apStates: apStates.value)
+      .recover()
     if directory.isNew { try directory.commit() }
     self.directory = directory
   }
@@ -169,9 +157,7 @@ struct OpenedStores: Sendable {
         "the data directory \(directory.path) was fenced during an earlier run and is permanently "
           + "banned from the cluster: \(reason)")
     }
-    #if PlantedFaults
-      if configuration.plantedFault?.comparesStarts == false { return }
-    #endif
+    guard FaultPlanting.comparesStarts else { return }
     var random = SystemRandomNumberGenerator()
     history.starts.recordStart(nonce: random.next(), logEnd: log.end)
     try directory.save(history)

@@ -1,10 +1,6 @@
 package import KVCommand
 package import KVNodeCore
 
-#if PlantedFaults
-  package import KVBase
-#endif
-
 /// The settings of `kvnode`: the core's configuration plus the settings that only the server needs.
 package struct ServerConfiguration: Sendable {
   /// The core's configuration. Its `directoryID` and `clusterID` are filled in from the data
@@ -27,9 +23,6 @@ package struct ServerConfiguration: Sendable {
   package var isJoinGiven = false
   /// Size of a log segment in bytes. Small segments are for tests.
   package var segmentBytes: Int = 16 << 20
-  #if PlantedFaults
-    package var plantedFault: PlantedFault?
-  #endif
 
   package init(node: NodeConfiguration, dataDirectory: String, listen: String) {
     self.node = node

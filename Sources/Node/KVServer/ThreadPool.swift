@@ -1,5 +1,6 @@
 internal import Dispatch
 internal import KVBase
+internal import KVDriver
 internal import KVLoop
 
 /// A pool of threads for work that may block on file I/O. Jobs start in submission order on any
@@ -52,22 +53,25 @@ final class ThreadPool: Sendable {
 /// The node's file I/O threads, other than the log thread. The work is divided among separate
 /// pools, so that a slow job in one pool does not delay the jobs in another.
 struct FileThreads: Sendable {
-  /// Flushes the state, measures its size, and writes the data directory's small files, such as the
-  /// identity. Runs one job at a time.
+  /// Also measures the size of the state.
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
   /// Compacts the key ranges of partitions that have left the node, one at a time.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
-  /// Reads and installs snapshots. Has a single thread because a snapshot loader relies on the
-  /// order of its jobs.
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
-  /// Reads data that a group is blocked on: records needed to apply entries, and log entries that
-  /// are no longer in memory.
   let lookups = ThreadPool(name: "kv-lookup", threads: Limits.readThreads)
-  /// Reads single records for clients and for other ap replicas.
   let reads = ThreadPool(name: "kv-read", threads: Limits.readThreads)
-  /// Runs work that can be slow: scans, multi-gets, other multi-record ap queries, and the
-  /// maintenance steps of ap replicas.
   let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
+
+  /// A kind whose jobs must run in order gets a pool with a single thread.
+  func pool(for kind: JobKind) -> ThreadPool {
+    switch kind {
+    case .flush, .file: flushes
+    case .snapshot: snapshots
+    case .applyLookup, .apLookup, .logRead: lookups
+    case .recordRead, .replicaRecordRead: reads
+    case .pageRead, .apScan: scans
+    }
+  }
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {

@@ -1,57 +1,37 @@
 internal import KVBase
 internal import KVCommand
+internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
-internal import KVWire
 
-/// The production driver of a node. It is an actor that runs on the node's event loop, owns the
-/// `NodeCore`, feeds it inputs and executes its outputs. All protocol decisions are made by the
-/// core.
+/// The event loop of a server. It is an actor that runs on that loop, passes socket events and
+/// ticks to the `NodeDriver`, measures the disk, and stops the process.
 actor Worker {
   nonisolated let loop: EventLoop
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }
 
-  let configuration: ServerConfiguration
-  var core: NodeCore
-  var outputs = NodeOutputs()
-  var spareOutputs = NodeOutputs()
-  /// Whether `finishTurn` must run, usually because the core has received an input.
-  var needsTurn = true
-  var reads = ReadQueue()
-
-  var directory: DataDirectory
-  let log: Unchecked<FileLog>
-  let machines: Unchecked<StateMachines<RocksStore>>
-  let apStates: Unchecked<APStates<RocksStore>>
+  let driver: NodeDriver<RocksStore, FileLog>
+  let io: ServerIO
+  private let configuration: ServerConfiguration
+  private let stores: OpenedStores
   private let reports: WriterThread<String>
   private let onStop: @Sendable (String?) -> Void
-  let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)>?
 
-  var logThread: LogThread?
-  let threads = FileThreads()
-  var lookups = ApplyLookups()
   private var space = DiskSpace()
+  private var loadMeter = LoadMeter()
   private var ticksSinceGauges = 0
 
-  var listener: Listener?
-  private var datagrams: DatagramSocket?
-  private var loadMeter = LoadMeter()
-  var transports: [ConnectionID: Transport] = [:]
-  var snapshotReaders: [TransferID: Unchecked<SnapshotReader<RocksView>>] = [:]
-  /// Snapshots that are installed but not yet activated.
-  var prepared: [GroupID: PreparedGeneration] = [:]
-
+  private var listener: Listener?
   private var timer: LoopTimer?
   /// Triggers another event loop iteration for the remaining work if the previous one hit its time
   /// limit.
   private var nextTurn: LoopTimer?
   private var shutdownDeadline: Instant?
   private var hasStopped = false
-  var refusedReports = RefusalReports()
 
   init(
     loop: EventLoop, configuration: ServerConfiguration, stores: OpenedStores,
@@ -59,37 +39,24 @@ actor Worker {
   ) throws(StorageError) {
     self.loop = loop
     self.configuration = configuration
-    reports = WriterThread(name: "kv-report", limit: Limits.waitingReports, write: write)
+    self.stores = stores
     self.onStop = onStop
-    directory = stores.directory
-    log = Unchecked(stores.log)
-    machines = stores.machines
-    apStates = stores.apStates
+    let io = ServerIO(logger: try NodeLogger(configuration, write: write))
+    reports = io.logger.lines
     var seed = SystemRandomNumberGenerator()
-    core = NodeCore(
+    driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
-      random: SeededRandom(seed: seed.next()), now: SystemClock.now())
-    #if PlantedFaults
-      if let fault = configuration.plantedFault {
-        core.plant(fault)
-        machines.value.plantedFault = fault
-      }
-    #endif
-    if let path = configuration.eventsFile {
-      // From now on, only the writer thread uses the file.
-      let file = Unchecked(try EventsFile(path: path, node: configuration.node.node))
-      events = WriterThread(name: "kv-events", limit: Limits.waitingEvents) {
-        file.value.append($0.event, wallMilliseconds: $0.wallMilliseconds)
-      }
-    } else {
-      events = nil
-    }
+      stores: NodeStores(
+        log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
+      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()))
+    self.io = io
   }
 
   func start(_ listen: HostPort) throws(LoopError) {
     RocksStore.disablePerfCounters()
     let loop = loop
-    logThread = LogThread(log: log.value) { [weak self] result in
+    io.worker = self
+    io.logThread = LogThread(log: stores.log) { [weak self] result in
       guard let self else { return }
       // The post cannot fail for lack of room, because the core has only a few log writes in
       // flight.
@@ -105,11 +72,8 @@ actor Worker {
     let interval = NodeCore.tickInterval
     timer.start(after: interval, every: interval)
     self.timer = timer
-    nextTurn = LoopTimer(loop: loop) { [weak self] in
-      self?.assumeIsolated { $0.needsTurn = true }
-    }
-    // Applying an empty list starts any background work that the ap replicas need after log replay.
-    apply([APApplyRequest]())
+    nextTurn = LoopTimer(loop: loop) {}
+    driver.start()
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -122,36 +86,25 @@ actor Worker {
     reports.stop()
   }
 
-  // MARK: Datagrams
-
   /// Opens the UDP socket for gossip. If that fails, members are probed over TCP connections, which
   /// is slower.
   private func receiveDatagrams(on address: HostPort) {
     do throws(LoopError) {
-      datagrams = try DatagramSocket(loop: loop, on: address) { [weak self] payload in
-        self?.assumeIsolated { $0.step(.datagram(payload)) }
+      io.datagrams = try DatagramSocket(loop: loop, on: address) { [weak self] payload in
+        self?.assumeIsolated { $0.driver.step(.datagram(payload)) }
       }
     } catch {
       report("warning: UDP is unavailable, so gossip probes use TCP only: \(error)")
     }
   }
 
-  /// Sends a datagram. If the destination is a host name, uses the IP address that the TCP
-  /// connection to the same destination resolved.
-  func send(_ datagram: NodeOutputs.Datagram) {
-    guard let address = HostPort(parsing: datagram.address), let datagrams,
-      !datagrams.send(datagram.payload, to: address),
-      let numeric = transports.values.first(where: { $0.dialed == address })?.remote
-    else { return }
-    _ = datagrams.send(datagram.payload, to: numeric)
-  }
-
   // MARK: Event loop iterations
 
-  /// Passes an input to the core. `finishTurn` runs at the end of the current event loop iteration.
-  func step(_ input: NodeInput) {
-    core.step(input, now: SystemClock.now(), into: &outputs)
-    needsTurn = true
+  private func logWritten(_ result: Result<LogWriter.Written, StorageError>) {
+    switch result {
+    case .success(let written): driver.step(written.persisted)
+    case .failure(let error): stop(error.description)
+    }
   }
 
   private func tick() {
@@ -161,32 +114,52 @@ actor Worker {
       ticksSinceGauges = 0
       measureState()
       loadMeter.measure(now: SystemClock.instant())
-      let stalled = reads.stalled(now: SystemClock.instant()) {
-        transports[$0]?.hasDrained ?? false
-      }
-      for connection in stalled { transports[connection]?.disconnect() }
     }
-    // Retry deferred reads on every tick. The reads that blocked them may have ended without
-    // triggering a retry.
-    beginHeldReads()
-    let log = log.value.statistics
-    step(
-      .tick(
-        NodeGauges(
-          logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
-          disk: space.usage, isUnderPressure: machines.value.store.isUnderPressure,
-          load: loadMeter.load)))
+    let log = stores.log.statistics
+    driver.tick(
+      NodeGauges(
+        logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
+        disk: space.usage, isUnderPressure: stores.machines.value.store.isUnderPressure,
+        load: loadMeter.load))
   }
+
+  /// Called after the event loop has read all available input.
+  private func endTurn() {
+    if !driver.endTurn() { nextTurn?.start(after: .zero) }
+    // Check for shutdown last, after the final replies have been handed to their connections.
+    guard let deadline = shutdownDeadline else { return }
+    if driver.withCore({ core, _ in core.isDrained }) || SystemClock.instant() >= deadline {
+      stop(nil)
+    }
+  }
+
+  // MARK: Background work
+
+  /// Runs the blocking `body` on `pool`, then calls `next` with its result on the event loop.
+  nonisolated func inBackground<Value: Sendable>(
+    _ pool: ThreadPool, _ body: @escaping @Sendable () -> Value,
+    then next: @escaping @Sendable (isolated Worker, Value) -> Void
+  ) {
+    pool.run { [weak self] in
+      let value = body()
+      guard let self else { return }
+      if !loop.postBlocking({ self.assumeIsolated { next($0, value) } }) {
+        report("error: lost a background I/O result: the event loop is blocked or has stopped")
+      }
+    }
+  }
+
+  var map: ClusterMap { driver.withCore { core, _ in core.map } }
 
   /// Measures disk usage on a background thread, because the store may have to read files.
   private func measureState() {
     guard !space.isMeasuring else { return }
     space.isMeasuring = true
-    let (machines, path) = (machines, directory.path)
-    let loaded = (0..<core.map.partitions).map {
+    let (machines, path) = (stores.machines, stores.directory.path)
+    let loaded = (0..<map.partitions).map {
       machines.value.loadedBytes(of: GroupID(partition: PartitionID(UInt16($0))))
     }
-    inBackground(threads.flushes) { () throws(StorageError) in
+    inBackground(io.threads.flushes) {
       DiskSpace.measure(machines.value, loaded: loaded, at: path)
     } then: { worker, usage in
       worker.space.isMeasuring = false
@@ -197,46 +170,13 @@ actor Worker {
 
   private func reclaimSpace() {
     guard
-      let partition = space.nextToReclaim(
-        core.map, own: configuration.node.node, load: loadMeter.load)
-    else {
-      return
-    }
-    let store = machines.value.store
-    inBackground(threads.compactions) { () throws(StorageError) in
+      let partition = space.nextToReclaim(map, own: configuration.node.node, load: loadMeter.load)
+    else { return }
+    let store = stores.machines.value.store
+    inBackground(io.threads.compactions) {
       for range in StateKey.ranges(of: partition) { store.compact(from: range.from, to: range.to) }
     } then: { worker, _ in
       worker.space.isReclaiming = false
-    }
-  }
-
-  /// Called after the event loop has read all available input. Calls `finishTurn` and executes the
-  /// outputs, and repeats while those outputs immediately produce new inputs. If that takes too
-  /// long, as after a stall, the rest waits until the loop has serviced its timers and sockets.
-  private func endTurn() {
-    var began: Instant?
-    while needsTurn, !hasStopped {
-      needsTurn = false
-      let now = SystemClock.now()
-      if let began, now.instant - began >= Limits.turnLength {
-        nextTurn?.start(after: .zero)
-        break
-      }
-      began = began ?? now.instant
-      core.finishTurn(now: now, into: &outputs)
-      guard !outputs.isEmpty else { break }
-      swap(&outputs, &spareOutputs)
-      var requested = NodeOutputs()
-      swap(&requested, &spareOutputs)
-      execute(&requested, now: now)
-      requested.removeAll()
-      swap(&requested, &spareOutputs)
-    }
-    // Check for shutdown last, after the final replies have been handed to their connections.
-    if let deadline = shutdownDeadline, !hasStopped,
-      core.isDrained || SystemClock.instant() >= deadline
-    {
-      stop(nil)
     }
   }
 
@@ -246,7 +186,17 @@ actor Worker {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
     report("shutting down: transferring leaderships")
     shutdownDeadline = SystemClock.instant() + .seconds(10)
-    step(.shutdown)
+    driver.step(.shutdown)
+  }
+
+  func stop(for reason: StopReason) {
+    switch reason {
+    case .storage(let error): stop(error.description)
+    case .requestedByCore(let problem):
+      guard driver.withCore({ core, _ in core.hasLeft }) else { return stop(problem) }
+      report("this node has left the cluster; its data is on the other nodes")
+      stop(nil)
+    }
   }
 
   /// Stops the node immediately. `problem` is the reason for an unplanned stop, or `nil` for a
@@ -258,21 +208,15 @@ actor Worker {
     timer?.close()
     nextTurn?.close()
     listener?.close()
-    datagrams?.close()
+    io.datagrams?.close()
     loop.onTurnEnd = nil
-    let logThread = logThread
-    let threads = threads
-    let events = events
-    let reports = reports
-    let machines = machines
-    let loop = loop
-    let onStop = onStop
-    let directory = directory
-    let history = core.history
-    snapshotReaders.removeAll()
+    driver.halt()
+    let (logThread, threads, events) = (io.logThread, io.threads, io.logger.events)
+    let (machines, directory) = (stores.machines, stores.directory)
+    let history = driver.withCore { core, _ in core.history }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") {
+    _ = NamedThread(name: "kv-stop") { [loop, reports, onStop] in
       logThread?.stop()
       threads.stop()
       events?.stop()

@@ -1,14 +1,16 @@
 import KVBase
 import KVClientCore
 import KVCommand
+import KVDriver
 import KVLog
 import KVNodeCore
 import KVRaft
+import KVState
 
 /// Creates the nodes and clients of a run from its seed.
 extension Simulation {
   static func makeNodes(
-    _ world: inout World, _ random: inout SeededRandom
+    _ world: World, _ random: inout SeededRandom
   ) throws -> [SimulatedNode] {
     let profile = world.options.profile
     let members = (0..<profile.bootstrapNodes).map {
@@ -27,6 +29,7 @@ extension Simulation {
     // In half of the ap runs, replicas remember only a few recently written keys. Anti-entropy
     // rounds then have to compare all records.
     let remembersFewKeys = profile.apSettings != nil && random.chance(1, in: 2)
+    let limits = driverLimits(areSmall: random.chance(1, in: 2))
     return try (0..<profile.nodes).map { index in
       var configuration = NodeConfiguration(
         node: NodeID(UInt32(index + 1)), members: members, directoryID: random.next() | 1)
@@ -56,14 +59,13 @@ extension Simulation {
       let clock = SimulatedClock(
         start: random.below(1 << 40), partsPerMillion: drift,
         wallOffsetMilliseconds: Int64(random.below(200)) - 100)
-      var logOptions = LogOptions(segmentBytes: profile.segmentBytes, saltSeed: random.next())
-      world.options.plant(in: &logOptions, of: configuration.node)
+      let logOptions = LogOptions(segmentBytes: profile.segmentBytes, saltSeed: random.next())
       let log = try MemoryLog.create(
         node: configuration.node, creationDigest: configuration.creationDigest,
         options: logOptions)
       let node = SimulatedNode(
         index: index, configuration: configuration, log: log, clock: clock,
-        diskSlowness: profile.diskSlowness,
+        limits: limits, world: world,
         sessionLimit: profile.sessionsPerGroup,
         recentKeyLimit: remembersFewKeys ? 8 : Limits.recentKeys, random: random.fork())
       node.machine.disk.queueNanoseconds = profile.diskQueueNanoseconds
@@ -78,6 +80,18 @@ extension Simulation {
     }
   }
 
+  /// Small limits make reads and lookups wait in the driver's queues.
+  private static func driverLimits(areSmall: Bool) -> DriverLimits {
+    var limits = DriverLimits()
+    guard areSmall else { return limits }
+    limits.turnReplyBytes = 64
+    limits.recordReads = 1
+    limits.pageReads = 1
+    limits.apReadBytes = 1 << 10
+    limits.lookupBytes = Limits.readThreads * ApplyLookups.partBytes
+    return limits
+  }
+
   /// Chooses a node that starts 1 to 6 s late, in half of the runs with five fixed members. The
   /// other four nodes then bootstrap the cluster without it. Returns `nil` if no node is late.
   private static func lateNode(
@@ -90,7 +104,7 @@ extension Simulation {
   }
 
   static func makeClients(
-    _ world: inout World, _ random: inout SeededRandom
+    _ world: World, _ random: inout SeededRandom
   ) -> ClientRunner {
     let profile = world.options.profile
     let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }

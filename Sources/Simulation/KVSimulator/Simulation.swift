@@ -25,7 +25,7 @@ import KVWire
 package final class Simulation {
   private static let recoveryPoll: UInt64 = 50_000_000
 
-  var world: World
+  let world: World
   let nodes: [SimulatedNode]
   private var clients: ClientRunner
   private var faults: FaultInjector
@@ -51,8 +51,8 @@ package final class Simulation {
       nodes: profile.nodes, clients: profile.workload.clients,
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
-    nodes = try Self.makeNodes(&world, &random)
-    clients = Self.makeClients(&world, &random)
+    nodes = try Self.makeNodes(world, &random)
+    clients = Self.makeClients(world, &random)
     members = MemberOperator(
       nodes, options)
     if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
@@ -65,7 +65,7 @@ package final class Simulation {
 
   /// Runs the simulation to its end, or to the first violation if `stopsAtViolation` is set.
   package func run() -> SimulationReport {
-    faults.schedule(&world)
+    faults.schedule(world)
     let profile = world.options.profile
     if let span = profile.faultSpan, let limit = profile.bootstrapLimitNanoseconds {
       world.schedule(.bootstrapDeadline, at: span.upperBound + limit)
@@ -74,22 +74,22 @@ package final class Simulation {
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
-      nodes[node].stop(losesPower: true, &world)
+      nodes[node].stop(losesPower: true)
     }
     runUntil(world.loadEnds)
     if !world.isOver {
-      faults.heal(&world)
-      clients.beginFinalReads(&world)
+      faults.heal(world)
+      clients.beginFinalReads(world)
     }
     let recovered = awaitRecovery()
     if !world.isOver {
       for node in nodes {
-        node.checkStates(&world)
-        if profile.apSettings != nil { node.checkAPReplicas(&world) }
-        if profile.workload.hasSagas, !profile.changesMembers { node.checkSagas(&world) }
+        node.checkStates()
+        if profile.apSettings != nil { node.checkAPReplicas() }
+        if profile.workload.hasSagas, !profile.changesMembers { node.checkSagas() }
       }
       if profile.workload.hasSagas, profile.changesMembers {
-        SimulatedNode.checkSagas(of: nodes, &world)
+        SimulatedNode.checkSagas(of: nodes, world)
       }
     }
     return report(undecided: checkHistory(), recoveredAt: recovered)
@@ -113,11 +113,11 @@ package final class Simulation {
       if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers,
         addresses == nil
       {
-        recovery.checkConnections(&world)
+        recovery.checkConnections(world)
       }
     }
     guard !world.isOver else { return 0 }
-    if !recovery.isComplete(clients, world) { recovery.reportMissing(clients, &world) }
+    if !recovery.isComplete(clients, world) { recovery.reportMissing(clients, world) }
     if !isMembershipStable {
       world.violate(
         .liveness,
@@ -135,36 +135,36 @@ package final class Simulation {
     switch event {
     case .network(let event):
       if let arrival = world.arrival(of: event) { receive(arrival) }
-    case .turn(let life): running(life)?.scheduledTurn(&world)
-    case .tick(let life): running(life)?.tick(&world)
-    case .syncDone(let life): running(life)?.syncDone(&world)
-    case .flushDone(let life): running(life)?.flushDone(&world)
-    case .input(let life, let input): running(life)?.receive(input, &world)
-    case .start(let index): nodes[index].start(&world)
-    case .powerLoss(let life): running(life)?.stop(losesPower: true, &world)
+    case .turn(let life): running(life)?.scheduledTurn()
+    case .tick(let life): running(life)?.tick()
+    case .syncDone(let life): running(life)?.syncDone()
+    case .jobRuns(let life, let job, let end): running(life)?.run(job, endsAt: end)
+    case .input(let life, let input): running(life)?.receive(input)
+    case .start(let index): nodes[index].start()
+    case .powerLoss(let life): running(life)?.stop(losesPower: true)
     case .drainCheck(let life, let giveUpAt):
-      running(life)?.stopWhenDrained(giveUpAt: giveUpAt, &world)
-    case .clientWake(let index): clients.wake(index, &world)
+      running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
+    case .clientWake(let index): clients.wake(index, world)
     case .clientNextOperation(let index, let lane):
-      clients.startNextOperation(index, lane: lane, &world)
-    case .faultBegins(let index): faults.begin(index, &world)
-    case .faultEnds(let index): faults.end(index, &world)
+      clients.startNextOperation(index, lane: lane, world)
+    case .faultBegins(let index): faults.begin(index, world)
+    case .faultEnds(let index): faults.end(index, world)
     case .unmute(let node): world.unmute(node)
     case .bootstrapDeadline: checkBootstrap()
-    case .memberOperatorStep: members.act(&world)
-    case .addressOperatorStep: addresses?.act(&world)
+    case .memberOperatorStep: members.act(world)
+    case .addressOperatorStep: addresses?.act(world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
-    case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, &world)
+    case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, world)
     }
   }
 
   private func receive(_ arrival: Arrival) {
-    if addresses?.intercept(arrival, &world) ?? false { return }
+    if addresses?.intercept(arrival, world) ?? false { return }
     switch arrival {
-    case .client(let index, let arrival): clients.receive(arrival, at: index, &world)
+    case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
-      nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)), &world)
-    case .node(let index, let input): nodes[index].receive(.core(input), &world)
+      nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))
+    case .node(let index, let input): nodes[index].receive(.core(input))
     }
   }
 

@@ -1,15 +1,15 @@
 import KVBase
+import KVDriver
 import KVNodeCore
-import KVState
 
 /// An event in the scheduler's queue. A `Life` identifies one process of a node, from startup until
 /// it stops. An event that carries a `Life` is dropped if that process has stopped.
-enum SimulationEvent: Sendable {
+enum SimulationEvent {
   case network(SimulatedNetwork.Event)
   case turn(SimulatedNode.Life)
   case tick(SimulatedNode.Life)
   case syncDone(SimulatedNode.Life)
-  case flushDone(SimulatedNode.Life)
+  case jobRuns(SimulatedNode.Life, any BackgroundJob, endsAt: UInt64)
   case input(SimulatedNode.Life, LoopInput)
   case start(node: Int)
   case powerLoss(SimulatedNode.Life)
@@ -27,16 +27,12 @@ enum SimulationEvent: Sendable {
 }
 
 /// An input to one event loop iteration of a simulated node.
-enum LoopInput: Sendable {
+enum LoopInput {
   case core(NodeInput)
   /// A timer tick. The load measurements that a tick passes to the node's core are taken when the
   /// tick is delivered, not when it is queued.
   case tick
-  /// The read thread is ready to execute this read.
-  indirect case read(NodeOutputs.Read)
-  /// A disk read has finished. It fetched the records that this apply request was waiting for.
-  indirect case lookedUp(ApplyRequest)
-  /// A disk read has finished. It fetched the records that this ap apply request was waiting for.
-  indirect case apLookedUp(APApplyRequest)
-  case apBackgroundTask(PartitionID)
+  case completed(any BackgroundJob)
+  /// A congested connection has sent its backlog.
+  case drained(ConnectionID)
 }

@@ -4,7 +4,7 @@ import KVNodeCore
 /// The state shared by all components of a run: time, the network and the observer.
 ///
 /// Nodes, clients and faults act on the world. The world never calls them.
-struct World {
+final class World {
   let options: SimulationOptions
   private var scheduler = Scheduler()
   var observer: Observer
@@ -27,31 +27,31 @@ struct World {
   /// Whether a violation has ended the run. Always false unless `stopsAtViolation` is set.
   var isOver: Bool { options.stopsAtViolation && !observer.violations.isEmpty }
 
-  mutating func schedule(_ event: SimulationEvent, at time: UInt64) {
+  func schedule(_ event: SimulationEvent, at time: UInt64) {
     scheduler.schedule(event, at: time)
   }
 
-  mutating func nextEvent(until end: UInt64) -> SimulationEvent? {
+  func nextEvent(until end: UInt64) -> SimulationEvent? {
     guard let event = scheduler.next(until: end) else { return nil }
     observer.counts.events += 1
     return event
   }
 
-  mutating func advance(to end: UInt64) { scheduler.advance(to: end) }
+  func advance(to end: UInt64) { scheduler.advance(to: end) }
 
   // MARK: Tracing and violations
 
-  mutating func record(
+  func record(
     _ a: UInt64, _ b: UInt64, _ c: UInt64, _ text: @autoclosure () -> String
   ) {
     observer.record(scheduler.time, a, b, c, text())
   }
 
-  mutating func violate(_ check: Check, _ what: String) {
+  func violate(_ check: Check, _ what: String) {
     observer.violate(check, what, at: scheduler.time)
   }
 
-  mutating func collectFindings() { observer.collectFindings(at: scheduler.time) }
+  func collectFindings() { observer.collectFindings(at: scheduler.time) }
 
   /// Returns the running leader of `group` and its term. If several nodes claim to lead, returns
   /// the one with the highest term.
@@ -67,7 +67,7 @@ struct World {
   // MARK: Network
 
   /// Moves the network's pending events into the scheduler.
-  mutating func drainNetwork() {
+  func drainNetwork() {
     for (due, event) in transports.network.scheduled {
       scheduler.schedule(.network(event), at: due)
     }
@@ -76,7 +76,7 @@ struct World {
 
   /// Starts opening a connection. Reports a violation if `opener` dials too often, because a
   /// failing link must back off.
-  mutating func dial(from opener: Int, to acceptor: Int) -> Int {
+  func dial(from opener: Int, to acceptor: Int) -> Int {
     if let what = transports.countDial(from: opener, to: acceptor, time: time) {
       violate(.backoff, what)
     }
@@ -84,7 +84,7 @@ struct World {
   }
 
   /// Executes a connection command from a node's core.
-  mutating func execute(_ order: NodeOutputs.ConnectionAction, of node: Int) {
+  func execute(_ order: NodeOutputs.ConnectionAction, of node: Int) {
     switch order {
     case .open(let connection, let address):
       guard let peer = transports.node(at: address) else {
@@ -99,7 +99,7 @@ struct World {
     }
   }
 
-  mutating func send(_ datagram: NodeOutputs.Datagram, of node: Int) {
+  func send(_ datagram: NodeOutputs.Datagram, of node: Int) {
     guard let peer = transports.node(at: datagram.address) else {
       return violate(.peerProtocol, "n\(node + 1) sent to unknown address \(datagram.address)")
     }
@@ -116,7 +116,7 @@ struct World {
 
   /// Converts a network event into an input for a node or client. Returns `nil` if the event is not
   /// visible to any node or client.
-  mutating func arrival(of event: SimulatedNetwork.Event) -> Arrival? {
+  func arrival(of event: SimulatedNetwork.Event) -> Arrival? {
     let arrival = transports.arrival(of: event, time: scheduler.time, &observer)
     drainNetwork()
     return arrival

@@ -62,7 +62,7 @@ enum NodeMain {
     guard let settings = try settings(NodeFlags.run, arguments) else { return }
     var configuration = try NodeSettings.configuration(settings, version: ToolVersion.current)
     let id = configuration.node.node.rawValue
-    let planted = try NodePlant.plant(in: &configuration, environment: Console.environment)
+    let planted = try NodePlant.plant(on: configuration.node.node, environment: Console.environment)
     let stopped = StopSignal()
     // Block the stop signals before any thread is created, so that every thread inherits the mask
     // and only `sigwait` receives them.

@@ -1,10 +1,5 @@
+import KVBase
 import KVCommandLine
-import KVServer
-
-#if PlantedFaults
-  import KVBase
-  import KVNodeCore
-#endif
 
 /// Enables the planted fault (a deliberate bug) that an environment variable names. Only a build
 /// with the package trait `PlantedFaults` supports this. Any other build refuses to start if a
@@ -14,23 +9,20 @@ enum NodePlant {
 
   /// Enables the requested fault. Returns a warning for the log, or `nil` if no fault is requested
   /// for this node.
-  static func plant(
-    in configuration: inout ServerConfiguration, environment: [String: String]
-  ) throws(UsageError) -> String? {
+  static func plant(on node: NodeID, environment: [String: String]) throws(UsageError) -> String? {
     guard let name = environment[variable], !name.isEmpty else { return nil }
-    #if PlantedFaults
-      guard let fault = PlantedFault(rawValue: name) else {
-        let known = PlantedFault.allCases.map(\.rawValue).joined(separator: ", ")
-        throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(known)")
-      }
-      guard fault.isPlanted(in: configuration.node.node) else { return nil }
-      configuration.plantedFault = fault
-      return "A FAULT IS PLANTED IN THIS NODE: \(name). IT WILL VIOLATE ITS GUARANTEES AND MUST "
-        + "NOT HOLD REAL DATA."
-    #else
+    guard FaultPlanting.isAvailable else {
       throw UsageError(
         "\(variable) requests the planted fault '\(name)', but this build has no planted faults: "
           + "unset the variable, or build with --traits PlantedFaults")
-    #endif
+    }
+    guard let fault = PlantedFault(rawValue: name) else {
+      let known = PlantedFault.allCases.map(\.rawValue).joined(separator: ", ")
+      throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(known)")
+    }
+    guard fault.applies(to: node) else { return nil }
+    FaultPlanting.plantInProcess(fault)
+    return "A FAULT IS PLANTED IN THIS NODE: \(name). IT WILL VIOLATE ITS GUARANTEES AND MUST NOT "
+      + "HOLD REAL DATA."
   }
 }

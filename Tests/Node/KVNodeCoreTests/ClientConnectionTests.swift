@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVDriver
 import KVWire
 import Testing
 
@@ -50,7 +51,7 @@ import Testing
     let node = cluster.nodes[0]
     /// The connection that was closed for another one.
     func makeRoom() throws -> UInt64? {
-      let isThereRoom = node.core.makeRoom(now: cluster.now, into: &node.outputs)
+      let isThereRoom = node.driver.makeRoom()
       try node.endTurn(cluster.now)
       defer { node.connections = [] }
       guard case .close(let connection)? = node.connections.first else {

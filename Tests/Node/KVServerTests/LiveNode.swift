@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVCommand
+import KVDriver
 import KVLog
 import KVLoop
 import KVRocks
@@ -53,7 +54,7 @@ final class LiveNode: Sendable {
 
   private func give(_ input: NodeInput) {
     let worker = worker
-    _ = loop.post { worker.assumeIsolated { $0.step(input) } }
+    _ = loop.post { worker.assumeIsolated { $0.driver.step(input) } }
   }
 
   func put(_ key: Bytes, _ value: Bytes, condition: Condition = .always) {
@@ -76,7 +77,7 @@ final class LiveNode: Sendable {
     let worker = worker
     _ = loop.post {
       worker.assumeIsolated { worker in
-        let map = worker.core.clusterView.map
+        let map = worker.map
         answer.withLock { $0 = map }
       }
     }
@@ -113,7 +114,7 @@ final class LiveNode: Sendable {
     _ = loop.post {
       worker.assumeIsolated { worker in
         for _ in 0..<threads {
-          pool(worker.threads).run {
+          pool(worker.io.threads).run {
             held.signal()
             gate.wait()
           }

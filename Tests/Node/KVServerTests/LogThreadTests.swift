@@ -1,4 +1,5 @@
 import KVBase
+import KVDriver
 import KVFiles
 import KVLog
 import KVNodeCore
@@ -7,7 +8,7 @@ import Testing
 @testable import KVServer
 
 @Suite struct LogThreadTests {
-  private func persist(_ number: UInt64, kibibytes: Int) -> LogThread.Work {
+  private func persist(_ number: UInt64, kibibytes: Int) -> LogWriter.Work {
     let entry = LogEntry(
       index: LogIndex(number), term: Term(1), kind: .command, logTimeMilliseconds: 0,
       payload: Bytes([UInt8](repeating: 3, count: kibibytes << 10)))

@@ -23,9 +23,10 @@ enum Layers {
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
-    ("KVServer", ["KVNodeCore", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
+    ("KVDriver", ["KVNodeCore"]),
+    ("KVServer", ["KVDriver", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
     ("JepsenHistory", ["KVBase"]),
-    ("KVSimulator", ["KVNodeCore", "KVClientCore", "JepsenHistory"]),
+    ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVCommandLine", ["KVClient", "KVMoves"]),
     ("kvnode", ["KVServer", "KVCommandLine"]),
@@ -53,7 +54,7 @@ enum Layers {
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.
-  static let simulated: Set<String> = ["KVWire", "KVLog", "KVState", "KVSimulator"]
+  static let simulated: Set<String> = ["KVWire", "KVLog", "KVState", "KVDriver", "KVSimulator"]
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [

@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// A flush takes time, in the twin too.
+/// A flush of the in-memory store covers only the writes before it, as a real one does.
 @Suite struct MemoryFlushTests {
   private func write(_ key: String, to store: MemoryState) throws {
     var batch = MemoryBatch()
@@ -15,18 +15,16 @@ import Testing
     try store.get(Bytes(key), tier: .persisted) != .absent
   }
 
-  /// What is written meanwhile is not part of it, and what was written before is lost with a crash
-  /// until it has ended.
+  /// A write is lost in a crash until a flush has covered it.
   @Test func aFlushHoldsWhatWasWrittenBeforeItBegan() throws {
     let store = MemoryState()
     try write("a", to: store)
-    store.beginFlush()
-    try write("b", to: store)
-    #expect(store.unflushedBatches == 2)
+    #expect(store.unflushedBatches == 1)
     #expect(try !found("a", in: store))
     let crashed = store.crash(keeping: 0)
     #expect(try !found("a", in: crashed))
-    try store.endFlush()
+    try store.flush()
+    try write("b", to: store)
     #expect(store.unflushedBatches == 1)
     #expect(try found("a", in: store) && !found("b", in: store))
     let later = store.crash(keeping: 0)

@@ -54,7 +54,7 @@ struct Recovery {
     }
   }
 
-  func checkConnections(_ world: inout World) {
+  func checkConnections(_ world: World) {
     for (from, to) in missingConnections(world) {
       world.violate(
         .connection,
@@ -64,8 +64,8 @@ struct Recovery {
   }
 
   /// Reports a violation for each recovery condition that does not hold at the time limit.
-  func reportMissing(_ clients: ClientRunner, _ world: inout World) {
-    checkConnections(&world)
+  func reportMissing(_ clients: ClientRunner, _ world: World) {
+    checkConnections(world)
     for node in members where !node.isRunning {
       world.violate(.liveness, "\(node.id) is not running after all faults were healed")
     }
@@ -123,7 +123,8 @@ extension [SimulatedNode] {
   /// the other nodes as up.
   func undiscovered(at time: UInt64) -> [String] {
     compactMap { node in
-      let up = node.process.core?.members(thatAre: .up, now: node.now(time).instant) ?? []
+      let now = node.now(time).instant
+      let up = node.process.withCore { $0.members(thatAre: .up, now: now) } ?? []
       let missing = map(\.id).filter { $0 != node.id && !up.contains($0) }
       return missing.isEmpty ? nil : "gossip on \(node.id) does not report \(missing) as up"
     }

@@ -19,7 +19,7 @@ struct ResponseChecker {
 
   mutating func check(
     _ outcome: Outcome, _ pending: SimulatedClient.Pending, _ client: SimulatedClient, lane: Int,
-    _ world: inout World
+    _ world: World
   ) {
     var operation = Self.historyOperation(pending, process: client.process(lane: lane))
     operation.endNanoseconds = world.time
@@ -56,7 +56,7 @@ struct ResponseChecker {
       }
       operation.outcome = .ok
     case .values(let found, let receipt):
-      check(found, receipt, pending, client, &world)
+      check(found, receipt, pending, client, world)
       operation.value = found.values.last?.value?.text.map { .text($0) }
       operation.outcome = .ok
     case .records, .page, .sessionsEnded, .map, .status, .health, .valuesOfKeys, .keyPage,
@@ -88,7 +88,7 @@ struct ResponseChecker {
 
   private func check(
     _ found: FoundValues, _ receipt: APReceipt, _ pending: SimulatedClient.Pending,
-    _ client: SimulatedClient, _ world: inout World
+    _ client: SimulatedClient, _ world: World
   ) {
     let key = pending.operation.key
     var seen: Version?

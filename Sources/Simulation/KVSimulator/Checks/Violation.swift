@@ -86,6 +86,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// because a leak would lower the limit permanently. A replica that has moved away leaves no data
   /// behind.
   case leftOver = "left over"
+  /// A node holds no more memory, and runs no more disk reads at once, than its limits allow.
+  case memory
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
   /// write intents remain.
   case sagas

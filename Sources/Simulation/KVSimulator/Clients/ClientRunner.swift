@@ -34,13 +34,13 @@ struct ClientRunner {
 
   // MARK: Events
 
-  mutating func startNextOperation(_ index: Int, lane: Int, _ world: inout World) {
+  mutating func startNextOperation(_ index: Int, lane: Int, _ world: World) {
     let client = clients[index]
     guard client.lanes[lane].pending == nil, world.time < world.loadEnds else { return }
     guard let operation = nextOperation(client, lane, time: world.time) else { return }
     let timeout = TimeAmount.milliseconds(client.random.chance(1, in: 4) ? 700 : 3_000)
-    client.begin(operation, lane: lane, timeout: timeout, &world)
-    run(client, &world)
+    client.begin(operation, lane: lane, timeout: timeout, world)
+    run(client, world)
   }
 
   /// Returns the client's next operation, or `nil` if a scripted workload has none left.
@@ -55,51 +55,51 @@ struct ClientRunner {
       time: time, lastSeen: client.lanes[lane].lastSeen, random: &client.random)
   }
 
-  mutating func wake(_ index: Int, _ world: inout World) {
-    if clients[index].wake(&world) { run(clients[index], &world) }
+  mutating func wake(_ index: Int, _ world: World) {
+    if clients[index].wake(world) { run(clients[index], world) }
   }
 
-  mutating func receive(_ arrival: ClientArrival, at index: Int, _ world: inout World) {
-    if clients[index].receive(arrival, &world) { run(clients[index], &world) }
+  mutating func receive(_ arrival: ClientArrival, at index: Int, _ world: World) {
+    if clients[index].receive(arrival, world) { run(clients[index], world) }
   }
 
   /// Starts reading the workload's keys, except those that sagas write. Called when the load ends.
-  mutating func beginFinalReads(_ world: inout World) {
+  mutating func beginFinalReads(_ world: World) {
     let end = world.loadEnds - 1
     keysToRead =
       (apSettings == nil ? workload.keys(until: end) : workload.apKeys(until: end)).reversed()
     for client in clients {
       for lane in client.lanes.indices where client.lanes[lane].pending == nil {
-        readNextKey(client, lane: lane, &world)
+        readNextKey(client, lane: lane, world)
       }
     }
   }
 
   private mutating func readNextKey(
-    _ client: SimulatedClient, lane: Int, _ world: inout World
+    _ client: SimulatedClient, lane: Int, _ world: World
   ) {
     guard let key = keysToRead?.popLast() else { return }
     client.begin(
       PlannedOperation(kind: .read(apSettings == nil ? .linearizable : .quorum), key: key),
       lane: lane,
-      timeout: Self.finalReadTimeout, &world)
-    run(client, &world)
+      timeout: Self.finalReadTimeout, world)
+    run(client, world)
   }
 
   // MARK: Responses
 
   /// Executes the client core's outputs until none are left. Outputs can complete calls, and a
   /// completion can start a new call.
-  private mutating func run(_ client: SimulatedClient, _ world: inout World) {
-    while let outputs = client.executeSteps(&world) {
-      for completion in outputs.completions { complete(completion, client, &world) }
+  private mutating func run(_ client: SimulatedClient, _ world: World) {
+    while let outputs = client.executeSteps(world) {
+      for completion in outputs.completions { complete(completion, client, world) }
       client.reuse(outputs)
     }
-    client.scheduleWake(&world)
+    client.scheduleWake(world)
   }
 
   private mutating func complete(
-    _ completion: ClientOutputs.Completion, _ client: SimulatedClient, _ world: inout World
+    _ completion: ClientOutputs.Completion, _ client: SimulatedClient, _ world: World
   ) {
     if client.finishEndSessions(completion.call) { return }
     guard
@@ -113,12 +113,12 @@ struct ClientRunner {
       11, UInt64(client.process(lane: lane)), completion.call.rawValue,
       "c\(client.index + 1).\(lane) completes call \(completion.call.rawValue): "
         + "\(completion.outcome)")
-    responses.check(completion.outcome, pending, client, lane: lane, &world)
+    responses.check(completion.outcome, pending, client, lane: lane, world)
     if case .applied(.written, _) = completion.outcome { workload.began(pending.operation) }
     world.collectFindings()
     if world.time < world.loadEnds {
       if world.options.profile.clientsLeave, client.random.chance(1, in: 16) {
-        client.endSessions(&world)
+        client.endSessions(world)
       }
       world.schedule(
         .clientNextOperation(client: client.index, lane: lane),
@@ -127,7 +127,7 @@ struct ClientRunner {
       if pending.start >= world.loadEnds, !Self.isRecord(completion.outcome) {
         keysToRead?.append(pending.operation.key)
       }
-      readNextKey(client, lane: lane, &world)
+      readNextKey(client, lane: lane, world)
     }
   }
 

@@ -92,7 +92,7 @@ final class SimulatedClient {
   // MARK: Inputs
 
   func begin(
-    _ operation: PlannedOperation, lane: Int, timeout: TimeAmount, _ world: inout World
+    _ operation: PlannedOperation, lane: Int, timeout: TimeAmount, _ world: World
   ) {
     let operation = apSession.executable(operation, world.options.profile.apSettings)
     lastCall += 1
@@ -138,7 +138,7 @@ final class SimulatedClient {
 
   /// Ends the client's sessions in all groups that have no request in flight. The client keeps
   /// running.
-  func endSessions(_ world: inout World) {
+  func endSessions(_ world: World) {
     lastCall += 1
     leaving.append(CallID(lastCall))
     core.call(
@@ -165,7 +165,7 @@ final class SimulatedClient {
 
   /// Ticks the client core at a scheduled wake-up. Returns false, without ticking, if the wake-up
   /// has since been rescheduled.
-  func wake(_ world: inout World) -> Bool {
+  func wake(_ world: World) -> Bool {
     guard wakeAt == world.time else { return false }
     wakeAt = .max
     let now = now(world.time)
@@ -179,14 +179,14 @@ final class SimulatedClient {
   }
 
   /// Passes a network event to the core. Returns false if the event was dropped instead.
-  func receive(_ arrival: ClientArrival, _ world: inout World) -> Bool {
+  func receive(_ arrival: ClientArrival, _ world: World) -> Bool {
     let now = now(world.time)
     switch arrival {
     case .opened(let connection):
       guard let peer = peer(of: connection) else { return false }
       core.opened(peer, now: now, into: &outputs)
     case .frame(let connection, let frame):
-      guard let peer = peer(of: connection), check(frame, &world) else { return false }
+      guard let peer = peer(of: connection), check(frame, world) else { return false }
       core.received(
         frame.type, stream: frame.stream, frame.payload, from: peer, now: now, into: &outputs)
     case .closed(let connection, let isRefused):
@@ -203,7 +203,7 @@ final class SimulatedClient {
 
   /// Reports a violation if a node's HELLO or response cannot be decoded. Returns whether to pass
   /// the frame to the core.
-  private func check(_ frame: Frame, _ world: inout World) -> Bool {
+  private func check(_ frame: Frame, _ world: World) -> Bool {
     switch frame.type {
     case .hello where (try? Hello(decoding: frame.payload)) == nil:
       world.violate(.peerProtocol, "a client cannot decode a node's HELLO")
@@ -224,11 +224,11 @@ final class SimulatedClient {
   /// Executes the network actions that the client core has requested. Returns the core's outputs,
   /// or `nil` if there are none. The caller must process the completed calls in them and then pass
   /// them to `reuse`.
-  func executeSteps(_ world: inout World) -> ClientOutputs? {
+  func executeSteps(_ world: World) -> ClientOutputs? {
     guard !outputs.isEmpty else { return nil }
     var carried = spareOutputs.popLast() ?? ClientOutputs()
     swap(&carried, &outputs)
-    for step in carried.steps { execute(step, carried.sendBytes, &world) }
+    for step in carried.steps { execute(step, carried.sendBytes, world) }
     world.drainNetwork()
     return carried
   }
@@ -239,10 +239,10 @@ final class SimulatedClient {
   }
 
   private func execute(
-    _ step: ClientOutputs.Step, _ bytes: ByteWriter, _ world: inout World
+    _ step: ClientOutputs.Step, _ bytes: ByteWriter, _ world: World
   ) {
     switch step {
-    case .connect(let peer): connect(peer, &world)
+    case .connect(let peer): connect(peer, world)
     case .send(let send):
       guard let connection = connection(of: send.peer) else { return }
       let payload = Bytes(Array(bytes.bytes[send.start..<send.end]))
@@ -250,7 +250,7 @@ final class SimulatedClient {
       world.transports.network.send(
         connection, toOpener: false, .frame(frame), time: world.time)
       if world.options.profile.clientsMisuse, send.type == .request {
-        misuse(frame, connection, &world)
+        misuse(frame, connection, world)
       }
     case .close(let peer):
       guard let connection = connection(of: peer) else { return }
@@ -265,7 +265,7 @@ final class SimulatedClient {
   }
 
   /// For one mutation in 32, also sends a different command with the same sequence number.
-  private func misuse(_ frame: Frame, _ connection: Int, _ world: inout World) {
+  private func misuse(_ frame: Frame, _ connection: Int, _ world: World) {
     guard random.chance(1, in: 32), let payload = Misuse.request(beside: frame.payload) else {
       return
     }
@@ -280,7 +280,7 @@ final class SimulatedClient {
     Int(peer.rawValue) < connections.count ? connections[Int(peer.rawValue)] : nil
   }
 
-  private func connect(_ peer: PeerID, _ world: inout World) {
+  private func connect(_ peer: PeerID, _ world: World) {
     let at = Int(peer.rawValue)
     while connections.count <= at { connections.append(nil) }
     guard let node = world.transports.node(at: core.address(of: peer)) else { return }
@@ -290,7 +290,7 @@ final class SimulatedClient {
     connections[at] = world.dial(from: endpoint, to: node)
   }
 
-  func scheduleWake(_ world: inout World) {
+  func scheduleWake(_ world: World) {
     guard let deadline = core.nextDeadline else { return }
     let shown = now(world.time).instant.nanoseconds
     let due = world.time + (max(deadline.nanoseconds, shown) - shown)

@@ -48,6 +48,12 @@ struct SimulatedDisk {
     return max(time, stuckUntil) + (500_000 + random.below(5_000_000)) * slowness
   }
 
+  /// Returns the completion time of a lookup for entries that wait to be applied. One in 64 is very
+  /// slow, so that the replica can change in the meantime.
+  mutating func lookupEnds(_ time: UInt64) -> UInt64 {
+    readEnds(time) + (random.chance(1, in: 64) ? random.below(20_000_000) : 0)
+  }
+
   /// Returns the completion time of a file read that starts at `time`.
   mutating func readEnds(_ time: UInt64) -> UInt64 {
     max(time, stuckUntil) + (50_000 + random.below(500_000)) * slowness

@@ -37,7 +37,7 @@ extension SimulatedNode {
   ///
   /// A copy qualifies only if every other node has durably recorded a later process start or a
   /// later log position of this node. Only then is rollback detection guaranteed.
-  func restoreCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
+  func restoreCopy(among nodes: [SimulatedNode]) -> Bool {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
         other === self
@@ -47,7 +47,7 @@ extension SimulatedNode {
       }
     }
     guard !older.isEmpty, nodes.allSatisfy({ $0.copies.restored == nil }) else { return false }
-    stop(losesPower: random.chance(1, in: 2), &world)
+    stop(losesPower: random.chance(1, in: 2))
     copies.restored = older[Int(random.below(UInt64(older.count)))]
     world.record(9, UInt64(index), 2, "\(id) has an older copy of its directory")
     return true
@@ -55,68 +55,49 @@ extension SimulatedNode {
 
   /// Starts the node on an old copy of its data directory, if one has been put in place. Returns
   /// false otherwise.
-  func startCopy(_ world: inout World) -> Bool {
+  func startCopy() -> Bool {
     guard var copy = copies.restored else { return false }
     copy.configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: copy.logEnd)
     copies.restored = copy
-    process.run(
-      NodeCore(
-        configuration: copy.configuration, recovery: copy.recovery, random: random.fork(),
-        now: now(world.time)))
-    world.transports.processStarted(index)
+    run(copy.configuration, copy.recovery, on: state.emptied)
     world.schedule(.tick(life), at: world.time)
     return true
   }
 
-  /// Executes the outputs of a node that runs on a rolled-back data directory. Always returns
-  /// false, meaning that no new input was passed to the core.
-  func executeOnCopy(_ carried: NodeOutputs, _ world: inout World) -> Bool {
-    if !carried.peerFrames.isEmpty {
+  /// Drops all outputs of a node on a rolled-back data directory, except its network traffic and
+  /// its request to stop.
+  func dropDiskRequests(_ outputs: inout NodeOutputs) {
+    if !outputs.peerFrames.isEmpty {
       world.violate(.admission, "\(id) sent replica messages from a rolled-back data directory")
     }
-    sendFrames(carried, &world)
-    if let reason = carried.fatal {
-      world.record(8, UInt64(index), 2, "\(id) is refused: \(reason)")
-      copies.isRefused = true
-      process.holdDown()
-      stop(losesPower: false, &world)
-    }
-    return false
+    let all = outputs
+    outputs.removeAll()
+    (outputs.frames, outputs.replies, outputs.replyBytes) = (
+      all.frames, all.replies, all.replyBytes
+    )
+    (outputs.connections, outputs.datagrams) = (all.connections, all.datagrams)
+    outputs.fatal = all.fatal
   }
 
   /// Replaces the old copy with the node's current data directory. Returns whether the peers had
   /// refused the node while it ran on the copy.
-  func removeCopy(among nodes: [SimulatedNode], _ world: inout World) -> Bool {
+  func removeCopy(among nodes: [SimulatedNode]) -> Bool {
     // Each process start is identified by a nonce, which the simulator counts upward. A nonce above
     // the last one in the real directory therefore belongs to a start on the copy.
     let own = configuration.history.starts.latest.last?.nonce ?? 0
     for other in nodes {
-      let history = other.process.core?.history ?? other.configuration.history
+      let history = other.process.withCore { $0.history } ?? other.configuration.history
       guard history.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
       world.violate(
         .admission, "\(other.id) accepted \(id), which was running on a rolled-back data directory")
     }
-    stop(losesPower: false, &world)
+    stop(losesPower: false)
     copies.restored = nil
     guard copies.isRefused else { return false }
     copies.isRefused = false
     process.release()
-    start(&world)
+    start()
     return true
-  }
-
-  /// Saves the gossip incarnation number and the history of process starts. Both live in their own
-  /// files, outside the log and the state store.
-  func saveFiles(_ carried: NodeOutputs, _ world: inout World) {
-    if let number = carried.incarnation {
-      configuration.incarnation = number
-      world.schedule(
-        .input(life, .core(.gossipNumberSaved(number))), at: machine.disk.readEnds(world.time))
-    }
-    if let history = carried.history {
-      configuration.history = history
-      world.schedule(.input(life, .core(.historySaved)), at: machine.disk.readEnds(world.time))
-    }
   }
 }
 

@@ -27,15 +27,15 @@ struct FaultInjector {
     active = Array(repeating: nil, count: plan.faults.count)
   }
 
-  func schedule(_ world: inout World) {
+  func schedule(_ world: World) {
     for (index, fault) in plan.faults.enumerated() {
       world.schedule(.faultBegins(index), at: fault.startNanoseconds)
     }
   }
 
   /// Ends all active faults.
-  mutating func heal(_ world: inout World) {
-    for index in plan.faults.indices { end(index, &world) }
+  mutating func heal(_ world: World) {
+    for index in plan.faults.indices { end(index, world) }
     for node in nodes.indices { while world.unmute(node) {} }
   }
 
@@ -72,7 +72,7 @@ struct FaultInjector {
 
   // MARK: Starting faults
 
-  mutating func begin(_ index: Int, _ world: inout World) {
+  mutating func begin(_ index: Int, _ world: World) {
     guard world.time < world.loadEnds else { return }
     let planned = plan.faults[index]
     world.record(20, UInt64(index), 0, "fault \(planned)")
@@ -80,7 +80,7 @@ struct FaultInjector {
     var fault = ActiveFault()
     fault.startNanoseconds = world.time
     fault.victims = planned.fault.nodes
-    begin(planned, index, &fault, &world)
+    begin(planned, index, &fault, world)
     fault.before = effect(planned.fault, fault, world)
     active[index] = fault
     world.drainNetwork()
@@ -88,20 +88,20 @@ struct FaultInjector {
   }
 
   private mutating func begin(
-    _ planned: PlannedFault, _ index: Int, _ active: inout ActiveFault, _ world: inout World
+    _ planned: PlannedFault, _ index: Int, _ active: inout ActiveFault, _ world: World
   ) {
     let time = world.time
     switch planned.fault {
     case .halves, .isolate, .isolateLeader, .oneWay, .deafLeader, .muteLeader, .flapping:
-      beginPartition(planned.fault, index, &active, &world)
+      beginPartition(planned.fault, index, &active, world)
     case .muteNewLeaders(let longest): world.muting.begin(index, longestMilliseconds: longest)
     case .unruly(let loss, let duplicate, let reorder):
-      makeUnreliable(loss, duplicate, reorder, &world)
+      makeUnreliable(loss, duplicate, reorder, world)
     case .slowLinks(let node, let milliseconds):
       for other in 0..<world.transports.network.endpoints where other != node {
         active.links += [(node, other), (other, node)]
       }
-      slowLinks(of: node, by: milliseconds, &world)
+      slowLinks(of: node, by: milliseconds, world)
     case .breakConnections(let share):
       active.connections = world.transports.network.breakConnections(time: time) { _, _ in
         random.chance(share, in: 1000)
@@ -111,17 +111,17 @@ struct FaultInjector {
       active.connections = world.transports.network.halfOpenConnections(time: time) { _, _ in
         random.chance(share, in: 1000)
       }
-    case .crash(let node, let power): crash([node], losesPower: power, &active, &world)
+    case .crash(let node, let power): crash([node], losesPower: power, &active, world)
     case .crashLeader(let group, let power):
       guard let leader = leader(of: group, &active, world) else { return }
-      crash([leader], losesPower: power, &active, &world)
+      crash([leader], losesPower: power, &active, world)
     case .crashMajority(let power):
       let first = Int(random.below(UInt64(nodes.count)))
       crash(
         (0...nodes.count / 2).map { (first + $0) % nodes.count }, losesPower: power, &active,
-        &world)
-    case .crashAll(let power): crash(Array(nodes.indices), losesPower: power, &active, &world)
-    case .shutdown(let node): beginShutdown(nodes[node], &active, &world)
+        world)
+    case .crashAll(let power): crash(Array(nodes.indices), losesPower: power, &active, world)
+    case .shutdown(let node): beginShutdown(nodes[node], &active, world)
     case .pause(let node): pause(node, &active)
     case .pauseLeader(let group):
       guard let leader = leader(of: group, &active, world) else { return }
@@ -134,11 +134,11 @@ struct FaultInjector {
     case .wipe(let node):
       // At most a minority of the nodes may have wiped disks at the same time.
       guard nodes.count(where: { $0.lostDisk != nil }) < (nodes.count - 1) / 2,
-        nodes[node].loseDisk(&world)
+        nodes[node].loseDisk()
       else { return }
       active.nodes = [node]
     case .restore(let node):
-      if nodes[node].restoreCopy(among: nodes, &world) { active.nodes = [node] }
+      if nodes[node].restoreCopy(among: nodes) { active.nodes = [node] }
     case .clockRate(let node, let partsPerMillion):
       nodes[node].machine.clock.setRate(partsPerMillion: partsPerMillion, at: time)
       active.tookEffect = nodes[node].isRunning
@@ -150,13 +150,13 @@ struct FaultInjector {
 
   // MARK: Ending faults
 
-  mutating func end(_ index: Int, _ world: inout World) {
+  mutating func end(_ index: Int, _ world: World) {
     guard var ended = active[index] else { return }
     active[index] = nil
     let fault = plan.faults[index].fault
     world.record(21, UInt64(index), 0, "fault ends: \(fault)")
     let seen = effect(fault, ended, world) - ended.before
-    let proof = end(fault, index, &ended, seen, &world)
+    let proof = end(fault, index, &ended, seen, world)
     if ended.tookEffect { counts[fault.kind.index].effective += 1 }
     injected.append(
       InjectedFault(
@@ -170,22 +170,22 @@ struct FaultInjector {
   /// - Parameter seen: The increase of the fault's effect counter since the fault started.
   private func end(
     _ fault: Fault, _ index: Int, _ ended: inout ActiveFault, _ seen: UInt64,
-    _ world: inout World
+    _ world: World
   ) -> String {
     switch fault {
     case .halves, .isolate, .isolateLeader, .oneWay, .deafLeader, .muteLeader, .flapping:
-      unblock(&ended, &world)
+      unblock(&ended, world)
       ended.tookEffect = seen > 0 || ended.connections > 0
       return "\(seen) frames held back on blocked links, \(ended.connections) connections broken"
     case .muteNewLeaders:
       ended.tookEffect = world.muting.end(index)
       return ended.tookEffect ? "a new leader was muted" : "no new leader was muted"
     case .unruly:
-      makeUnreliable(0, 0, 0, &world)
+      makeUnreliable(0, 0, 0, world)
       ended.tookEffect = seen > 0
       return "\(seen) frames lost, duplicated or reordered"
     case .slowLinks(let node, let milliseconds):
-      slowLinks(of: node, by: -milliseconds, &world)
+      slowLinks(of: node, by: -milliseconds, world)
       ended.tookEffect = seen > 0
       return "\(seen) frames sent over the slowed links"
     case .halfOpen:
@@ -208,17 +208,17 @@ struct FaultInjector {
       ended.tookEffect = died > 0 && died == ended.ended.count
       for node in ended.nodes {
         nodes[node].process.release()
-        nodes[node].start(&world)
+        nodes[node].start()
       }
       return "\(died) of \(ended.ended.count) running processes stopped"
     case .restore:
-      for node in ended.nodes { ended.tookEffect = nodes[node].removeCopy(among: nodes, &world) }
+      for node in ended.nodes { ended.tookEffect = nodes[node].removeCopy(among: nodes) }
       return ended.tookEffect ? "the rolled-back node was refused" : "the node was not refused"
     case .wipe:
-      for node in ended.nodes { ended.tookEffect = nodes[node].restoreDisk(&world) }
+      for node in ended.nodes { ended.tookEffect = nodes[node].restoreDisk() }
       return ended.tookEffect ? "the wiped node was refused" : "the node was not refused"
     case .pause, .pauseLeader:
-      for node in ended.nodes { ended.tookEffect = nodes[node].resume(&world) }
+      for node in ended.nodes { ended.tookEffect = nodes[node].resume() }
       return ended.tookEffect ? "inputs queued up during the pause" : "no inputs were queued"
     case .slowDisk(let node, _):
       nodes[node].machine.disk.slowness = world.options.profile.diskSlowness
@@ -242,34 +242,34 @@ struct FaultInjector {
   // MARK: Network partitions
 
   private mutating func beginPartition(
-    _ fault: Fault, _ index: Int, _ active: inout ActiveFault, _ world: inout World
+    _ fault: Fault, _ index: Int, _ active: inout ActiveFault, _ world: World
   ) {
     switch fault {
     case .halves(let minority, let clients, let resets):
       let side = minority + clients.map { nodes.count + $0 }
-      separate(side, resets: resets, &active, &world)
-    case .isolate(let node, let resets): separate([node], resets: resets, &active, &world)
+      separate(side, resets: resets, &active, world)
+    case .isolate(let node, let resets): separate([node], resets: resets, &active, world)
     case .isolateLeader(let group, let resets):
       // Some clients stay on the leader's side, as they would if a whole rack were cut off.
       guard let leader = leader(of: group, &active, world) else { return }
       let clients = (nodes.count..<world.transports.network.endpoints).filter { _ in
         random.chance(1, in: 3)
       }
-      separate([leader] + clients, resets: resets, &active, &world)
-    case .oneWay(let from, let to): block([(from, to)], &active, &world)
+      separate([leader] + clients, resets: resets, &active, world)
+    case .oneWay(let from, let to): block([(from, to)], &active, world)
     case .deafLeader(let group):
       guard let leader = leader(of: group, &active, world) else { return }
-      block(nodes.indices.filter { $0 != leader }.map { ($0, leader) }, &active, &world)
+      block(nodes.indices.filter { $0 != leader }.map { ($0, leader) }, &active, world)
     case .muteLeader(let group):
       guard let leader = leader(of: group, &active, world) else { return }
-      block(nodes.indices.filter { $0 != leader }.map { (leader, $0) }, &active, &world)
-    case .flapping: flap(index, isBlocked: true, &active, &world)
+      block(nodes.indices.filter { $0 != leader }.map { (leader, $0) }, &active, world)
+    case .flapping: flap(index, isBlocked: true, &active, world)
     default: break
     }
   }
 
   private func separate(
-    _ side: [Int], resets: Bool, _ active: inout ActiveFault, _ world: inout World
+    _ side: [Int], resets: Bool, _ active: inout ActiveFault, _ world: World
   ) {
     var links: [(from: Int, to: Int)] = []
     for a in side {
@@ -277,7 +277,7 @@ struct FaultInjector {
         links += [(a, b), (b, a)]
       }
     }
-    block(links, &active, &world)
+    block(links, &active, world)
     guard resets else { return }
     active.connections = world.transports.network.breakConnections(time: world.time) {
       opener, acceptor in
@@ -286,14 +286,14 @@ struct FaultInjector {
   }
 
   private func block(
-    _ links: [(from: Int, to: Int)], _ active: inout ActiveFault, _ world: inout World
+    _ links: [(from: Int, to: Int)], _ active: inout ActiveFault, _ world: World
   ) {
     for (from, to) in links { world.transports.network.block(from: from, to: to) }
     active.blocked += links
     if active.links.isEmpty { active.links = links }
   }
 
-  private func unblock(_ active: inout ActiveFault, _ world: inout World) {
+  private func unblock(_ active: inout ActiveFault, _ world: World) {
     let time = world.time
     for (from, to) in active.blocked {
       world.transports.network.unblock(from: from, to: to, time: time)
@@ -302,27 +302,27 @@ struct FaultInjector {
   }
 
   /// Blocks or unblocks the link of a `flapping` fault and schedules the next change.
-  mutating func flap(_ index: Int, isBlocked: Bool, _ world: inout World) {
+  mutating func flap(_ index: Int, isBlocked: Bool, _ world: World) {
     guard var active = active[index] else { return }
-    flap(index, isBlocked: isBlocked, &active, &world)
+    flap(index, isBlocked: isBlocked, &active, world)
     self.active[index] = active
     world.drainNetwork()
   }
 
   private func flap(
-    _ index: Int, isBlocked: Bool, _ active: inout ActiveFault, _ world: inout World
+    _ index: Int, isBlocked: Bool, _ active: inout ActiveFault, _ world: World
   ) {
     guard case .flapping(let a, let b, let period) = plan.faults[index].fault else { return }
     if isBlocked {
-      block([(a, b), (b, a)], &active, &world)
+      block([(a, b), (b, a)], &active, world)
     } else {
-      unblock(&active, &world)
+      unblock(&active, world)
     }
     world.schedule(
       .flap(fault: index, isBlocked: !isBlocked), at: world.time + period * 500_000)
   }
 
-  private func slowLinks(of node: Int, by milliseconds: Int, _ world: inout World) {
+  private func slowLinks(of node: Int, by milliseconds: Int, _ world: World) {
     for other in 0..<world.transports.network.endpoints where other != node {
       world.transports.network.slow(from: node, to: other, by: milliseconds)
       world.transports.network.slow(from: other, to: node, by: milliseconds)
@@ -330,7 +330,7 @@ struct FaultInjector {
   }
 
   private func makeUnreliable(
-    _ loss: UInt64, _ duplicate: UInt64, _ reorder: UInt64, _ world: inout World
+    _ loss: UInt64, _ duplicate: UInt64, _ reorder: UInt64, _ world: World
   ) {
     for from in nodes.indices {
       for to in nodes.indices where to != from {
@@ -344,7 +344,7 @@ struct FaultInjector {
   // MARK: Processes
 
   private mutating func crash(
-    _ chosen: [Int], losesPower: Bool, _ active: inout ActiveFault, _ world: inout World
+    _ chosen: [Int], losesPower: Bool, _ active: inout ActiveFault, _ world: World
   ) {
     active.victims = chosen
     for node in chosen {
@@ -356,19 +356,19 @@ struct FaultInjector {
       if losesPower, random.chance(1, in: 2) {
         nodes[node].log.losePowerDuringNextWrite()
       } else {
-        nodes[node].stop(losesPower: losesPower, &world)
+        nodes[node].stop(losesPower: losesPower)
       }
     }
   }
 
   private func beginShutdown(
-    _ node: SimulatedNode, _ active: inout ActiveFault, _ world: inout World
+    _ node: SimulatedNode, _ active: inout ActiveFault, _ world: World
   ) {
     node.process.holdDown()
     active.nodes = [node.index]
     guard node.isRunning else { return }
     active.ended = [node.life]
-    node.enqueue(.core(.shutdown), &world)
+    node.enqueue(.core(.shutdown))
     world.schedule(
       .drainCheck(node.life, giveUpAt: world.time + Self.drainLimit),
       at: world.time + 10_000_000)

@@ -77,7 +77,7 @@ struct LeaderMuting {
 extension World {
   /// Adds a node's event to the trace. If a `muteNewLeaders` fault is active, an election or a
   /// commit may cause the node's outgoing messages to be blocked.
-  mutating func observe(_ event: NodeEvent, by node: Int) {
+  func observe(_ event: NodeEvent, by node: Int) {
     record(9, UInt64(node), 0, "n\(node + 1): \(event)")
     switch event {
     case .role(let group, .leader, _, _):
@@ -94,7 +94,7 @@ extension World {
     }
   }
 
-  private mutating func mute(_ node: Int, for length: UInt64) {
+  private func mute(_ node: Int, for length: UInt64) {
     guard time < loadEnds else { return }
     record(22, UInt64(node), length, "n\(node + 1) is muted: outgoing peer traffic is blocked")
     muting.mute(node)
@@ -107,7 +107,7 @@ extension World {
   /// Ends one mute of a node and removes the blocks that it placed on the node's outgoing links.
   /// Returns false if the node was not muted.
   @discardableResult
-  mutating func unmute(_ node: Int) -> Bool {
+  func unmute(_ node: Int) -> Bool {
     guard muting.unmute(node) else { return false }
     record(23, UInt64(node), 0, "n\(node + 1) is unmuted")
     for other in 0..<options.profile.nodes where other != node {

@@ -1,10 +1,4 @@
 import KVBase
-import KVLog
-import KVNodeCore
-
-#if PlantedFaults
-  import KVState
-#endif
 
 /// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
@@ -39,7 +33,8 @@ package enum Planting {
     ([.lostAppendNotRepeated], "network", [.convergence]),
     ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([.backlogUnbounded], "pressure", [.applyBacklog]),
-    ([.congestionIgnored, .lookupOutlivesState], "pressure", [.nodeStopped]),
+    ([.diskReadsUnbounded], "cp", [.memory]),
+    ([.lookupOutlivesState], "snapshot", [.nodeStopped]),
     ([.snapshotLacksVoter], "snapshot", [.configuration]),
     ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
     ([.commitAtHighestMatch], "network", [.durableMajority]),
@@ -132,72 +127,21 @@ package enum Planting {
 }
 
 extension SimulationOptions {
-  #if PlantedFaults
-    fileprivate func plantedFault(of node: NodeID) -> PlantedFault? {
-      guard let fault = plant.flatMap({ PlantedFault(rawValue: $0) }) else { return nil }
-      return fault.isPlanted(in: node) ? fault : nil
-    }
+  private var plantedFault: PlantedFault? { plant.flatMap { PlantedFault(rawValue: $0) } }
 
-    /// The log entry that is affected if the planted fault targets a single entry. It varies by
-    /// seed and is written in the first seconds of the run.
-    fileprivate var plantedEntry: PlantedEntry {
-      var random = SeededRandom(seed: seed &+ 0x0E11)
-      return PlantedEntry(
-        group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
-        index: LogIndex(5 + random.below(150)))
-    }
-  #endif
-
-  /// Enables the run's planted fault in a node's log. The log object survives restarts of the node.
-  func plant(in log: inout LogOptions, of node: NodeID) {
-    #if PlantedFaults
-      log.plantedFault = plantedFault(of: node)
-    #endif
+  /// Returns the run's planted fault if it applies to `node`. A fault that targets a single log
+  /// entry gets one that varies by seed and is written in the first seconds of the run.
+  func plant(on node: NodeID) -> FaultPlanting.Plant? {
+    guard let fault = plantedFault, fault.applies(to: node) else { return nil }
+    var random = SeededRandom(seed: seed &+ 0x0E11)
+    return FaultPlanting.Plant(
+      fault, group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
+      index: LogIndex(5 + random.below(150)))
   }
 
   /// Whether to check the internal invariants of the connection state machines. The check is off if
   /// a different check is meant to catch the run's planted fault.
-  var checksLinks: Bool {
-    #if PlantedFaults
-      if plant == PlantedFault.helloAwaitedTooLong.rawValue { return true }
-    #endif
-    return plant == nil
-  }
+  var checksLinks: Bool { plant == nil || plant == PlantedFault.helloAwaitedTooLong.rawValue }
 
-  var comparesStarts: Bool {
-    #if PlantedFaults
-      return plant.flatMap { PlantedFault(rawValue: $0) }?.comparesStarts ?? true
-    #else
-      return true
-    #endif
-  }
-
-  var reportsPersistedBeforeSync: Bool {
-    #if PlantedFaults
-      return plant == PlantedFault.persistedBeforeSync.rawValue
-    #else
-      return false
-    #endif
-  }
-}
-
-extension SimulatedNode {
-  /// Enables the run's planted fault in the node's ap state. Must be called before the log is
-  /// replayed.
-  func plantInState(_ options: SimulationOptions) {
-    #if PlantedFaults
-      state.apStates.plantedFault = options.plantedFault(of: id)
-    #endif
-  }
-
-  /// Enables the run's planted fault in the core and state machines of a node that has just
-  /// started.
-  func plant(_ options: SimulationOptions) {
-    #if PlantedFaults
-      guard let fault = options.plantedFault(of: id) else { return }
-      process.plant(fault)
-      state.machines.plantedFault = fault
-      state.machines.plantedEntry = options.plantedEntry
-    #endif
-  }
+  var comparesStarts: Bool { plantedFault?.comparesStarts ?? true }
 }

@@ -34,37 +34,37 @@ struct AddressOperator {
 
   private var next: SimulatedNode { nodes[changes % nodes.count] }
 
-  mutating func act(_ world: inout World) {
+  mutating func act(_ world: World) {
     world.schedule(.addressOperatorStep, at: world.time + NodeCore.tickInterval.nanoseconds)
     if foreign != nil {
-      foreign?.step(.tick(NodeGauges()), &world)
-      if world.time >= changedAt + Self.foreignStay { startAtNewAddress(&world) }
+      foreign?.step(.tick(NodeGauges()), world)
+      if world.time >= changedAt + Self.foreignStay { startAtNewAddress(world) }
     } else if let problem = undiscovered(at: world.time) {
       nextChangeAt = world.time + Self.pause
       if world.time > changedAt + Self.discoveryLimit { world.violate(.liveness, problem) }
     } else if world.time >= nextChangeAt, world.time < world.loadEnds {
       next.process.holdDown()
-      next.stop(losesPower: false, &world)
-      foreign = ForeignNode(next.index, of: otherCluster, &world)
+      next.stop(losesPower: false)
+      foreign = ForeignNode(next.index, of: otherCluster, world)
       changedAt = world.time
     }
   }
 
   /// Redirects a network input to the other cluster's node while that node occupies the receiver's
   /// address. Returns whether the input was redirected.
-  mutating func intercept(_ arrival: Arrival, _ world: inout World) -> Bool {
+  mutating func intercept(_ arrival: Arrival, _ world: World) -> Bool {
     guard foreign != nil, case .node(next.index, let input) = arrival else { return false }
-    foreign?.step(input, &world)
+    foreign?.step(input, world)
     return true
   }
 
-  private mutating func startAtNewAddress(_ world: inout World) {
+  private mutating func startAtNewAddress(_ world: World) {
     foreign = nil
     world.transports.processEnded(next.index, losesPower: false, time: world.time)
     world.drainNetwork()
     next.configuration.address = world.transports.changeAddress(of: next.index)
     next.process.release()
-    next.start(&world)
+    next.start()
     world.observer.counts.memberChanges += 1
     changedAt = world.time
     changes += 1

@@ -77,7 +77,7 @@ struct MemberOperator {
     return "non-member nodes: \(others); cluster map epoch: \(map.epoch); active moves: \(moves)"
   }
 
-  mutating func act(_ world: inout World) {
+  mutating func act(_ world: World) {
     world.schedule(.memberOperatorStep, at: world.time + Self.pause)
     guard let map = nodes.newestMap, map.isBootstrapped, map.epoch >= seen else { return }
     seen = map.epoch
@@ -85,24 +85,24 @@ struct MemberOperator {
       hasSeenAbort = true
       world.observer.counts.runsWithAborts += 1
     }
-    for at in nodes.indices { advance(at, map, &world) }
+    for at in nodes.indices { advance(at, map, world) }
     if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
-      propose(command, &world)
+      propose(command, world)
     }
-    if let onlyChange { return make(onlyChange, map, &world) }
+    if let onlyChange { return make(onlyChange, map, world) }
     guard !map.isChangingMembers, states.allSatisfy({ $0 == .member || $0 == .outside }),
       world.time > 2_000_000_000
     else { return }
-    begin(map, &world)
+    begin(map, world)
   }
 
-  private mutating func make(_ change: MoveScenario, _ map: ClusterMap, _ world: inout World) {
+  private mutating func make(_ change: MoveScenario, _ map: ClusterMap, _ world: World) {
     if map.movePolicy.isPaused {
       awaitsFollowUp = false
-      if !map.isChangingMembers { propose(.pauseMoves(false), &world) }
+      if !map.isChangingMembers { propose(.pauseMoves(false), world) }
     }
     if states[subject] == .member, map.holdsPartition(nodes[subject].id) {
-      followJoin(change, map, &world)
+      followJoin(change, map, world)
     }
     guard !hasStarted, map.members.allSatisfy({ $0.directoryID != 0 }) else { return }
     hasStarted = true
@@ -111,19 +111,19 @@ struct MemberOperator {
     switch change {
     case .join, .joinAndRemove, .joinAndAbort, .joinAndReplace: states[subject] = .joining
     case .remove: states[subject] = .leaving
-    case .replace: replace(subject, &world)
+    case .replace: replace(subject, world)
     }
   }
 
   /// Takes the scenario's next step once a partition is moving or has moved to the joining node.
   private mutating func followJoin(
-    _ change: MoveScenario, _ map: ClusterMap, _ world: inout World
+    _ change: MoveScenario, _ map: ClusterMap, _ world: World
   ) {
     if change == .joinAndRemove { states[subject] = .leaving }
     if change == .joinAndAbort, awaitsFollowUp,
       !map.replicaSets.contains(where: { [.announced, .copying].contains($0.move?.stage) })
     {
-      propose(.abortMoves, &world)
+      propose(.abortMoves, world)
     }
     guard change == .joinAndReplace, awaitsFollowUp, !map.isChangingMembers else { return }
     let joiner = nodes[subject].id
@@ -131,16 +131,16 @@ struct MemberOperator {
     guard let other = moved?.nodes.first(where: { $0 != joiner }) else { return }
     awaitsFollowUp = false
     world.observer.moveSteps.begin()
-    replace(Int(other.rawValue) - 1, &world)
+    replace(Int(other.rawValue) - 1, world)
   }
 
-  private mutating func replace(_ at: Int, _ world: inout World) {
+  private mutating func replace(_ at: Int, _ world: World) {
     nodes[at].process.holdDown()
-    nodes[at].replaceDisk(&world)
+    nodes[at].replaceDisk()
     states[at] = .joining
   }
 
-  private mutating func begin(_ map: ClusterMap, _ world: inout World) {
+  private mutating func begin(_ map: ClusterMap, _ world: World) {
     let outside = states.indices.filter { states[$0] == .outside }
     let members = states.indices.filter { states[$0] == .member }
     if let next = outside.first, world.time >= world.loadEnds || random.chance(1, in: 2) {
@@ -157,11 +157,11 @@ struct MemberOperator {
       map.member(nodes[chosen].id)?.directoryID == nodes[chosen].configuration.directoryID
     {
       world.observer.counts.memberChanges += 1
-      replace(chosen, &world)
+      replace(chosen, world)
     }
   }
 
-  private mutating func advance(_ at: Int, _ map: ClusterMap, _ world: inout World) {
+  private mutating func advance(_ at: Int, _ map: ClusterMap, _ world: World) {
     let node = nodes[at]
     let member = map.member(node.id)
     switch states[at] {
@@ -169,21 +169,21 @@ struct MemberOperator {
     case .leaving:
       guard let member else {
         if !node.hasLeft { node.process.holdDown() }
-        node.replaceDisk(&world)
+        node.replaceDisk()
         (node.isLeaving, node.hasLeft) = (false, false)
         states[at] = .outside
         return
       }
       node.isLeaving = true
-      if !member.isLeaving { propose(.removeMember(node.id), &world) }
+      if !member.isLeaving { propose(.removeMember(node.id), world) }
     case .joining:
       guard let member else {
         let record = MemberRecord(
           node: node.id, directoryID: 0, address: Transports.address(of: at))
-        return propose(.addMember(record), &world)
+        return propose(.addMember(record), world)
       }
       if member.directoryID != 0, member.directoryID != node.configuration.directoryID {
-        return propose(.replaceMember(node.id, directoryID: member.directoryID), &world)
+        return propose(.replaceMember(node.id, directoryID: member.directoryID), world)
       }
       guard
         let replica = map.replicaSets[0].move?.replica(on: node.id)
@@ -193,12 +193,12 @@ struct MemberOperator {
       node.configuration.joining = .init(clusterID: map.clusterID, replica: replica)
       node.configuration.recordedDigest = map.clusterID
       node.process.release()
-      node.start(&world)
+      node.start()
       states[at] = .member
     }
   }
 
-  private func propose(_ command: MetaCommand, _ world: inout World) {
-    for node in nodes where node.isRunning { node.propose(command, &world) }
+  private func propose(_ command: MetaCommand, _ world: World) {
+    for node in nodes where node.isRunning { node.propose(command) }
   }
 }

@@ -1,4 +1,5 @@
 import KVBase
+import KVDriver
 import KVLeaderless
 import KVLog
 import KVNodeCore
@@ -7,19 +8,10 @@ import KVState
 /// Simulates a node's log thread. All writes that queue up during one sync are covered by the next
 /// sync.
 struct LogThread {
-  enum Work {
-    case persist(NodeOutputs.Persist)
-    case read(NodeOutputs.LogRead)
-    case rewrite(GroupID)
-    case seal
-  }
-
   /// A sync in progress.
   struct Sync {
-    /// Sequence number of the last log write that the sync covers. `end` is the log position after
-    /// that write.
-    var number: UInt64
-    var end: LogPosition
+    /// The last log write that the sync covers.
+    var written: LogWriter.Written
     var endsAt: UInt64
     /// The time during the sync at which the machine loses power, if it does.
     var powerLossAt: UInt64?
@@ -27,15 +19,16 @@ struct LogThread {
 
   /// The result of a sync, with the sequence number of the last log write that it covered.
   enum SyncEnd {
-    case durable(UInt64, end: LogPosition)
+    case durable(LogWriter.Written)
     case failed(UInt64, StorageError)
   }
 
   private static let ticksPerMeasurement = 8
 
   private var log: MemoryLog
-  private var queue: [Work] = []
-  private var syncing: (number: UInt64, end: LogPosition)?
+  private var queue: [LogWriter.Work] = []
+  private var writer: LogWriter?
+  private var syncing: LogWriter.Written?
   /// Whether every sync that this process has completed really reached the disk, regardless of the
   /// result that the log reported.
   private(set) var isSynced = true
@@ -48,30 +41,11 @@ struct LogThread {
 
   init(_ log: MemoryLog) { self.log = log }
 
+  var store: MemoryLog { log }
   var recovered: [(group: GroupID, log: RecoveredLog)] { log.recovered }
 
-  mutating func append(_ work: Work) { queue.append(work) }
+  mutating func append(_ work: LogWriter.Work) { queue.append(work) }
   mutating func losePowerDuringNextWrite() { losesPowerWriting = true }
-
-  mutating func compact(_ group: GroupID, through: LogIndex) throws(StorageError) {
-    try log.compact(group, through: through)
-  }
-
-  /// Lets the log discard each ap partition's records before the given position. The flushed state
-  /// already contains their effects.
-  mutating func release(
-    _ positions: [(PartitionID, LogPosition)]
-  ) throws(StorageError) {
-    for (partition, position) in positions {
-      try log.release(.ap, partition, before: position)
-    }
-  }
-
-  func openPartitions(
-    _ recovery: inout NodeRecovery, _ states: APStates<MemoryState>
-  ) throws(StorageError) {
-    try recovery.openPartitions(log, states)
-  }
 
   /// Returns the entries that are replayed into the ap replicas' state when they are opened.
   func replayedPartitions() throws(StorageError) -> [(
@@ -95,13 +69,6 @@ struct LogThread {
     return replayed
   }
 
-  /// Returns the input that notifies the core of a completed state flush.
-  func flushed(
-    _ applied: [(group: GroupID, index: LogIndex)], _ configuration: NodeConfiguration
-  ) throws(StorageError) -> NodeInput {
-    try configuration.flushed(applied, log: log)
-  }
-
   mutating func measureRetainedBytes() -> Int {
     if ticksSinceMeasured == 0 { retainedBytes = log.retainedBytes }
     ticksSinceMeasured = (ticksSinceMeasured + 1) % Self.ticksPerMeasurement
@@ -110,28 +77,31 @@ struct LogThread {
 
   // MARK: Work
 
-  /// Executes the queued work and starts a sync. Log reads complete after a disk delay. Returns
-  /// `nil` if a sync is already running or no write was queued.
+  /// Writes the next part of the queued work and starts a sync. Returns `nil` if a sync is already
+  /// running or no write was queued.
   mutating func start(
-    _ node: SimulatedNode.Life, _ disk: inout SimulatedDisk, _ random: inout SeededRandom,
-    _ world: inout World
+    _ node: Int, _ disk: inout SimulatedDisk, _ random: inout SeededRandom, _ world: World
   ) throws(StorageError) -> Sync? {
-    guard syncing == nil, !queue.isEmpty else { return nil }
-    let work = queue
-    queue = []
-    var last: (number: UInt64, end: LogPosition)?
-    for item in work {
-      switch item {
-      case .persist(let persist):
-        last = (persist.number, try write(persist, node, &world))
-      case .read(let read): try serve(read, node, &disk, &world)
-      case .rewrite(let group): try log.rewrite(group)
-      case .seal: try log.seal()
+    guard syncing == nil else { return nil }
+    syncing = try writer?.writeNext(to: log)
+    if syncing == nil {
+      writer = nil
+      guard !queue.isEmpty else { return nil }
+      for case .persist(let persist) in queue {
+        writtenBytes += UInt64(persist.bytes)
+        world.record(
+          3, UInt64(node) << 32 | persist.number, UInt64(persist.bytes),
+          "n\(node + 1) writes \(persist.number): \(LogText.text(persist.records))")
       }
+      writer = LogWriter(queue)
+      queue = []
+      syncing = try writer?.writeNext(to: log)
     }
-    guard let last else { return nil }
-    syncing = last
-    var sync = Sync(number: last.number, end: last.end, endsAt: disk.syncEnds(world.time))
+    guard let syncing else {
+      writer = nil
+      return nil
+    }
+    var sync = Sync(written: syncing, endsAt: disk.syncEnds(world.time))
     if losesPowerWriting {
       losesPowerWriting = false
       sync.powerLossAt = world.time + random.below(sync.endsAt - world.time)
@@ -139,37 +109,9 @@ struct LogThread {
     return sync
   }
 
-  private mutating func write(
-    _ persist: NodeOutputs.Persist, _ node: SimulatedNode.Life, _ world: inout World
-  ) throws(StorageError) -> LogPosition {
-    let end = try log.append(persist.records).end
-    let bytes = Self.bytes(of: persist.records)
-    writtenBytes += bytes
-    world.record(
-      3, UInt64(node.index) << 32 | persist.number, bytes,
-      "n\(node.index + 1) writes \(persist.number): \(LogText.text(persist.records))")
-    return end
-  }
-
-  private mutating func serve(
-    _ read: NodeOutputs.LogRead, _ node: SimulatedNode.Life, _ disk: inout SimulatedDisk,
-    _ world: inout World
-  ) throws(StorageError) {
-    var entries: [LogEntry]?
-    do throws(StorageError) {
-      entries = try log.read(
-        read.group, from: read.from, through: read.through, maxBytes: read.maxBytes)
-    } catch {
-      guard error == .compacted else { throw error }
-    }
-    world.observer.counts.logReads += 1
-    world.schedule(
-      .input(node, .core(.logRead(read.number, entries))), at: disk.readEnds(world.time))
-  }
-
   /// Completes the running sync. Returns `nil` if no sync was running.
   mutating func endSync(_ disk: inout SimulatedDisk) -> SyncEnd? {
-    guard let (number, end) = syncing else { return nil }
+    guard let written = syncing else { return nil }
     syncing = nil
     if disk.failsNextSync {
       disk.failsNextSync = false
@@ -181,9 +123,9 @@ struct LogThread {
       try log.sync()
       let extent = log.extent
       if extent.synced < extent.end { isSynced = false }
-      return .durable(number, end: end)
+      return .durable(written)
     } catch {
-      return .failed(number, error)
+      return .failed(written.number, error)
     }
   }
 
@@ -203,6 +145,7 @@ struct LogThread {
   ) throws(StorageError) {
     let extent = log.extent
     queue = []
+    writer = nil
     syncing = nil
     losesPowerWriting = false
     isSynced = true
@@ -238,19 +181,5 @@ struct LogThread {
       next = last.index.next
     }
     return entries
-  }
-
-  private static func bytes(of records: [LogRecord]) -> UInt64 {
-    var bytes = 32
-    for record in records {
-      switch record {
-      case .hardState: bytes += 24
-      case .entries(_, let entries): for entry in entries { bytes += entry.encodedSize + 16 }
-      case .reset: bytes += 64
-      case .removed: bytes += 8
-      case .data(_, _, let payload): bytes += payload.count + 16
-      }
-    }
-    return UInt64(bytes)
   }
 }

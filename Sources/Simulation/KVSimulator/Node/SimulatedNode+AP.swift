@@ -6,79 +6,22 @@ import KVNodeCore
 import KVPlacement
 import KVState
 
-/// Executes a node's ap outputs in the same way as the server's driver.
+/// Checks of a node's ap replicas.
 extension SimulatedNode {
-  /// Executes the core's apply and read requests for ap partitions. Returns true if any result was
-  /// passed back to the core.
-  func executeAPOutputs(
-    _ carried: NodeOutputs, now: Now, _ world: inout World
-  ) throws(StorageError) -> Bool {
-    var hasInput = false
-    if !carried.apApplies.isEmpty {
-      hasInput = apply(carried.apApplies, now: now, &world)
-    }
-    for read in carried.apReads {
-      guard let input = response(to: read, &world) else { continue }
-      // Short reads complete inline. Long reads and simulated cache misses go to the read thread.
-      let isShort =
-        switch read.query {
-        case .record: !random.chance(1, in: 16)
-        case .sums, .outlines: true
-        default: false
-        }
-      if isShort {
-        process.step(input, now: now, &outputs)
-        hasInput = true
-      } else {
-        // The result reflects the state at this moment, even though it is delivered later.
-        world.schedule(.input(life, .core(input)), at: machine.disk.readEnds(world.time))
-      }
-    }
-    return hasInput
-  }
-
-  /// Applies ap log entries to the state. One call in eight simulates a cache miss, so the entries
-  /// may have to wait for a disk read. Returns true if any result was passed back to the core.
-  @discardableResult
-  func apply(_ requests: [APApplyRequest], now: Now, _ world: inout World) -> Bool {
-    do throws(StorageError) {
-      state.machines.store.missesMemory = random.chance(1, in: 8)
-      defer { state.machines.store.missesMemory = false }
-      for request in requests {
-        applied(request.batches.flatMap(\.entries), request.partition, &world)
-      }
-      let outcome = try state.apStates.apply(requests, tier: .memory)
-      state.machines.store.missesMemory = false
-      for parked in outcome.parked {
-        let records = try state.machines.lookUp(parked.keys[...])
-        world.observer.counts.parkedApplies += 1
-        world.schedule(
-          .input(life, .apLookedUp(parked.resumed(with: records))),
-          at: machine.disk.readEnds(world.time))
-      }
-      for partition in outcome.backgroundTasks {
-        world.schedule(
-          .input(life, .apBackgroundTask(partition)), at: machine.disk.readEnds(world.time))
-      }
-      try check(outcome.results, &world)
-      guard !outcome.results.isEmpty else { return false }
-      process.step(.apApplied(outcome.results), now: now, &outputs)
-      return true
-    } catch {
-      stop(because: error, &world)
-      return false
-    }
+  func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
+    for request in requests { applied(request.batches.flatMap(\.entries), request.partition) }
+    try check(results)
   }
 
   private func applied(
-    _ entries: [APEntry], _ partition: PartitionID, _ world: inout World
+    _ entries: [APEntry], _ partition: PartitionID
   ) {
     world.observer.ap.applied(entries, partition, by: index)
     world.observer.apLogs.applied(entries, partition, by: index)
   }
 
   /// Passes the node's ap log writes to the checks. Must run before the writes are executed.
-  func observeAPWrites(_ carried: NodeOutputs, now: Now, _ world: inout World) {
+  func observeAPWrites(_ carried: NodeOutputs, now: Now) {
     guard world.options.profile.apSettings != nil else { return }
     if world.options.profile.changesMembers, let map = process.map {
       world.observer.jointQuorums.recordMap(map, node: index, at: world.time)
@@ -105,18 +48,17 @@ extension SimulatedNode {
 
   /// Checks the ap replicas after a restart has replayed the log into their state.
   func recovered(
-    _ replayed: [(partition: PartitionID, entries: [APEntry])], _ statuses: [APStatus],
-    _ world: inout World
+    _ replayed: [(partition: PartitionID, entries: [APEntry])], _ statuses: [APStatus]
   ) throws(StorageError) {
     guard world.options.profile.apSettings != nil else { return }
     world.observer.apLogs.recovered(statuses, by: index)
-    for (partition, entries) in replayed { applied(entries, partition, &world) }
-    if lostDisk == nil { try checkReplay(statuses, &world) }
-    try check(statuses, &world)
+    for (partition, entries) in replayed { applied(entries, partition) }
+    if lostDisk == nil { try checkReplay(statuses) }
+    try check(statuses)
   }
 
   /// Saves the ap replicas' records when the process ends, for `checkReplay`.
-  func saveRecordsBeforeStop(_ world: inout World) {
+  func saveRecordsBeforeStop() {
     guard world.options.profile.apSettings != nil, lostDisk == nil else { return }
     do throws(StorageError) {
       for status in world.observer.ap.lastStatuses(of: index) {
@@ -130,7 +72,7 @@ extension SimulatedNode {
   /// Checks that log replay is deterministic. A replica that recovers to the same log position as
   /// before the crash must hold the same records, even if some entries had to be applied again.
   private func checkReplay(
-    _ statuses: [APStatus], _ world: inout World
+    _ statuses: [APStatus]
   ) throws(StorageError) {
     for (before, held) in recordsBeforeStop {
       guard let after = statuses.first(where: { $0.partition == before.partition }),
@@ -149,7 +91,7 @@ extension SimulatedNode {
   }
 
   private func check(
-    _ statuses: [APStatus], _ world: inout World
+    _ statuses: [APStatus]
   ) throws(StorageError) {
     for status in statuses {
       guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
@@ -172,7 +114,7 @@ extension SimulatedNode {
   }
 
   /// Checks the node's ap records at the end of a run, after all replicas have converged.
-  func checkAPReplicas(_ world: inout World) {
+  func checkAPReplicas() {
     let partitions = world.options.profile.partitions
     for at in 0..<partitions {
       let partition = PartitionID(UInt16(at))
@@ -198,24 +140,5 @@ extension SimulatedNode {
       }
     }
     world.collectFindings()
-  }
-
-  func takeStep(_ partition: PartitionID, now: Now, _ world: inout World) {
-    do throws(StorageError) {
-      try state.apStates.runBackgroundTask(partition)
-      apply([], now: now, &world)
-    } catch {
-      stop(because: error, &world)
-    }
-  }
-
-  private func response(to read: NodeOutputs.APRead, _ world: inout World) -> NodeInput? {
-    do throws(StorageError) {
-      return try state.apStates.read(read.partition, read.query, tier: .all)
-        .map { .apRead(read.number, $0) }
-    } catch {
-      stop(because: error, &world)
-      return nil
-    }
   }
 }

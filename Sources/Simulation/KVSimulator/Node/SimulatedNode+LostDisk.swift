@@ -6,7 +6,7 @@ import KVState
 /// The contents of a node's original disk, kept while the node runs with an empty one.
 struct LostDisk {
   var log: LogThread
-  var state: StateThread
+  var state: SimulatedState
   var directoryID: UInt64
   var clusterID: UInt64
   var incarnation: UInt64
@@ -17,10 +17,14 @@ struct LostDisk {
 
 /// Disk loss: the node restarts with an empty disk under the same node ID.
 extension SimulatedNode {
-  /// Stops the node at its core's request. This is a violation unless the node has lost its disk or
-  /// is leaving.
-  func stop(saying reason: String, _ world: inout World) {
-    if lostDisk != nil {
+  /// Stops the node at its core's request. This is a violation unless the node has lost its disk,
+  /// runs on an old copy of it, or is leaving.
+  func stop(saying reason: String) {
+    if copies.restored != nil {
+      world.record(8, UInt64(index), 2, "\(id) is refused: \(reason)")
+      copies.isRefused = true
+      process.holdDown()
+    } else if lostDisk != nil {
       world.record(8, UInt64(index), 0, "\(id) is refused: \(reason)")
       lostDisk?.isRefused = true
       process.holdDown()
@@ -31,15 +35,15 @@ extension SimulatedNode {
     } else {
       world.violate(.nodeStopped, "\(id) stopped unexpectedly: \(reason)")
     }
-    stop(losesPower: false, &world)
+    stop(losesPower: false)
   }
 
   /// Stops the node and gives it an empty disk for its next start. Returns false, and keeps the
   /// disk, if the node is not running, has already lost its disk, or is not yet registered as a
   /// member. An unregistered node may be stopped nonetheless.
-  func loseDisk(_ world: inout World) -> Bool {
+  func loseDisk() -> Bool {
     guard lostDisk == nil, isRunning, knowsCluster else { return false }
-    stop(losesPower: false, &world)
+    stop(losesPower: false)
     // The cluster is certain to notice the wipe only if the cluster map contains the node's data
     // directory ID. That is the case once the node has a partition replica besides its meta group
     // replica.
@@ -65,8 +69,8 @@ extension SimulatedNode {
   }
 
   /// Stops the node and permanently replaces its disk with an empty one.
-  func replaceDisk(_ world: inout World) {
-    stop(losesPower: false, &world)
+  func replaceDisk() {
+    stop(losesPower: false)
     do throws(StorageError) {
       log = try log.emptied()
     } catch {
@@ -86,9 +90,9 @@ extension SimulatedNode {
 
   /// Puts the node's original disk back, as an operator would. Returns whether the cluster had
   /// refused the node with the empty disk.
-  func restoreDisk(_ world: inout World) -> Bool {
+  func restoreDisk() -> Bool {
     guard let lost = lostDisk else { return false }
-    stop(losesPower: false, &world)
+    stop(losesPower: false)
     lostDisk = nil
     log = lost.log
     state = lost.state
@@ -104,14 +108,14 @@ extension SimulatedNode {
     world.record(10, UInt64(index), lost.isRefused ? 1 : 0, "\(id) has its original disk back")
     if lost.isRefused {
       process.release()
-      start(&world)
+      start()
     }
     return lost.isRefused
   }
 
   /// Checks that a node that has lost its disk writes nothing to its log. A write would mean that
   /// it is acting as a replica.
-  func checkWipedNodeIsInactive(_ carried: NodeOutputs, _ world: inout World) {
+  func checkWipedNodeIsInactive(_ carried: NodeOutputs) {
     guard lostDisk != nil, !carried.persists.isEmpty else { return }
     world.violate(
       .admission, "\(id) wrote to its log, but a node with a wiped disk must not vote or replicate")

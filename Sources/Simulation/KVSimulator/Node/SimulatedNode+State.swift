@@ -10,7 +10,7 @@ extension SimulatedNode {
   /// Checks that each key changed by `request` has the value expected from the log after the
   /// request's last entry. This finds a lost put even if a later request overwrites the key before
   /// any client reads it.
-  func checkEffects(of request: ApplyRequest, _ world: inout World) throws(StorageError) {
+  func checkEffects(of request: ApplyRequest) throws(StorageError) {
     guard let last = request.entries.last?.index else { return }
     for entry in request.entries {
       guard
@@ -26,10 +26,13 @@ extension SimulatedNode {
 
   /// Examines the state of a group when its sender opens a snapshot and when the receiver has
   /// installed that snapshot. The two states must be identical.
-  func checkState(after action: NodeOutputs.Snapshot, _ world: inout World) throws(StorageError) {
+  func didExecute(_ action: NodeOutputs.Snapshot) throws(StorageError) {
     switch action {
-    case .open(_, let group): try checkState(of: group, isRead: false, &world)
-    case .activate(let group, _): try checkState(of: group, isRead: true, &world)
+    case .open(_, let group): try checkState(of: group, isRead: false)
+    case .read: world.observer.counts.snapshotChunks += 1
+    case .activate(let group, _):
+      world.observer.counts.snapshotsInstalled += 1
+      try checkState(of: group, isRead: true)
     default: break
     }
   }
@@ -37,7 +40,7 @@ extension SimulatedNode {
   /// Checks the state of one group. If `isRead` is true, also compares it with the state that a
   /// restart would load from the store.
   func checkState(
-    of group: GroupID, isRead: Bool, _ world: inout World
+    of group: GroupID, isRead: Bool
   ) throws(StorageError) {
     guard let snapshot = try state.machines.stateSnapshot(of: group) else { return }
     world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
@@ -49,10 +52,10 @@ extension SimulatedNode {
   }
 
   /// Compares the state of every group byte by byte. Called at the end of a run.
-  func checkStates(_ world: inout World) {
+  func checkStates() {
     do throws(StorageError) {
       for (group, _) in state.machines.publishedIndexes() {
-        try checkState(of: group, isRead: true, &world)
+        try checkState(of: group, isRead: true)
       }
     } catch {
       world.violate(.equalState, "cannot read the state of \(id): \(error)")
@@ -73,11 +76,11 @@ extension SimulatedNode {
   }
 
   /// Checks the final results of all sagas, using this node's state.
-  func checkSagas(_ world: inout World) { Self.checkSagas(of: [self], &world) }
+  func checkSagas() { Self.checkSagas(of: [self], world) }
 
   /// Checks the final results of all sagas when no single node has every group. Each group is read
   /// from the first of `nodes` that replicates it.
-  static func checkSagas(of nodes: [SimulatedNode], _ world: inout World) {
+  static func checkSagas(of nodes: [SimulatedNode], _ world: World) {
     var checks = SagaChecks()
     var seen: [GroupID] = []
     do {
@@ -108,7 +111,7 @@ extension SimulatedNode {
   }
 
   /// Checks that every vote and acknowledgement in the outgoing peer frames is already durable.
-  func checkDurability(of carried: NodeOutputs, _ world: inout World) {
+  func checkDurability(of carried: NodeOutputs) {
     let readsAll = world.options.profile.apSettings != nil || world.options.profile.changesMembers
     guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
       return
@@ -133,7 +136,7 @@ extension SimulatedNode {
   }
 
   /// Passes the log writes and events of one event loop iteration to the checks.
-  func observe(_ carried: NodeOutputs, _ world: inout World) {
+  func observe(_ carried: NodeOutputs) {
     world.observer.raft.turn(
       of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
     for event in carried.events { world.observe(event, by: index) }
@@ -148,9 +151,9 @@ extension SimulatedNode {
   }
 
   /// Checks that a tick has handled all expired connection timeouts. Runs on one tick in eight.
-  func checkDeadlines(_ world: inout World) {
+  func checkDeadlines(now: Instant) {
     guard isRunning, world.options.checksLinks, world.time / 10_000_000 % 8 == 0,
-      let broken = process.brokenLinkInvariant(now: now(world.time).instant, isAfterTick: true)
+      let broken = process.withCore({ $0.brokenLinkInvariant(now: now, isAfterTick: true) })
     else { return }
     world.violate(.linkInvariant, "\(id): \(broken)")
   }

@@ -1,15 +1,15 @@
 import KVBase
 import KVCommand
+import KVDriver
 import KVLeaderless
 import KVLog
 import KVNodeCore
 import KVState
 
-/// One simulated node: its `NodeCore`, its machine, and its log and state threads.
+/// One simulated node: its machine, its stores, and the process that runs a `NodeDriver` on them.
 ///
-/// This is the simulator's counterpart of the server's driver. It passes inputs to the core,
-/// executes the core's outputs, and reports both to the checks. The process can crash and restart.
-/// The durable parts of the log and the state survive.
+/// The node is the driver's event loop, and reports what the driver does to the checks. The process
+/// can crash and restart. The durable parts of the log and the state survive.
 final class SimulatedNode {
   /// Identifies one process of a node, from start to exit. Events for an earlier process are
   /// dropped.
@@ -20,6 +20,10 @@ final class SimulatedNode {
 
   let index: Int
   let id: NodeID
+  let world: World
+  let limits: DriverLimits
+  /// The planted fault, which is active only while this node works.
+  let plant: FaultPlanting.Plant?
   var configuration: NodeConfiguration
   /// The cluster ID that this process has learned. It is saved in the node's durable identity only
   /// after the state store has been flushed.
@@ -27,7 +31,7 @@ final class SimulatedNode {
   var random: SeededRandom
   var machine: SimulatedMachine
   var log: LogThread
-  var state: StateThread
+  var state: SimulatedState
   var process = SimulatedProcess()
   /// Whether an operator is removing this node. The node may learn that its removal is complete,
   /// and stop, before the operator does.
@@ -36,29 +40,35 @@ final class SimulatedNode {
   /// The node's own disk, set aside while the node runs with an empty one.
   var lostDisk: LostDisk?
   var copies = DirectoryCopies()
-  var outputs = NodeOutputs()
-  /// A cleared output buffer, kept for reuse.
-  var spareOutputs = NodeOutputs()
+  /// Number of times that the driver has executed outputs in this event loop iteration.
+  var rounds = 0
   /// The status and records of the ap replicas when the previous process ended.
   var recordsBeforeStop: [(status: APStatus, records: [KeyedRecord])] = []
 
   init(
     index: Int, configuration: NodeConfiguration, log: MemoryLog, clock: SimulatedClock,
-    diskSlowness: UInt64, sessionLimit: Int, recentKeyLimit: Int, random: SeededRandom
+    limits: DriverLimits, world: World, sessionLimit: Int, recentKeyLimit: Int, random: SeededRandom
   ) {
-    state = StateThread(sessionLimit: sessionLimit, recentKeyLimit: recentKeyLimit)
+    state = SimulatedState(sessionLimit: sessionLimit, recentKeyLimit: recentKeyLimit)
+    self.world = world
+    self.limits = limits
+    plant = world.options.plant(on: configuration.node)
     self.index = index
     id = configuration.node
     self.configuration = configuration
     self.random = random
     self.log = LogThread(log)
     var disk = SimulatedDisk(random: self.random.fork())
-    disk.slowness = diskSlowness
+    disk.slowness = world.options.profile.diskSlowness
     machine = SimulatedMachine(clock: clock, disk: disk)
   }
 
   var life: Life { Life(index: index, number: process.life) }
-  var isRunning: Bool { process.isRunning }
+  var isRunning: Bool { process.running != nil }
+  var disk: SimulatedDisk {
+    get { machine.disk }
+    _modify { yield &machine.disk }
+  }
   /// Whether the node has applied the cluster's first cluster map, either in the current process or
   /// durably before a restart.
   var knowsCluster: Bool { learnedClusterID != nil || configuration.clusterID != 0 }
@@ -69,9 +79,9 @@ final class SimulatedNode {
 
   /// Kills the process. The state store loses a random suffix of its unflushed write batches. After
   /// a power loss, the log may also lose unsynced writes.
-  func stop(losesPower: Bool, _ world: inout World) {
+  func stop(losesPower: Bool) {
     guard isRunning else { return }
-    if copies.restored == nil { saveRecordsBeforeStop(&world) }
+    if copies.restored == nil { saveRecordsBeforeStop() }
     learnedClusterID = nil
     let unflushed = state.machines.store.unflushedBatches
     let kept = Int(random.below(UInt64(unflushed + 1)))
@@ -80,14 +90,15 @@ final class SimulatedNode {
       6, UInt64(index), losesPower ? 1 : 0,
       "\(id) \(losesPower ? "loses power" : "is killed") with \(log.unsyncedBytes) bytes not "
         + "synced, keeping \(kept) of \(unflushed) state batches")
-    state.end(keeping: kept)
-    do throws(StorageError) {
-      try log.end(losesPower: losesPower, &random, &machine.disk.counts)
+    state = state.crashed(keeping: kept)
+    do {
+      try FaultPlanting.with(plant) {
+        try log.end(losesPower: losesPower, &random, &machine.disk.counts)
+      }
     } catch {
       world.violate(.nodeStopped, "\(id) cannot reopen its log: \(error)")
     }
     process.end()
-    outputs.removeAll()
     world.muting.forget(index)
     world.transports.processEnded(index, losesPower: losesPower, time: world.time)
     world.drainNetwork()
@@ -98,31 +109,26 @@ final class SimulatedNode {
   }
 
   /// Reports a violation and stops the node. A storage error that was not injected indicates a bug.
-  func stop(because error: any Error, _ world: inout World) {
+  func stop(because error: any Error) {
     world.violate(.nodeStopped, "\(id) stopped unexpectedly: \(error)")
-    stop(losesPower: false, &world)
+    stop(losesPower: false)
   }
 
   // MARK: Starting
 
   /// Starts the process, unless it is already running or a fault or operator keeps it stopped.
-  func start(_ world: inout World) {
+  func start() {
     guard !isRunning, !process.isHeldDown else { return }
     process.beginLife()
     world.transports.powerOn(index)
-    if startCopy(&world) { return }
+    FaultPlanting.with(plant) { if !startCopy() { recoverAndStart() } }
+  }
+
+  private func recoverAndStart() {
     do throws(StorageError) {
-      var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
-        try state.machines.recover(
-          group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
-          configuration: log.configurations.first?.configuration)
-      }
-      recovery.orphanedStates = try state.machines.removeOrphanedState(
-        besides: recovery.groups.map(\.group))
       let replayed = try log.replayedPartitions()
-      plantInState(world.options)
-      try log.openPartitions(&recovery, state.apStates)
-      try recovered(replayed, recovery.partitions, &world)
+      let recovery = try state.stores(with: log.store).recover()
+      try recovered(replayed, recovery.partitions)
       if lostDisk == nil {
         world.observer.raft.recovered(id, only: recovery.groups.map(\.group))
       }
@@ -132,20 +138,12 @@ final class SimulatedNode {
           id, group.group, log: group.log, entries: entries, status: group.status)
       }
       recordStart(recovery, world.options)
-      process.run(
-        NodeCore(
-          configuration: configurationAtStart(recovery, world.options), recovery: recovery,
-          random: random.fork(),
-          now: now(world.time)))
+      run(configurationAtStart(recovery, world.options), recovery, on: state)
     } catch {
       world.violate(.nodeStopped, "\(id) failed to start: \(error)")
       process.holdDown()
       return
     }
-    world.transports.processStarted(index)
-    plant(world.options)
-    // Replaying the log may have left background work for the ap replicas.
-    apply([], now: now(world.time), &world)
     world.collectFindings()
     world.observer.counts.starts += 1
     world.record(
@@ -154,10 +152,28 @@ final class SimulatedNode {
       .tick(life), at: world.time + random.below(NodeCore.tickInterval.nanoseconds))
   }
 
+  /// Creates the driver of a new process.
+  func run(_ configuration: NodeConfiguration, _ recovery: NodeRecovery, on state: SimulatedState) {
+    let io = SimulatedIO(self)
+    let driver = NodeDriver(
+      configuration: configuration, recovery: recovery, stores: state.stores(with: log.store),
+      files: SimulatedFiles(node: self), io: io, random: random.fork(), limits: limits,
+      observer: self)
+    // Simulated snapshots are small. Lower the threshold so that they exercise both write batches
+    // and file ingestion.
+    state.machines.batchedSnapshotBytes = world.options.profile.snapshotChunkBytes
+    process.run(driver, io)
+    world.transports.processStarted(index)
+    driver.start()
+  }
+
   /// Proposes an operator's command to the meta group.
-  func propose(_ command: MetaCommand, _ world: inout World) {
-    process.propose(command, now: now(world.time), &outputs)
-    scheduleTurn(&world)
+  func propose(_ command: MetaCommand) {
+    let now = now(world.time)
+    FaultPlanting.with(plant) {
+      process.running?.driver.withCore { $0.propose(command, now: now, into: &$1) }
+    }
+    scheduleTurn()
   }
 
   /// Returns the configuration to start the process with. A bootstrapped node must ignore its

@@ -1,13 +1,13 @@
-import KVBase
 import KVCommand
+import KVDriver
+import KVLog
 import KVNodeCore
+import KVState
 
-/// A node's process. Its core and queued inputs are lost when it ends.
+/// A node's process. Its driver, core and queued inputs are lost when it ends.
 struct SimulatedProcess {
-  /// The node's core, or `nil` while the process is not running.
-  private(set) var core: NodeCore?
-  /// Equal to `core != nil`. Stored separately because it is read for every event.
-  private(set) var isRunning = false
+  /// The node's driver and its I/O, or `nil` while the process is not running.
+  private(set) var running: (driver: NodeDriver<MemoryState, MemoryLog>, io: SimulatedIO)?
   /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
@@ -24,14 +24,13 @@ struct SimulatedProcess {
 
   mutating func beginLife() { life += 1 }
 
-  mutating func run(_ core: NodeCore) {
-    self.core = core
-    isRunning = true
+  mutating func run(_ driver: NodeDriver<MemoryState, MemoryLog>, _ io: SimulatedIO) {
+    running = (driver, io)
   }
 
   mutating func end() {
-    core = nil
-    isRunning = false
+    running?.driver.halt()
+    running = nil
     isPaused = false
     turns.removeAll()
   }
@@ -39,27 +38,16 @@ struct SimulatedProcess {
   mutating func pause() { isPaused = true }
   mutating func resume() { isPaused = false }
 
-  // MARK: Calls to the core
-
-  mutating func step(_ input: NodeInput, now: Now, _ outputs: inout NodeOutputs) {
-    core?.step(input, now: now, into: &outputs)
+  /// Calls `body` with the core. Returns `nil` if the process is not running.
+  func withCore<Value>(_ body: (inout NodeCore) -> Value?) -> Value? {
+    running?.driver.withCore { core, _ in body(&core) }
   }
 
-  /// Ends the core's event loop iteration. Returns false if there are no outputs to execute.
-  mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) -> Bool {
-    core?.finishTurn(now: now, into: &outputs)
-    return !outputs.isEmpty
-  }
+  var map: ClusterMap? { withCore { $0.map } }
 
-  var map: ClusterMap? { core?.map }
-  mutating func propose(_ command: MetaCommand, now: Now, _ outputs: inout NodeOutputs) {
-    core?.propose(command, now: now, into: &outputs)
-  }
-
-  var leftOver: String? { core?.heldAPResources }
-  mutating func checkInvariants() { core?.checkInvariants() }
-  mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
-    core?.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)
+  /// Describes resources that are still held, which is a leak if the node is idle.
+  var leftOver: String? {
+    running?.driver.hasReads == true ? "reads in the driver" : withCore { $0.heldAPResources }
   }
 
   /// Increments and returns the number of event loop iterations.
@@ -67,8 +55,4 @@ struct SimulatedProcess {
     turnCount &+= 1
     return turnCount
   }
-
-  #if PlantedFaults
-    mutating func plant(_ fault: PlantedFault) { core?.plant(fault) }
-  #endif
 }

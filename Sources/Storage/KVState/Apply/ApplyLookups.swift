@@ -13,18 +13,23 @@ package struct ApplyLookups: Sendable {
     var request: ApplyRequest
     /// Number of subsets of the request's keys that reader threads have not returned yet.
     var parts: Int
-    /// Memory reserved for these reads, in bytes. It counts against `Limits.nodeLookupBytes`.
+    /// Memory reserved for these reads, in bytes. It counts against `byteLimit`.
     let bytes: Int
   }
 
   /// Approximately the most bytes that one `StateMachines.lookUp` call can return. The call stops
   /// after the record that reaches its limit, so it can exceed that limit by one record.
-  private static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
+  package static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
 
   private var waiting: [ParkedApply] = []
   private var reading: [Reading] = []
 
-  package init() {}
+  private let byteLimit: Int
+
+  /// `byteLimit` is raised to the amount that one group can need, so that every group gets a turn.
+  package init(byteLimit: Int = Limits.nodeLookupBytes) {
+    self.byteLimit = max(byteLimit, Limits.readThreads * Self.partBytes)
+  }
 
   package mutating func append(_ parked: ParkedApply) { waiting.append(parked) }
 
@@ -42,7 +47,7 @@ package struct ApplyLookups: Sendable {
       keys[$0..<min($0 + size, keys.count)]
     }
     let bytes = parts.count * Self.partBytes
-    guard reading.reduce(bytes, { $0 + $1.bytes }) <= Limits.nodeLookupBytes else { return nil }
+    guard reading.reduce(bytes, { $0 + $1.bytes }) <= byteLimit else { return nil }
     let request = waiting.remove(at: at).request
     reading.append(Reading(request: request, parts: parts.count, bytes: bytes))
     return (request, parts)

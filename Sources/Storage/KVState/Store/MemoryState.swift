@@ -37,8 +37,6 @@ package final class MemoryState: StateStore, Sendable {
     var flushed = OrderedMap()
     /// The batches written since the last flush, in order.
     var unflushed: [[MemoryBatch.Operation]] = []
-    /// The contents being flushed, and how many of the `unflushed` batches they include.
-    var flushing: (map: OrderedMap, batches: Int)?
     var isUnderPressure = false
     var missesMemory = false
     var failure: StorageError?
@@ -94,7 +92,6 @@ package final class MemoryState: StateStore, Sendable {
       if let failure = contents.failure { throw failure }
       contents.flushed = contents.current
       contents.unflushed = []
-      contents.flushing = nil
     }
   }
 
@@ -116,21 +113,6 @@ package final class MemoryState: StateStore, Sendable {
 
 /// Controls for tests and the simulator.
 extension MemoryState {
-  /// Starts a flush that takes time. Data written before `beginFlush` is durable after `endFlush`.
-  package func beginFlush() {
-    contents.withLock { $0.flushing = ($0.current, $0.unflushed.count) }
-  }
-
-  package func endFlush() throws(StorageError) {
-    try contents.withLock { (contents) throws(StorageError) in
-      if let failure = contents.failure { throw failure }
-      guard let (map, batches) = contents.flushing else { return }
-      contents.flushed = map
-      contents.unflushed.removeFirst(batches)
-      contents.flushing = nil
-    }
-  }
-
   /// Number of batches that a crash may lose.
   package var unflushedBatches: Int { contents.withLock { $0.unflushed.count } }
 

@@ -27,7 +27,7 @@ import Testing
     try node.releaseDisk(cluster.now)
     #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)
     #expect(QuorumTests.replies(cluster, replaced, at: 0).count == 1)
-    try node.give(try node.flushState(), cluster.now)
+    try node.flushState(cluster.now)
     try node.releaseLookups(cluster.now)
     _ = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
     // What the log need not keep is written down where the next segment begins.

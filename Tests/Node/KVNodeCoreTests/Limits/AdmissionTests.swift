@@ -136,7 +136,7 @@ struct AdmissionTests {
     for input in [.accepted(lost, from: "n4"), .applied(results), .frame(lost, frame)]
       as [NodeInput]
     {
-      node.core.step(input, now: cluster.now, into: &node.outputs)
+      node.step(input, cluster.now)
     }
     try node.endTurn(cluster.now)
     #expect(node.map.member(NodeID(4))?.directoryID == 4000)
@@ -160,8 +160,8 @@ struct AdmissionTests {
     let results = try node.machines.apply(node.heldApplies)
     node.holdsApplies = false
     #expect(node.map.keyspace(named: "new") == nil)
-    node.core.step(.applied(results), now: cluster.now, into: &node.outputs)
-    node.core.step(.tick(NodeGauges()), now: cluster.now, into: &node.outputs)
+    node.step(.applied(results), cluster.now)
+    node.step(.tick(NodeGauges()), cluster.now)
     #expect(node.map.keyspace(named: "new") != nil)
     try node.endTurn(cluster.now)
   }

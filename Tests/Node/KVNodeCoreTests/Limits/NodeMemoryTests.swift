@@ -3,6 +3,7 @@ import KVCommand
 import KVWire
 import Testing
 
+@testable import KVDriver
 @testable import KVNodeCore
 
 /// A node whose disk and state can't keep up holds no more than its bound, whatever clients send:
@@ -117,7 +118,8 @@ import Testing
       try load.send(writes: 40, to: cluster)
       try cluster.run(milliseconds: 10)
     }
-    let held = HeldMemory.of(node.core, node.stuckWrites, node.lookups, node.lookedUp)
+    let held = HeldMemory.of(
+      node.core, node.stuckWrites, node.driver.applies.lookups, node.lookedUp)
     #expect(
       held <= Self.bound, "\(held >> 20) MiB are held, and \(Self.bound >> 20) are the limit")
     // It was put under load.

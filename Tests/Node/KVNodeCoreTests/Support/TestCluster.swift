@@ -251,9 +251,7 @@ final class TestCluster {
   func send(_ at: Int, _ requests: [(ConnectionID, UInt32, Bytes)]) throws {
     for (client, stream, payload) in requests {
       try greet(at, from: client)
-      nodes[at].core.step(
-        .frame(client, Frame(type: .request, stream: stream, payload: payload)), now: now,
-        into: &nodes[at].outputs)
+      nodes[at].step(.frame(client, Frame(type: .request, stream: stream, payload: payload)), now)
     }
     try nodes[at].endTurn(now)
   }

@@ -1,23 +1,41 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVLog
-import KVPlacement
-import KVRaft
 import KVState
 import KVWire
 
+@testable import KVDriver
 @testable import KVNodeCore
 
-/// A node over the stores' twins: carries out outputs at once, and keeps what it sent.
+/// The ap work that a test holds back, as a slow disk would.
+struct QuorumHolds {
+  /// While set, no record is in memory, so entries that need one wait for `releaseLookups`.
+  var lookups = false
+  /// While set, reads of records start but do not end before `releaseReads`.
+  var reads = false
+  /// Holds only the reads of this key, or of every key if `nil`.
+  var readsOf: Bytes?
+  /// Bytes of entries that were passed to the state.
+  var appliedBytes = 0
+  fileprivate var jobs: [any BackgroundJob] = []
+  fileprivate var answers: [NodeInput] = []
+}
+
+/// A `NodeDriver` on in-memory stores. Its I/O completes at once unless a test holds it back, and it
+/// records everything that it sends.
 final class TestNode {
   let configuration: NodeConfiguration
   let log: MemoryLog
   let machines: StateMachines<MemoryState>
-  /// The ap plane, over the same store.
+  /// The state of the ap replicas, in the same store.
   let quorums: APStates<MemoryState>
   var quorumHolds = QuorumHolds()
-  var core: NodeCore
-  var outputs = NodeOutputs()
+  private var started: NodeDriver<MemoryState, MemoryLog>?
+  private(set) var now: Now
+  private var logWork: [LogWriter.Work] = []
+  private var jobs: [any BackgroundJob] = []
+  private var failure: (any Error)?
   /// Log writes are not done while this is set.
   var isDiskStuck = false
   /// How far its wall clock is ahead of the cluster's.
@@ -37,12 +55,14 @@ final class TestNode {
   var holdsApplies = false
   var heldApplies: [ApplyRequest] = []
   /// No record is in memory: what applies need is read from files, and held back while this is set.
-  var holdsLookups = false { didSet { machines.store.missesMemory = holdsLookups } }
-  var lookups = ApplyLookups()
-  var lookedUp: [(group: GroupID, records: LookedUpRecords)] = []
+  var holdsLookups = false
+  /// The lookups that have read their records and are held back.
+  private(set) var lookedUp: [any BackgroundJob] = []
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
+  /// The connections whose clients do not read their replies.
+  var congested: [ConnectionID] = []
   /// Where it has sent GOAWAY.
   var sentAway: [ConnectionID] = []
   var fatal: String?
@@ -56,7 +76,6 @@ final class TestNode {
   var clusterID: UInt64
   /// Groups whose replica was begun in this life of the node.
   var begun: [GroupID] = []
-  var readers: [TransferID: SnapshotReader<MemoryState.View>] = [:]
   /// Chunks of snapshots that were installed, by group.
   var chunksInstalled: [GroupID: Int] = [:]
 
@@ -70,36 +89,102 @@ final class TestNode {
     self.log = log
     machines = StateMachines(store: state)
     quorums = APStates(store: state, recentKeyLimit: recentKeys)
-    let machines = machines
-    var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
-      try machines.recover(
-        group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
-        configuration: log.configurations.first?.configuration)
-    }
-    try recovery.openPartitions(log, quorums)
-    core = NodeCore(
-      configuration: configuration, recovery: recovery,
-      random: SeededRandom(seed: UInt64(configuration.node.rawValue)), now: now)
+    self.now = now
+    let stores = NodeStores(log: log, machines: machines, apStates: quorums)
+    started = NodeDriver(
+      configuration: configuration, recovery: try stores.recover(), stores: stores,
+      files: TestFiles(node: self), io: self,
+      random: SeededRandom(seed: UInt64(configuration.node.rawValue)), observer: self)
+    driver.start()
+  }
+
+  var driver: NodeDriver<MemoryState, MemoryLog> {
+    guard let started else { preconditionFailure("the driver is used before it is created") }
+    return started
+  }
+
+  var core: NodeCore { driver.runner.core }
+
+  /// Passes an input to the core without ending the turn.
+  func step(_ input: NodeInput, _ now: Now) {
+    setClock(now)
+    if case .tick(let gauges) = input { driver.tick(gauges) } else { driver.step(input) }
   }
 
   func give(_ input: NodeInput, _ now: Now) throws {
-    core.step(input, now: shown(now), into: &outputs)
+    step(input, now)
     try endTurn(now)
   }
 
-  private func shown(_ now: Now) -> Now {
-    Now(instant: now.instant, wallMilliseconds: now.wallMilliseconds + wallAhead)
+  private func setClock(_ now: Now) {
+    self.now = Now(instant: now.instant, wallMilliseconds: now.wallMilliseconds + wallAhead)
   }
 
+  /// Ends turns and completes their I/O until nothing is left to do.
   func endTurn(_ now: Now) throws {
-    let now = shown(now)
+    setClock(now)
     while true {
-      core.finishTurn(now: now, into: &outputs)
-      if outputs.isEmpty { return }
-      var asked = NodeOutputs()
-      swap(&asked, &outputs)
-      try carryOut(asked, now)
+      driver.endTurn()
+      if let error = failure.take() { throw error }
+      if logWork.isEmpty, jobs.isEmpty { return }
+      try writeLog()
+      let due = jobs
+      jobs = []
+      for job in due { run(job) }
     }
+  }
+
+  private func writeLog() throws {
+    let due = logWork
+    logWork = []
+    for work in due {
+      if case .seal = work, isDiskStuck { continue }
+      var writer = LogWriter([work])
+      while let written = try writer.writeNext(to: log) {
+        guard isDiskStuck, case .persist(let persist) = work else {
+          try log.sync()
+          driver.step(written.persisted)
+          continue
+        }
+        stuck.append(persist.number)
+        stuckBytes += Self.size(of: persist)
+        stuckWrites.append(persist)
+      }
+    }
+  }
+
+  private static func size(of persist: NodeOutputs.Persist) -> Int {
+    persist.records.reduce(0) { $0 + LogRecordCodec.encodedSize($1) }
+  }
+
+  private func run(_ job: any BackgroundJob) {
+    if job.kind == .apLookup, quorumHolds.lookups { return quorumHolds.jobs.append(job) }
+    job.run()
+    if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
+    driver.complete(job)
+  }
+
+  /// Completes the lookups that ap entries wait for, and later ones at once.
+  func releaseLookups(_ now: Now) throws {
+    quorumHolds.lookups = false
+    machines.store.missesMemory = holdsLookups
+    jobs += quorumHolds.jobs
+    quorumHolds.jobs = []
+    try endTurn(now)
+  }
+
+  /// Delivers the held reads, whose results date from the time at which they started.
+  func releaseReads(_ now: Now) throws {
+    quorumHolds.reads = false
+    let answers = quorumHolds.answers
+    quorumHolds.answers = []
+    for answer in answers { try give(answer, now) }
+  }
+
+  /// Flushes the state, so that the log can drop the entries that have been applied.
+  func flushState(_ now: Now) throws {
+    driver.runner.outputs.flushState = true
+    try endTurn(now)
   }
 
   /// The log writes that are stuck are done, and later ones at once.
@@ -110,138 +195,6 @@ final class TestNode {
     stuck = []
     stuckWrites = []
     try give(.persisted(last, end: log.end), now)
-  }
-
-  private func carryOut(_ asked: NodeOutputs, _ now: Now) throws {
-    for persist in asked.persists {
-      for case .reset(let group, _, _, _, _) in persist.records { begun.append(group) }
-      try log.append(persist.records)
-      let size = persist.records.reduce(0) { $0 + LogRecordCodec.encodedSize($1) }
-      persistSizes.append(size)
-      if isDiskStuck {
-        stuck.append(persist.number)
-        stuckBytes += size
-        stuckWrites.append(persist)
-      } else {
-        try log.sync()
-        core.step(.persisted(persist.number, end: log.end), now: now, into: &outputs)
-      }
-    }
-    if asked.sealsLog, asked.persists.isEmpty, !isDiskStuck { try log.seal() }
-    try note(asked)
-    connections += asked.connections
-    for group in asked.removals { try machines.remove(group) }
-    for creation in asked.creations {
-      _ = try machines.create(
-        creation.group, generation: creation.generation, configuration: creation.configuration,
-        meta: creation.map)
-    }
-    for step in asked.snapshots { try snapshot(step, now) }
-    if holdsApplies {
-      heldApplies += asked.applies
-    } else if holdsLookups {
-      try applyInMemory(asked.applies, now)
-    } else if !asked.applies.isEmpty {
-      applySizes.append(
-        asked.applies.reduce(0) { $1.entries.reduce($0) { $0 + $1.encodedSize } })
-      core.step(.applied(try machines.apply(asked.applies)), now: now, into: &outputs)
-    }
-    for read in asked.reads {
-      let found = try machines.beginRead(read.group, read.command)?.finish()
-      core.step(.readDone(read.number, found), now: now, into: &outputs)
-    }
-    try carryOutQuorums(asked, now)
-    for read in asked.logReads {
-      let entries = try? log.read(
-        read.group, from: read.from, through: read.through, maxBytes: read.maxBytes)
-      core.step(.logRead(read.number, entries), now: now, into: &outputs)
-    }
-    for (group, through) in asked.compactions { try log.compact(group, through: through) }
-    for group in asked.rewrites { try log.rewrite(group) }
-    if asked.flushState { core.step(try flushState(), now: now, into: &outputs) }
-    if let id = asked.clusterID { clusterID = id }
-    if let number = asked.incarnation {
-      core.step(.gossipNumberSaved(number), now: now, into: &outputs)
-    }
-    if let problem = asked.fatal { fatal = problem }
-  }
-
-  /// What it sent, answered and said.
-  private func note(_ asked: NodeOutputs) throws {
-    for frame in asked.frames {
-      if frame.type == .goaway { sentAway.append(frame.connection) }
-      frames.append(
-        (
-          frame.connection,
-          Frame(type: frame.type, stream: frame.stream, payload: frame.payload)
-        ))
-    }
-    asked.peerFrames.forEach { connection, writer, range in
-      let payload = Bytes(Array(writer.bytes[range]))
-      frames.append((connection, Frame(type: .peer, stream: 0, payload: payload)))
-    }
-    let bytes = Bytes(asked.replyBytes.bytes)
-    for reply in asked.replies {
-      replies.append((reply.stream, try Reply(decoding: bytes[reply.start..<reply.end])))
-    }
-    for case .note(.error, let text) in asked.events { errors.append(text) }
-    for case .note(.warning, let text) in asked.events { warnings.append(text) }
-    for case .note(.info, let text) in asked.events { notes.append(text) }
-    for case .round(_, let keys, let records, let bytes, _) in asked.events {
-      rounds.append((keys, records, bytes))
-    }
-    for case .peer(let node, let isConnected) in asked.events {
-      peerEvents.append((node, isConnected))
-    }
-  }
-
-  /// What is applied need not be in the log any more.
-  func flushState() throws -> NodeInput {
-    let released = quorums.releasePositions()
-    let flushed = try configuration.flushed(try machines.flush(), log: log)
-    for (partition, position) in released { try log.release(.ap, partition, before: position) }
-    return flushed
-  }
-
-  private func applyInMemory(_ requests: [ApplyRequest], _ now: Now) throws {
-    let outcome = try machines.applyInMemory(requests)
-    if !outcome.results.isEmpty {
-      core.step(.applied(outcome.results), now: now, into: &outputs)
-    }
-    for parked in outcome.parked { lookups.append(parked) }
-    while let (request, parts) = lookups.next() {
-      for keys in parts { lookedUp.append((request.group, try machines.lookUp(keys))) }
-    }
-  }
-
-  private func snapshot(_ order: NodeOutputs.Snapshot, _ now: Now) throws {
-    func answer(_ transfer: TransferID, _ step: SnapshotStep) {
-      core.step(.snapshot(transfer, step), now: now, into: &outputs)
-    }
-    switch order {
-    case .open(let transfer, let group):
-      guard let reader = try machines.beginSnapshot(group) else { return }
-      readers[transfer] = reader
-      answer(transfer, .opened(reader.status))
-    case .read(let transfer, let cursor, let maxBytes):
-      guard let reader = readers[transfer] else { return }
-      let chunk = try reader.chunk(at: cursor, maxBytes: maxBytes)
-      answer(transfer, .chunk(chunk.bytes, next: chunk.next))
-    case .close(let transfer): readers[transfer] = nil
-    case .beginInstall(let transfer, let group, let generation):
-      try machines.beginInstall(group, generation: generation)
-      answer(transfer, .stepDone(problem: nil))
-    case .installChunk(let transfer, let group, let generation, let bytes):
-      try machines.installChunk(group, generation: generation, chunk: bytes)
-      chunksInstalled[group, default: 0] += 1
-      answer(transfer, .stepDone(problem: nil))
-    case .finishInstall(let transfer, let group, let generation):
-      answer(transfer, .installed(try machines.finishInstall(group, generation: generation)))
-    case .activate(let group, let generation):
-      try machines.activate(group, generation: generation)
-    case .abandonInstall(let group, let generation):
-      try machines.abandonInstall(group, generation: generation)
-    }
   }
 
   func report(_ group: GroupID, _ now: Now) -> NodeReport.Group? {
@@ -264,4 +217,105 @@ final class TestNode {
         .last ?? .zero, maxBytes: .max)
     return try entries.filter { $0.kind == .command }.map { try Command(decoding: $0.payload) }
   }
+}
+
+extension TestNode: NodeIO {
+  func enqueue(_ work: LogWriter.Work) {
+    logWork.append(work)
+    guard case .persist(let persist) = work else { return }
+    for case .reset(let group, _, _, _, _) in persist.records { begun.append(group) }
+    persistSizes.append(Self.size(of: persist))
+  }
+
+  func submit(_ job: any BackgroundJob) { jobs.append(job) }
+
+  func send(_ frame: NodeOutputs.LinkFrame) {
+    if frame.type == .goaway { sentAway.append(frame.connection) }
+    frames.append(
+      (frame.connection, Frame(type: frame.type, stream: frame.stream, payload: frame.payload)))
+  }
+
+  func send(
+    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
+    on connection: ConnectionID
+  ) -> Bool {
+    let payload = Bytes(Array(writer.bytes[range]))
+    guard type == .response else {
+      frames.append((connection, Frame(type: type, stream: stream, payload: payload)))
+      return false
+    }
+    do { replies.append((stream, try Reply(decoding: payload))) } catch { failure = error }
+    return congested.contains(connection)
+  }
+
+  func send(_: NodeOutputs.Datagram) {}
+
+  func execute(_ action: NodeOutputs.ConnectionAction) -> Bool {
+    connections.append(action)
+    return true
+  }
+
+  func hasProgressed(_: ConnectionID) -> Bool { false }
+
+  func log(_ event: NodeEvent, at _: Now) {
+    switch event {
+    case .note(.error, let text): errors.append(text)
+    case .note(.warning, let text): warnings.append(text)
+    case .note(.info, let text): notes.append(text)
+    case .round(_, let keys, let records, let bytes, _): rounds.append((keys, records, bytes))
+    case .peer(let node, let isConnected): peerEvents.append((node, isConnected))
+    default: break
+    }
+  }
+
+  func stop(_ reason: StopReason) {
+    if case .storage(let error) = reason { failure = error }
+  }
+}
+
+extension TestNode: DriverObserver {
+  /// Takes out the work that the test holds back. A request to stop is only recorded, so that a
+  /// test can see what the core would do next.
+  func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
+    machines.store.missesMemory = holdsLookups || quorumHolds.lookups
+    fatal = outputs.fatal.take() ?? fatal
+    if holdsApplies {
+      heldApplies += outputs.applies
+      outputs.applies = []
+    } else if !outputs.applies.isEmpty {
+      applySizes.append(outputs.applies.flatMap(\.entries).reduce(0) { $0 + $1.encodedSize })
+    }
+    guard quorumHolds.reads else { return }
+    for read in outputs.apReads {
+      guard case .record(let name, _) = read.query, quorumHolds.readsOf ?? name.key == name.key,
+        let answer = try quorums.read(read.partition, read.query, tier: .all)
+      else { continue }
+      quorumHolds.answers.append(.apRead(read.number, answer))
+      outputs.apReads.removeAll { $0.number == read.number }
+    }
+  }
+
+  func didApply(_: [ApplyRequest], _: [ApplyResult]) {}
+
+  func didApply(_ requests: [APApplyRequest], _: [APStatus]) {
+    for entries in requests.flatMap(\.batches) {
+      var writer = ByteWriter()
+      entries.encode(into: &writer)
+      quorumHolds.appliedBytes += writer.count
+    }
+  }
+
+  func didExecute(_ operation: NodeOutputs.Snapshot) {
+    if case .installChunk(_, let group, _, _) = operation {
+      chunksInstalled[group, default: 0] += 1
+    }
+  }
+}
+
+private struct TestFiles: DirectoryFiles {
+  unowned let node: TestNode
+
+  func save(clusterID: UInt64) { node.clusterID = clusterID }
+  func save(incarnation _: UInt64) {}
+  func save(_: DirectoryHistory) {}
 }

@@ -44,13 +44,15 @@ struct ReadQueue {
 
     /// Returns true if the read may start now. Otherwise queues it until another read ends.
     mutating func begin(_ read: Read) -> Bool {
-      guard running < limit else {
+      guard running < limit || PlantedFault.diskReadsUnbounded.isPlanted else {
         waiting.append(read.detached)
         return false
       }
       running += 1
       return true
     }
+
+    var isIdle: Bool { running == 0 && waiting.isEmpty }
 
     mutating func end() { running -= 1 }
 
@@ -68,15 +70,34 @@ struct ReadQueue {
     var since: Instant
   }
 
-  var records = DiskReads(limit: Limits.recordReads)
-  var pages = DiskReads(limit: Limits.pageReads)
+  private var records: DiskReads
+  private var pages: DiskReads
+  private let longestCongestion: TimeAmount
   /// Reads of ap keyspaces that wait for memory. An ap read holds its values until other replicas
-  /// respond, and `Limits.apReadBytes` limits the total size of those values.
+  /// respond, and `DriverLimits.apReadBytes` limits the total size of those values.
   var apReads = RingQueue<Read>(limit: Limits.queries)
+  private var lastStallCheck = Instant.zero
   private var nextTurnReads: [Read] = []
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before
   /// iterating.
   private var congestions: [ConnectionID: Congestion] = [:]
+
+  init(_ limits: DriverLimits = DriverLimits()) {
+    records = DiskReads(limit: limits.recordReads)
+    pages = DiskReads(limit: limits.pageReads)
+    longestCongestion = limits.longestCongestion
+  }
+
+  /// The client reads from disk of the given kind, which is `recordRead` or `pageRead`.
+  subscript(kind: JobKind) -> DiskReads {
+    _read { if kind == .recordRead { yield records } else { yield pages } }
+    _modify { if kind == .recordRead { yield &records } else { yield &pages } }
+  }
+
+  var isIdle: Bool {
+    records.isIdle && pages.isIdle && apReads.isEmpty && nextTurnReads.isEmpty
+      && congestions.isEmpty
+  }
 
   /// Removes and returns the reads that were deferred to this event loop iteration.
   mutating func takeHeld() -> [Read] {
@@ -100,10 +121,13 @@ struct ReadQueue {
   mutating func stalled(
     now: Instant, _ hasDrained: (ConnectionID) -> Bool
   ) -> [ConnectionID] {
+    // `hasDrained` makes a system call per connection, so do not ask on every tick.
+    guard !congestions.isEmpty, now - lastStallCheck >= .seconds(1) else { return [] }
+    lastStallCheck = now
     let connections = congestions.keys.sorted { $0.rawValue < $1.rawValue }
     return connections.filter { connection in
       if hasDrained(connection) { congestions[connection]?.since = now }
-      return congestions[connection].map { now - $0.since > Limits.longestCongestion } ?? false
+      return congestions[connection].map { now - $0.since > longestCongestion } ?? false
     }
   }
 

@@ -2,8 +2,8 @@ import KVBase
 import KVCommand
 import Testing
 
+@testable import KVDriver
 @testable import KVNodeCore
-@testable import KVServer
 
 /// Reads of clients that wait for room.
 @Suite struct ReadQueueTests {

@@ -1,0 +1,71 @@
+internal import KVBase
+internal import KVNodeCore
+internal import KVState
+
+/// Applies cp and ap entries. Entries are applied on the event loop if the records that they need
+/// are in memory. Otherwise the entry and the later entries of its replica wait until a background
+/// job has read those records (`ParkedApply`, `ParkedAPApply`).
+final class ApplyScheduler<Store: StateStore> {
+  private let runner: CoreRunner
+  private let machines: StateMachines<Store>
+  private let apStates: APStates<Store>
+  private(set) var lookups: ApplyLookups
+
+  init(
+    _ runner: CoreRunner, _ machines: StateMachines<Store>, _ apStates: APStates<Store>,
+    limits: DriverLimits
+  ) {
+    self.runner = runner
+    self.machines = machines
+    self.apStates = apStates
+    lookups = ApplyLookups(byteLimit: limits.lookupBytes)
+  }
+
+  // MARK: Raft entries
+
+  func apply(_ requests: [ApplyRequest]) throws(StorageError) {
+    let outcome = try machines.applyInMemory(requests)
+    try runner.observer?.didApply(requests, outcome.results)
+    if !outcome.results.isEmpty { runner.step(.applied(outcome.results)) }
+    for parked in outcome.parked { lookups.append(parked) }
+    while let parked = lookups.next() {
+      for keys in parked.parts { lookUp(keys, for: parked.request.group) }
+    }
+  }
+
+  private func lookUp(_ keys: ArraySlice<Bytes>, for group: GroupID) {
+    runner.inBackground(.applyLookup) { [machines] () throws(StorageError) in
+      try machines.lookUp(keys)
+    } then: { [self] (records) throws(StorageError) in
+      guard let request = lookups.received(records, for: group) else { return }
+      // In the meantime the replica may have been removed, or a snapshot may have replaced its
+      // state.
+      let isOpen = machines.isOpen(request.group, request.generation)
+      try apply(isOpen || PlantedFault.lookupOutlivesState.isPlanted ? [request] : [])
+    }
+  }
+
+  // MARK: Entries of ap replicas
+
+  /// An empty list still starts the maintenance steps that are due.
+  func apply(ap requests: [APApplyRequest]) throws(StorageError) {
+    let outcome = try apStates.apply(requests, tier: .memory)
+    try runner.observer?.didApply(requests, outcome.results)
+    if !outcome.results.isEmpty { runner.step(.apApplied(outcome.results)) }
+    for parked in outcome.parked {
+      runner.inBackground(.apLookup) { [machines] () throws(StorageError) in
+        try machines.lookUp(parked.keys[...])
+      } then: { [self] (records) throws(StorageError) in
+        try apply(ap: [parked.resumed(with: records)])
+      }
+    }
+    // A maintenance step, such as purging old tombstones, reads files.
+    for partition in outcome.backgroundTasks {
+      runner.inBackground(.apScan) { [apStates] () throws(StorageError) in
+        try apStates.runBackgroundTask(partition)
+      } then: { [self] () throws(StorageError) in
+        try apply(ap: [])
+      }
+    }
+  }
+}

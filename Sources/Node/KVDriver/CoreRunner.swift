@@ -1,0 +1,61 @@
+internal import KVBase
+internal import KVNodeCore
+
+/// The core with its pending outputs. The driver's parts use it to pass results to the core and to
+/// start background jobs.
+final class CoreRunner {
+  var core: NodeCore
+  var outputs = NodeOutputs()
+  /// Whether `finishTurn` must run, usually because the core has received an input.
+  var needsTurn = true
+  unowned let io: any NodeIO
+  weak var observer: (any DriverObserver)?
+
+  init(_ core: NodeCore, io: any NodeIO, observer: (any DriverObserver)?) {
+    self.core = core
+    self.io = io
+    self.observer = observer
+  }
+
+  func step(_ input: NodeInput) {
+    core.step(input, now: io.now, into: &outputs)
+    needsTurn = true
+  }
+
+  /// Runs the blocking `work` outside the event loop, then `next` with its result on the event
+  /// loop. A storage error in either one stops the node.
+  func inBackground<Value>(
+    _ kind: JobKind, _ work: @escaping () throws(StorageError) -> Value,
+    then next: @escaping (Value) throws(StorageError) -> Void
+  ) {
+    io.submit(Job(kind: kind, work: work, next: next))
+  }
+}
+
+private final class Job<Value>: BackgroundJob {
+  let kind: JobKind
+  private var work: (() throws(StorageError) -> Value)?
+  private let next: (Value) throws(StorageError) -> Void
+  private var result: Result<Value, StorageError>?
+
+  init(
+    kind: JobKind, work: @escaping () throws(StorageError) -> Value,
+    next: @escaping (Value) throws(StorageError) -> Void
+  ) {
+    self.kind = kind
+    self.work = work
+    self.next = next
+  }
+
+  func run() {
+    // Release the closure on this thread, because it may pin a view of the store.
+    result = work.take().map { Result(catching: $0) }
+  }
+
+  func finish() throws(StorageError) {
+    guard let result = result.take() else {
+      preconditionFailure("a \(kind) job was completed twice or before it had run")
+    }
+    try next(result.get())
+  }
+}

@@ -1,0 +1,65 @@
+internal import KVBase
+internal import KVLog
+internal import KVNodeCore
+internal import KVState
+
+/// Starts the background jobs that need no admission control, because the core has only a few of
+/// them in flight: log reads, flushes of the state, and writes of the data directory's small files.
+struct DiskWork<Store: StateStore, Log: LogStore> {
+  let runner: CoreRunner
+  let configuration: NodeConfiguration
+  let stores: NodeStores<Store, Log>
+  let files: any DirectoryFiles
+
+  func read(_ read: NodeOutputs.LogRead) {
+    runner.inBackground(.logRead) { [log = stores.log] () throws(StorageError) -> [LogEntry]? in
+      do throws(StorageError) {
+        return try log.read(
+          read.group, from: read.from, through: read.through, maxBytes: read.maxBytes)
+      } catch .compacted {
+        return nil
+      }
+    } then: { [runner] entries in
+      runner.step(.logRead(read.number, entries))
+    }
+  }
+
+  func flushState() {
+    // Before the flush, note how much of the log the ap replicas have applied. Only that part may
+    // be released afterward, because entries applied during the flush may not be included in it.
+    let released = stores.apStates.releasePositions()
+    runner.inBackground(.flush, stores.machines.flush) { (applied) throws(StorageError) in
+      for (partition, position) in released {
+        try stores.log.release(.ap, partition, before: position)
+      }
+      runner.step(try configuration.flushed(applied, log: stores.log))
+    }
+  }
+
+  /// Writes the cluster ID to the identity file. From then on, a restart ignores the bootstrap
+  /// flags and relies on the stored cluster map. The map is therefore flushed first, so that it
+  /// cannot be missing after a crash.
+  func save(clusterID: UInt64) {
+    runner.inBackground(.flush) { [files, store = stores.machines.store] () throws(StorageError) in
+      try store.flush()
+      try files.save(clusterID: clusterID)
+    } then: {
+    }
+  }
+
+  func save(incarnation: UInt64) {
+    runner.inBackground(.file) { [files] () throws(StorageError) in
+      try files.save(incarnation: incarnation)
+    } then: { [runner] in
+      runner.step(.gossipNumberSaved(incarnation))
+    }
+  }
+
+  func save(_ history: DirectoryHistory) {
+    runner.inBackground(.file) { [files] () throws(StorageError) in
+      try files.save(history)
+    } then: { [runner] in
+      runner.step(.historySaved)
+    }
+  }
+}

@@ -1,0 +1,24 @@
+package import KVBase
+
+/// The limits that the driver enforces. The simulator lowers them, so that its small workloads
+/// reach them.
+package struct DriverLimits: Sendable {
+  /// Bytes of replies in one event loop iteration after which further reads wait for the next.
+  package var turnReplyBytes = 4 << 20
+  /// Maximum number of concurrent client reads from disk; others wait. The first limit is for
+  /// single records. The second is for scans and multi-gets, whose replies can be megabytes each.
+  package var recordReads = 32
+  package var pageReads = 8
+  /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.
+  /// Further reads wait, because all of these values could be sent to one client at once.
+  package var apReadBytes = 16 << 20
+  /// Maximum time a congested client may read none of its replies. It is then disconnected.
+  package var longestCongestion = TimeAmount.seconds(30)
+  /// Maximum bytes of records that are being read in order to apply entries. Other groups wait.
+  package var lookupBytes = Limits.nodeLookupBytes
+  /// Maximum time per event loop iteration for follow-up work that the node generates itself. The
+  /// rest waits until sockets and timers have been serviced.
+  package var turnLength = TimeAmount.milliseconds(5)
+
+  package init() {}
+}

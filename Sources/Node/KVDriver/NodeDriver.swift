@@ -1,0 +1,224 @@
+package import KVBase
+package import KVLog
+package import KVNodeCore
+package import KVState
+internal import KVWire
+
+/// Runs a `NodeCore`: passes inputs to it and executes its outputs, in the order that `NodeOutputs`
+/// specifies. The server, the simulator and the tests all use this driver and differ only in the
+/// stores and the `NodeIO` that they supply.
+///
+/// One event loop owns the driver. In each iteration it reports what has happened through `step`,
+/// `tick`, `drained` and `complete`, and then calls `endTurn`. None of these calls waits for a file
+/// or a socket.
+///
+/// | part | job |
+/// | --- | --- |
+/// | `ReadScheduler` | admits reads and serves them from memory or in the background |
+/// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
+/// | `SnapshotIO` | reads and installs snapshots |
+/// | `DiskWork` | reads the log, flushes the state and writes the small files |
+///
+/// After a storage error the memory may be ahead of the disk, so the driver stops at once.
+package final class NodeDriver<Store: StateStore, Log: LogStore> {
+  let runner: CoreRunner
+  private let machines: StateMachines<Store>
+  private let reads: ReadScheduler<Store>
+  let applies: ApplyScheduler<Store>
+  private let snapshots: SnapshotIO<Store>
+  private let disk: DiskWork<Store, Log>
+  private let turnLength: TimeAmount
+  /// A cleared output buffer, kept so that its capacity is reused.
+  private var spareOutputs = NodeOutputs()
+  package private(set) var hasStopped = false
+
+  /// Creates the core from `recovery`. The caller must keep `io` and `observer` alive.
+  package init(
+    configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<Store, Log>,
+    files: any DirectoryFiles, io: any NodeIO, random: SeededRandom,
+    limits: DriverLimits = DriverLimits(), observer: (any DriverObserver)? = nil
+  ) {
+    let core = NodeCore(
+      configuration: configuration, recovery: recovery, random: random, now: io.now)
+    runner = CoreRunner(core, io: io, observer: observer)
+    machines = stores.machines
+    reads = ReadScheduler(runner, stores.machines, stores.apStates, limits: limits)
+    applies = ApplyScheduler(runner, stores.machines, stores.apStates, limits: limits)
+    snapshots = SnapshotIO(runner, stores.machines)
+    disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
+    turnLength = limits.turnLength
+  }
+
+  /// Starts any background work that the ap replicas need after log replay.
+  package func start() {
+    orStop { () throws(StorageError) in try applies.apply(ap: []) }
+  }
+
+  /// Stops all work without calling `NodeIO.stop`. Later calls to the driver have no effect.
+  package func halt() {
+    hasStopped = true
+    snapshots.closeAll()
+  }
+
+  /// Gives access to the core, for its status and for calls other than `step`.
+  package func withCore<Value>(_ body: (inout NodeCore, inout NodeOutputs) -> Value) -> Value {
+    body(&runner.core, &runner.outputs)
+  }
+
+  /// Whether any read is waiting or running. Simulations use it to find leaks.
+  package var hasReads: Bool { !reads.queue.isIdle }
+
+  // MARK: Inputs
+
+  package func step(_ input: NodeInput) {
+    guard !hasStopped else { return }
+    runner.step(input)
+    if case .closed(let connection, _, _) = input { drained(connection) }
+  }
+
+  /// Must be called at least every `NodeCore.tickInterval`.
+  package func tick(_ gauges: NodeGauges) {
+    guard !hasStopped else { return }
+    // A client that reads none of its replies would otherwise hold its reads forever.
+    let io = runner.io
+    for connection in reads.queue.stalled(now: io.now.instant, io.hasProgressed) {
+      _ = io.execute(.close(connection))
+      step(.closed(connection, isRefused: false))
+    }
+    // Retry deferred reads on every tick. The reads that blocked them may have ended without
+    // triggering a retry.
+    orStop(reads.resume)
+    step(.tick(gauges))
+  }
+
+  /// Reports that a connection is no longer congested.
+  package func drained(_ connection: ConnectionID) {
+    reads.queue.release(connection)
+    orStop(reads.resume)
+  }
+
+  package func complete(_ job: any BackgroundJob) { orStop(job.finish) }
+
+  /// Called when the connection limit is reached and another connection arrives. Returns true if an
+  /// existing connection was closed to make room.
+  package func makeRoom() -> Bool {
+    let before = runner.outputs.connections.count
+    guard runner.core.makeRoom(now: runner.io.now, into: &runner.outputs) else { return false }
+    // Close the old connection now instead of at the end of the event loop iteration, so that the
+    // new connection fits within the limit. Earlier connection actions stay queued, because they
+    // must run after this iteration's frames are sent.
+    let actions = Array(runner.outputs.connections[before...])
+    runner.outputs.connections.removeSubrange(before...)
+    for action in actions { execute(action) }
+    return true
+  }
+
+  // MARK: Outputs
+
+  /// Ends an event loop iteration. Calls `finishTurn` and executes the outputs, and repeats while
+  /// those outputs immediately produce new inputs. Returns false if that took too long, as after a
+  /// stall. The caller must then service its timers and sockets and call this again without delay.
+  @discardableResult package func endTurn() -> Bool {
+    var began: Instant?
+    while runner.needsTurn || !runner.outputs.isEmpty, !hasStopped {
+      let now = runner.io.now
+      if let began, now.instant - began >= turnLength { return false }
+      began = began ?? now.instant
+      runner.needsTurn = false
+      runner.core.finishTurn(now: now, into: &runner.outputs)
+      guard !runner.outputs.isEmpty else { break }
+      // Execute a local buffer, because the core appends new outputs in the meantime.
+      var outputs = NodeOutputs()
+      swap(&outputs, &spareOutputs)
+      swap(&outputs, &runner.outputs)
+      orStop { () throws(StorageError) in try execute(&outputs, now: now) }
+      outputs.removeAll()
+      swap(&outputs, &spareOutputs)
+    }
+    return true
+  }
+
+  private func execute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
+    try runner.observer?.willExecute(&outputs, now: now)
+    let io = runner.io
+    for persist in outputs.persists { io.enqueue(.persist(persist)) }
+    if outputs.sealsLog, outputs.persists.isEmpty { io.enqueue(.seal) }
+    send(outputs, through: io, now: now.instant)
+    try changeReplicas(outputs)
+    if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
+    if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
+    try reads.resume()
+    for read in outputs.reads { try reads.begin(.group(read)) }
+    for read in outputs.apReads { try reads.begin(.partition(read)) }
+    for read in outputs.logReads { disk.read(read) }
+    for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
+    for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
+    if outputs.flushState { disk.flushState() }
+    if let id = outputs.clusterID { disk.save(clusterID: id) }
+    if let number = outputs.incarnation { disk.save(incarnation: number) }
+    if let history = outputs.history { disk.save(history) }
+    for event in outputs.events { io.log(event, at: now) }
+    if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
+  }
+
+  private func send(_ outputs: borrowing NodeOutputs, through io: any NodeIO, now: Instant) {
+    for frame in outputs.frames {
+      // The core sends PING when the peer has been silent. The peer may just be busy receiving a
+      // large backlog, so count any data that it has consumed as a sign that it is alive.
+      if frame.type == .ping, io.hasProgressed(frame.connection) {
+        runner.step(.progressed(frame.connection))
+      }
+      io.send(frame)
+    }
+    outputs.peerFrames.forEach { connection, writer, range in
+      _ = io.send(.peer, stream: 0, writer, range, on: connection)
+    }
+    for reply in outputs.replies {
+      let isCongested = io.send(
+        .response, stream: reply.stream, outputs.replyBytes, reply.start..<reply.end,
+        on: reply.connection)
+      if isCongested { reads.queue.congested(reply.connection, now: now) }
+    }
+    for action in outputs.connections { execute(action) }
+    for datagram in outputs.datagrams { io.send(datagram) }
+  }
+
+  private func execute(_ action: NodeOutputs.ConnectionAction) {
+    let isValid = runner.io.execute(action)
+    switch action {
+    case .open(let connection, _):
+      if !isValid { runner.step(.closed(connection, isRefused: false)) }
+    case .close(let connection), .closeWhenSent(let connection): reads.queue.release(connection)
+    }
+  }
+
+  /// Runs removals before creations, so that a group that is removed and added again in one
+  /// iteration starts empty.
+  private func changeReplicas(_ outputs: borrowing NodeOutputs) throws(StorageError) {
+    for group in outputs.removals {
+      snapshots.discardLoader(of: group)
+      try machines.remove(group)
+    }
+    for creation in outputs.creations {
+      _ = try machines.create(
+        creation.group, generation: creation.generation, configuration: creation.configuration,
+        meta: creation.map)
+    }
+    for operation in outputs.snapshots { try snapshots.execute(operation) }
+  }
+
+  private func orStop(_ body: () throws(StorageError) -> Void) {
+    guard !hasStopped else { return }
+    do throws(StorageError) {
+      try body()
+    } catch {
+      stop(.storage(error))
+    }
+  }
+
+  private func stop(_ reason: StopReason) {
+    guard !hasStopped else { return }
+    halt()
+    runner.io.stop(reason)
+  }
+}

@@ -1,0 +1,81 @@
+package import KVBase
+package import KVNodeCore
+package import KVState
+package import KVWire
+
+/// The I/O that a `NodeDriver` needs besides its stores. The server implements it with sockets and
+/// threads, the simulator with scheduled events, and tests with arrays. An implementation makes no
+/// decisions about the order or the admission of work.
+package protocol NodeIO: NodeTransport, BackgroundExecutor {
+  var now: Now { get }
+  /// Queues work for the log thread, which executes it with a `LogWriter`. After each sync, the
+  /// event loop must pass `NodeInput.persisted` to the driver.
+  func enqueue(_ work: LogWriter.Work)
+  func log(_ event: NodeEvent, at now: Now)
+  /// Ends the process. The driver calls this at most once and does no further work.
+  func stop(_ reason: StopReason)
+}
+
+package enum StopReason: Sendable {
+  /// The core requested the stop; see `NodeOutputs.fatal`.
+  case requestedByCore(String)
+  case storage(StorageError)
+}
+
+/// The node's connections and its datagram socket. Frames for an unknown connection are dropped.
+package protocol NodeTransport: AnyObject {
+  func send(_ frame: NodeOutputs.LinkFrame)
+  /// Sends `writer.bytes[range]` as one frame. Returns whether the connection is congested. If it
+  /// is, the event loop must call `NodeDriver.drained` when the congestion ends.
+  func send(
+    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
+    on connection: ConnectionID
+  ) -> Bool
+  func send(_ datagram: NodeOutputs.Datagram)
+  /// Returns false if the address of a connection to open is invalid.
+  func execute(_ action: NodeOutputs.ConnectionAction) -> Bool
+  /// Whether the other side has consumed part of a large backlog since the previous call.
+  func hasProgressed(_ connection: ConnectionID) -> Bool
+}
+
+package protocol BackgroundExecutor: AnyObject {
+  /// Calls `job.run()` outside the event loop, and then `NodeDriver.complete(job)` on it.
+  func submit(_ job: any BackgroundJob)
+}
+
+/// Work that may wait for a file.
+package protocol BackgroundJob: AnyObject {
+  var kind: JobKind { get }
+  /// Does the blocking part. May be called on any thread, but only once.
+  func run()
+  /// Passes the result on. Only `NodeDriver.complete` calls this.
+  func finish() throws(StorageError)
+}
+
+/// Tells the executor which threads should run a job. Jobs of the kinds `flush`, `file` and
+/// `snapshot` must run in the order in which they were submitted, relative to their own kind.
+package enum JobKind: Sendable, CaseIterable {
+  /// A flush of the state store, and a write of one of the data directory's small files.
+  case flush, file
+  /// A step of reading or installing a snapshot. The bulk loader relies on the order of these.
+  case snapshot
+  /// Data that a replica is blocked on: records that cp or ap entries need before they can be
+  /// applied, and log entries that are no longer in memory.
+  case applyLookup, apLookup, logRead
+  /// A read of one record, for a client and for another ap replica.
+  case recordRead, replicaRecordRead
+  /// Slow work: a client's scan or multi-get, and the other queries and the maintenance steps of ap
+  /// replicas.
+  case pageRead, apScan
+}
+
+/// Lets simulations and tests watch a driver. The server has no observer.
+package protocol DriverObserver: AnyObject {
+  /// Called before the driver executes `outputs`, which the observer may change to inject a fault.
+  func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError)
+  /// Called after entries have been applied and before the core learns the results.
+  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError)
+  func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError)
+  /// Called after the driver has started or completed a snapshot operation.
+  func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError)
+}

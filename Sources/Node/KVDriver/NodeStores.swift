@@ -1,0 +1,42 @@
+package import KVBase
+package import KVLog
+package import KVNodeCore
+package import KVState
+
+/// The small files of a data directory. The driver writes them in background jobs, and each call
+/// returns when the file is durable.
+package protocol DirectoryFiles {
+  func save(clusterID: UInt64) throws(StorageError)
+  func save(incarnation: UInt64) throws(StorageError)
+  func save(_ history: DirectoryHistory) throws(StorageError)
+}
+
+/// A node's log, and the cp and ap state that share one state store.
+///
+/// The log allows one thread to read while another writes. Background jobs call only those methods
+/// of the state that are documented as callable from any thread.
+package struct NodeStores<Store: StateStore, Log: LogStore> {
+  package let log: Log
+  package let machines: StateMachines<Store>
+  package let apStates: APStates<Store>
+
+  package init(log: Log, machines: StateMachines<Store>, apStates: APStates<Store>) {
+    self.log = log
+    self.machines = machines
+    self.apStates = apStates
+  }
+
+  /// Opens the state of every replica that the log knows, deletes all other state, and replays the
+  /// log into the ap replicas.
+  package func recover() throws(StorageError) -> NodeRecovery {
+    var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
+      try machines.recover(
+        group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
+        configuration: log.configurations.first?.configuration)
+    }
+    recovery.orphanedStates = try machines.removeOrphanedState(
+      besides: recovery.groups.map(\.group))
+    try recovery.openPartitions(log, apStates)
+    return recovery
+  }
+}

@@ -1,0 +1,117 @@
+internal import KVBase
+internal import KVNodeCore
+internal import KVState
+
+/// Reads snapshots for other nodes and installs snapshots received from them.
+final class SnapshotIO<Store: StateStore> {
+  private let runner: CoreRunner
+  private let machines: StateMachines<Store>
+  private var readers: [TransferID: SnapshotReader<Store.View>] = [:]
+  /// Snapshots that are installed but not yet activated.
+  private var prepared: [GroupID: PreparedGeneration] = [:]
+
+  init(_ runner: CoreRunner, _ machines: StateMachines<Store>) {
+    self.runner = runner
+    self.machines = machines
+  }
+
+  func execute(_ operation: NodeOutputs.Snapshot) throws(StorageError) {
+    switch operation {
+    case .open(let transfer, let group): open(transfer, group)
+    case .read(let transfer, let cursor, let maxBytes):
+      guard let reader = readers[transfer] else { return }
+      runner.inBackground(.snapshot) { () throws(StorageError) in
+        try reader.chunk(at: cursor, maxBytes: maxBytes)
+      } then: { [runner] chunk in
+        runner.step(.snapshot(transfer, .chunk(chunk.bytes, next: chunk.next)))
+      }
+    case .close(let transfer): readers[transfer] = nil
+    case .beginInstall(let transfer, let group, let generation):
+      discardLoader(of: group)
+      try machines.beginInstall(group, generation: generation)
+      runner.step(.snapshot(transfer, .stepDone(problem: nil)))
+    case .installChunk(let transfer, let group, let generation, let bytes):
+      try install(bytes, transfer, group, generation)
+    case .finishInstall(let transfer, let group, let generation):
+      try finishInstall(transfer, group, generation)
+    case .activate(let group, let generation):
+      guard let prepared = prepared.removeValue(forKey: group), prepared.generation == generation
+      else {
+        throw .misuse(
+          "can't switch \(group) to a received snapshot (state generation \(generation)): "
+            + "the snapshot is not installed")
+      }
+      try machines.activate(prepared)
+    case .abandonInstall(let group, let generation):
+      discardLoader(of: group)
+      if prepared[group]?.generation == generation { prepared[group] = nil }
+      try machines.abandonInstall(group, generation: generation)
+    }
+    try runner.observer?.didExecute(operation)
+  }
+
+  /// Discards the group's unfinished snapshot installation. A background job deletes its file, so
+  /// that the event loop does not block.
+  func discardLoader(of group: GroupID) {
+    guard let loader = machines.loader(of: group) else { return }
+    runner.inBackground(.snapshot, loader.discard) { _ in }
+  }
+
+  /// Releases the views of the store that outgoing snapshots hold.
+  func closeAll() { readers.removeAll() }
+
+  private func open(_ transfer: TransferID, _ group: GroupID) {
+    runner.inBackground(.snapshot) { [machines] () throws(StorageError) in
+      try machines.beginSnapshot(group)
+    } then: { [self] reader in
+      // There is no reader if the group was removed in the meantime. Its transfers were cancelled
+      // with it.
+      guard let reader else { return }
+      readers[transfer] = reader
+      runner.step(.snapshot(transfer, .opened(reader.status)))
+    }
+  }
+
+  private func install(
+    _ chunk: Bytes, _ transfer: TransferID, _ group: GroupID, _ generation: Generation
+  ) throws(StorageError) {
+    let rows: PendingRows<Store.Loader>?
+    do throws(StorageError) {
+      rows = try machines.acceptChunk(group, generation: generation, chunk: chunk)
+    } catch .damaged(let problem) {
+      // The chunk is corrupt but the store is intact, so reject the chunk and keep running.
+      return runner.step(.snapshot(transfer, .stepDone(problem: problem)))
+    }
+    guard let rows else { return runner.step(.snapshot(transfer, .stepDone(problem: nil))) }
+    runner.inBackground(.snapshot, rows.write) { [runner] in
+      runner.step(.snapshot(transfer, .stepDone(problem: nil)))
+    }
+  }
+
+  private func finishInstall(
+    _ transfer: TransferID, _ group: GroupID, _ generation: Generation
+  ) throws(StorageError) {
+    let status: GroupStatus
+    do throws(StorageError) {
+      status = try machines.sealInstall(group, generation: generation)
+    } catch .damaged {
+      return runner.step(.snapshot(transfer, .installed(nil)))
+    }
+    let loader = machines.loader(of: group)
+    // Also load the installed state in the background, so that the event loop does not have to read
+    // from disk when it switches to the snapshot.
+    runner.inBackground(.snapshot) { [machines] () throws(StorageError) in
+      try loader?.ingest()
+      if !PlantedFault.installBeforeDurable.isPlanted { try machines.store.flush() }
+      return try machines.prepareActivation(group, generation: generation)
+    } then: { [self] (state) throws(StorageError) in
+      guard let state, machines.loader(of: group) === loader else {
+        // The replica was removed in the meantime. The snapshot's data may have reached the store
+        // after that removal, so delete it.
+        return try machines.abandonInstall(group, generation: generation)
+      }
+      prepared[group] = state
+      runner.step(.snapshot(transfer, .installed(status)))
+    }
+  }
+}

@@ -1,0 +1,90 @@
+internal import KVBase
+internal import KVFiles
+internal import KVLoop
+internal import KVNodeCore
+
+/// Writes the node's log lines and its events file, each on a thread of its own.
+struct NodeLogger {
+  let lines: WriterThread<String>
+  let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)>?
+  private var refusals = RefusalReports()
+
+  init(
+    _ configuration: ServerConfiguration, write: @escaping @Sendable (String) -> Void
+  ) throws(StorageError) {
+    lines = WriterThread(name: "kv-report", limit: Limits.waitingReports, write: write)
+    events = try configuration.eventsFile.map { (path) throws(StorageError) in
+      // From now on, only the writer thread uses the file.
+      let file = Unchecked(try EventsFile(path: path, node: configuration.node.node))
+      return WriterThread(name: "kv-events", limit: Limits.waitingEvents) {
+        file.value.append($0.event, wallMilliseconds: $0.wallMilliseconds)
+      }
+    }
+  }
+
+  mutating func log(_ event: NodeEvent, at now: Now) {
+    events?.append((event, now.wallMilliseconds))
+    switch event {
+    case .note(let severity, let text):
+      lines.append(severity == .info ? text : "\(severity): \(text)")
+    case .peer(let node, let connected):
+      lines.append("node \(node.rawValue) is \(connected ? "connected" : "disconnected")")
+    case .snapshotInstalled(let group, let index, _):
+      lines.append("installed a snapshot of group \(group.rawValue) up to entry \(index)")
+    case .connectionRefused(let remote, let why): logRefusal(why, from: remote)
+    case .role, .committed, .configuration, .round: break
+    }
+  }
+
+  mutating func logRefusal(_ text: String, from remote: String? = nil) {
+    guard let suppressed = refusals.take(text, SystemClock.instant()) else { return }
+    lines.append(
+      (remote.map { "closing the connection from \($0): " } ?? "") + text
+        + (suppressed > 0 ? " (\(suppressed) similar messages suppressed)" : ""))
+  }
+}
+
+/// Rate-limits log messages about refused connections. New reasons are logged at most once per
+/// second. A recent reason that repeats, such as a node that keeps retrying, is logged at most once
+/// per minute.
+struct RefusalReports {
+  private var overallLimit = RateLimit(every: .seconds(1))
+  private var reasonLimits: [(text: String, limit: RateLimit)] = []
+  /// Maximum number of reasons tracked. At the limit, the oldest is dropped.
+  private static let maximumReasons = 16
+
+  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of similar
+  /// messages suppressed since the last one was logged.
+  mutating func take(_ text: String, _ now: Instant) -> Int? {
+    if let at = reasonLimits.firstIndex(where: { $0.text == text }) {
+      return reasonLimits[at].limit.take(now)
+    }
+    guard let suppressed = overallLimit.take(now) else { return nil }
+    if reasonLimits.count == Self.maximumReasons { reasonLimits.removeFirst() }
+    var limit = RateLimit(every: .seconds(60))
+    _ = limit.take(now)
+    reasonLimits.append((text, limit))
+    return suppressed
+  }
+}
+
+/// Allows at most one message per interval, so that a flood of messages does not fill the log.
+struct RateLimit {
+  let interval: TimeAmount
+  private var last: Instant?
+  private var suppressed = 0
+
+  init(every interval: TimeAmount) { self.interval = interval }
+
+  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of messages
+  /// suppressed since the last one was allowed.
+  mutating func take(_ now: Instant) -> Int? {
+    if let last, now - last < interval {
+      suppressed += 1
+      return nil
+    }
+    last = now
+    defer { suppressed = 0 }
+    return suppressed
+  }
+}

@@ -1,0 +1,75 @@
+internal import KVBase
+internal import KVDriver
+internal import KVLoop
+internal import KVNodeCore
+internal import KVWire
+
+/// The server's sockets, threads and clock, as the driver uses them. It is used only on the event
+/// loop thread.
+final class ServerIO: NodeIO {
+  /// The worker that owns this object. It is set before the node starts.
+  weak var worker: Worker?
+  var logger: NodeLogger
+  var logThread: LogThread?
+  let threads = FileThreads()
+  var transports: [ConnectionID: Transport] = [:]
+  var datagrams: DatagramSocket?
+
+  init(logger: NodeLogger) { self.logger = logger }
+
+  var now: Now { SystemClock.now() }
+  func enqueue(_ work: LogWriter.Work) { logThread?.append(work) }
+  func log(_ event: NodeEvent, at now: Now) { logger.log(event, at: now) }
+  func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
+
+  func submit(_ job: any BackgroundJob) {
+    // The job goes to the background thread and back, so only one thread uses it at a time.
+    let handed = Unchecked(job)
+    worker?.inBackground(threads.pool(for: job.kind)) {
+      handed.value.run()
+    } then: { worker, _ in
+      worker.driver.complete(handed.value)
+    }
+  }
+
+  // MARK: Transport
+
+  func send(_ frame: NodeOutputs.LinkFrame) {
+    transports[frame.connection]?.send(frame.type, stream: frame.stream, frame.payload)
+  }
+
+  func send(
+    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
+    on connection: ConnectionID
+  ) -> Bool {
+    transports[connection]?.send(type, stream: stream, writer, range) ?? false
+  }
+
+  /// If the destination is a host name, uses the IP address that the TCP connection to the same
+  /// destination resolved.
+  func send(_ datagram: NodeOutputs.Datagram) {
+    guard let address = HostPort(parsing: datagram.address), let datagrams,
+      !datagrams.send(datagram.payload, to: address),
+      let numeric = transports.values.first(where: { $0.dialed == address })?.remote
+    else { return }
+    _ = datagrams.send(datagram.payload, to: numeric)
+  }
+
+  func execute(_ action: NodeOutputs.ConnectionAction) -> Bool {
+    switch action {
+    case .open(let id, let address):
+      guard let target = HostPort(parsing: address), let worker else {
+        logger.lines.append("warning: invalid peer address '\(address)': expected host:port")
+        return false
+      }
+      transports[id] = Transport(dialing: id, target, worker: worker)
+    case .close(let id): transports.removeValue(forKey: id)?.close()
+    case .closeWhenSent(let id): transports.removeValue(forKey: id)?.closeWhenSent()
+    }
+    return true
+  }
+
+  func hasProgressed(_ connection: ConnectionID) -> Bool {
+    transports[connection]?.hasDrained ?? false
+  }
+}

@@ -1,0 +1,117 @@
+import KVBase
+import KVDriver
+import KVNodeCore
+import KVWire
+
+/// The I/O of one simulated process. It turns the driver's requests into network traffic and
+/// scheduled events.
+final class SimulatedIO: NodeIO {
+  private unowned let node: SimulatedNode
+  private let world: World
+  /// When the single thread for flushes and small files, and the one for snapshots, become idle.
+  private var flushThreadIdleAt: UInt64 = 0
+  private var snapshotThreadIdleAt: UInt64 = 0
+  private var congested: [ConnectionID] = []
+  private var bounds: DriverBounds
+
+  init(_ node: SimulatedNode) {
+    self.node = node
+    world = node.world
+    bounds = DriverBounds(node.limits)
+  }
+
+  var now: Now { node.now(world.time) }
+  func enqueue(_ work: LogWriter.Work) { node.log.append(work) }
+  /// The checks have already seen the event, in `SimulatedNode.willExecute`.
+  func log(_: NodeEvent, at _: Now) {}
+
+  func stop(_ reason: StopReason) {
+    switch reason {
+    case .requestedByCore(let reason): node.stop(saying: reason)
+    case .storage(let error): node.stop(because: error)
+    }
+  }
+
+  // MARK: Background jobs
+
+  /// Runs the job at a random moment between its start and its end. The event loop can therefore
+  /// act both before the job has had its effect and before the job's result arrives.
+  func submit(_ job: any BackgroundJob) {
+    if let problem = bounds.started(job.kind) { world.violate(.memory, "\(node.id) \(problem)") }
+    let start: UInt64
+    let end: UInt64
+    switch job.kind {
+    case .flush, .file:
+      start = max(world.time, flushThreadIdleAt)
+      end = job.kind == .flush ? node.disk.flushEnds(start) : node.disk.readEnds(start)
+      flushThreadIdleAt = end
+    case .snapshot:
+      start = max(world.time, snapshotThreadIdleAt)
+      end = node.disk.readEnds(start)
+      snapshotThreadIdleAt = end
+    case .applyLookup, .apLookup:
+      world.observer.counts.parkedApplies += 1
+      (start, end) = (world.time, node.disk.lookupEnds(world.time))
+    case .logRead, .recordRead, .replicaRecordRead, .pageRead, .apScan:
+      if job.kind == .logRead { world.observer.counts.logReads += 1 }
+      (start, end) = (world.time, node.disk.readEnds(world.time))
+    }
+    let unstuck = max(start, node.disk.stuckUntil)
+    world.schedule(
+      .jobRuns(node.life, job, endsAt: end), at: unstuck + node.random.below(end - unstuck))
+  }
+
+  func ended(_ job: any BackgroundJob) { bounds.ended(job.kind) }
+
+  // MARK: Transport
+
+  func send(_ frame: NodeOutputs.LinkFrame) {
+    // No simulated peer sends invalid data, so a node must never allege a protocol violation.
+    if frame.type == .goaway, let goaway = try? Goaway(decoding: frame.payload),
+      goaway.reason == .protocolViolation
+    {
+      world.violate(.peerProtocol, "\(node.id) reported a protocol violation: \(goaway.message)")
+    }
+    send(Frame(type: frame.type, stream: frame.stream, payload: frame.payload), frame.connection)
+  }
+
+  /// One reply in 512 congests its connection for up to 8 ms, as if the client read slowly.
+  func send(
+    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
+    on connection: ConnectionID
+  ) -> Bool {
+    send(Frame(type: type, stream: stream, payload: Bytes(Array(writer.bytes[range]))), connection)
+    guard type == .response else { return false }
+    if congested.contains(connection) { return true }
+    guard node.random.chance(1, in: 512) else { return false }
+    congested.append(connection)
+    world.schedule(
+      .input(node.life, .drained(connection)), at: world.time + node.random.below(8_000_000))
+    return true
+  }
+
+  func drained(_ connection: ConnectionID) { congested.removeAll { $0 == connection } }
+
+  private func send(_ frame: Frame, _ connection: ConnectionID) {
+    world.transports.send(frame, on: connection, of: node.index, time: world.time)
+  }
+
+  func send(_ datagram: NodeOutputs.Datagram) { world.send(datagram, of: node.index) }
+
+  func execute(_ action: NodeOutputs.ConnectionAction) -> Bool {
+    world.execute(action, of: node.index)
+    return true
+  }
+
+  func hasProgressed(_: ConnectionID) -> Bool { false }
+}
+
+/// The small files of a simulated data directory. They are kept in the node's configuration, where
+/// the next start reads them.
+struct SimulatedFiles: DirectoryFiles {
+  unowned let node: SimulatedNode
+
+  func save(clusterID: UInt64) { node.configuration.clusterID = clusterID }
+  func save(incarnation: UInt64) { node.configuration.incarnation = incarnation }
+  func save(_ history: DirectoryHistory) { node.configuration.history = history }
+}
