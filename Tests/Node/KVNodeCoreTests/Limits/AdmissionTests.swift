@@ -153,9 +153,9 @@ struct AdmissionTests {
     let leader = try #require(cluster.leader(of: .meta))
     let node = cluster.nodes[(leader + 1) % 3]
     node.holdsApplies = true
-    cluster.nodes[leader].core.propose(
-      .createKeyspace(name: "new", mode: .cp), now: cluster.now,
-      into: &cluster.nodes[leader].outputs)
+    cluster.nodes[leader].driver.withCore {
+      $0.propose(.createKeyspace(name: "new", mode: .cp), now: cluster.now, into: &$1)
+    }
     try cluster.run(milliseconds: 1_000)
     let results = try node.machines.apply(node.heldApplies)
     node.holdsApplies = false
@@ -201,9 +201,9 @@ struct AdmissionTests {
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: .meta))
     let leaving = (leader + 1) % 3
-    cluster.nodes[leader].core.propose(
-      .removeMember(NodeID(UInt32(leaving + 1))), now: cluster.now,
-      into: &cluster.nodes[leader].outputs)
+    cluster.nodes[leader].driver.withCore {
+      $0.propose(.removeMember(NodeID(UInt32(leaving + 1))), now: cluster.now, into: &$1)
+    }
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].map.members.count == 2)
     let problem = try #require(cluster.nodes[leaving].fatal)
