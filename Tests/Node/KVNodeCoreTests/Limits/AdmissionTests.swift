@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVDriver
 import KVLog
 import KVState
 import KVWire
