@@ -48,6 +48,20 @@ struct ReadOptionsHandle: ~Copyable {
     unsafe rocksdb_readoptions_set_read_tier(raw, number)
   }
 
+  /// Limits the iterators that `body` creates to `from` ≤ key < `to`. They must not outlive `body`,
+  /// because RocksDB does not copy the bounds.
+  func withBounds<Value>(
+    from: Bytes, to: Bytes, _ body: () throws(StorageError) -> Value
+  ) throws(StorageError) -> Value {
+    try unsafe from.withCharacters { (fromStart, fromCount) throws(StorageError) in
+      try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
+        unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)
+        unsafe rocksdb_readoptions_set_iterate_upper_bound(raw, toStart, toCount)
+        return try body()
+      }
+    }
+  }
+
   deinit { unsafe rocksdb_readoptions_destroy(raw) }
 }
 
@@ -56,13 +70,6 @@ struct WriteBatchHandle: ~Copyable {
   let raw: OpaquePointer
   init() { unsafe raw = rocksdb_writebatch_create() }
   deinit { unsafe rocksdb_writebatch_destroy(raw) }
-}
-
-@safe
-struct IteratorHandle: ~Copyable {
-  let raw: OpaquePointer
-  init(_ created: OpaquePointer) { unsafe raw = created }
-  deinit { unsafe rocksdb_iter_destroy(raw) }
 }
 
 @safe

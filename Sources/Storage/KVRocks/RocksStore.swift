@@ -46,17 +46,16 @@ package final class RocksStore: StateStore, Sendable {
     }
   }
 
+  /// Rows under a range tombstone count as present until a compaction removes them.
   package func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool {
     guard from < to else { return false }
     let options = ReadOptionsHandle(tier)
-    let raw = unsafe options.raw
-    // RocksDB does not copy the bounds, so they must stay valid for the iterator's lifetime.
-    return try unsafe from.withCharacters { (fromStart, fromCount) throws(StorageError) in
-      try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
-        unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)
-        unsafe rocksdb_readoptions_set_iterate_upper_bound(raw, toStart, toCount)
-        return try unsafe database.mayHaveRows(raw)
-      }
+    return try options.withBounds(from: from, to: to) { () throws(StorageError) in
+      let rows = RocksIterator(database, options, descending: false, hidesDeletedRanges: false)
+      if rows.isValid { return true }
+      guard let text = rows.error else { return false }
+      guard RocksError.isIncomplete(text) else { throw .io("RocksDB seek: \(text)") }
+      return true
     }
   }
 
@@ -146,22 +145,6 @@ final class Database: @unchecked Sendable {
     var count = 0
     let start = unsafe rocksdb_pinnableslice_value(pinned, &count)
     return unsafe .value(Bytes(copying: start, count: count))
-  }
-
-  /// Whether an iterator with these options finds any row. Also returns true if the answer would
-  /// require a file read that the options forbid.
-  func mayHaveRows(_ options: OpaquePointer) throws(StorageError) -> Bool {
-    guard let created = unsafe rocksdb_create_iterator(handle.raw, options) else {
-      throw .io("RocksDB iterator: creation failed")
-    }
-    let iterator = unsafe IteratorHandle(created)
-    unsafe rocksdb_iter_seek_to_first(iterator.raw)
-    if unsafe rocksdb_iter_valid(iterator.raw) != 0 { return true }
-    var message: UnsafeMutablePointer<CChar>?
-    unsafe rocksdb_iter_get_error(iterator.raw, &message)
-    guard let text = unsafe RocksError.take(message) else { return false }
-    guard RocksError.isIncomplete(text) else { throw .io("RocksDB seek: \(text)") }
-    return true
   }
 
   /// Returns an integer property of RocksDB, or 0 if the property does not exist.

@@ -1,4 +1,5 @@
 internal import CRocksDB
+internal import Glibc
 package import KVBase
 internal import KVState
 
@@ -30,6 +31,9 @@ package final class RocksView: StateView, @unchecked Sendable {
     }
   }
 
+  /// Rows and errors come from an iterator that ignores range tombstones, because only that kind
+  /// reports every failed read. A point read decides whether a range tombstone covers a row, unless
+  /// `LiveKeys` already shows that none does.
   package func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
@@ -38,44 +42,47 @@ package final class RocksView: StateView, @unchecked Sendable {
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     // Keep long scans from evicting the cached blocks that point reads need.
     unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
-    let raw = unsafe options.raw
-    // RocksDB does not copy the bounds, so they must stay valid for the iterator's lifetime.
-    try unsafe from.withCharacters { (fromStart, fromCount) throws(StorageError) in
-      try unsafe to.withCharacters { (toStart, toCount) throws(StorageError) in
-        unsafe rocksdb_readoptions_set_iterate_lower_bound(raw, fromStart, fromCount)
-        unsafe rocksdb_readoptions_set_iterate_upper_bound(raw, toStart, toCount)
-        try unsafe iterate(raw, descending: descending, visit: visit)
+    try options.withBounds(from: from, to: to) { () throws(StorageError) in
+      var live = LiveKeys(database, options, descending: descending)
+      let rows = RocksIterator(database, options, descending: descending, hidesDeletedRanges: false)
+      while rows.isValid {
+        let key = rows.key
+        let isKnownLive = live.isAt(key)
+        let isLive = isKnownLive ? true : try get(key) != nil
+        if isLive, !visit(key, rows.value) { return }
+        if isKnownLive { live.advance() }
+        rows.advance()
       }
+      if let text = rows.error { throw .io("RocksDB scan: \(text)") }
     }
   }
+}
 
-  private func iterate(
-    _ options: OpaquePointer, descending: Bool, visit: (Bytes, Bytes) -> Bool
-  ) throws(StorageError) {
-    guard let created = unsafe rocksdb_create_iterator(database.handle.raw, options) else {
-      throw .io("RocksDB iterator: creation failed")
-    }
-    let iterator = unsafe IteratorHandle(created)
-    if descending {
-      unsafe rocksdb_iter_seek_to_last(iterator.raw)
-    } else {
-      unsafe rocksdb_iter_seek_to_first(iterator.raw)
-    }
-    while unsafe rocksdb_iter_valid(iterator.raw) != 0 {
-      var keyCount = 0
-      var valueCount = 0
-      let key = unsafe rocksdb_iter_key(iterator.raw, &keyCount)
-      let value = unsafe rocksdb_iter_value(iterator.raw, &valueCount)
-      let shouldContinue = unsafe visit(
-        Bytes(copying: key, count: keyCount), Bytes(copying: value, count: valueCount))
-      guard shouldContinue else { break }
-      if descending {
-        unsafe rocksdb_iter_prev(iterator.raw)
-      } else {
-        unsafe rocksdb_iter_next(iterator.raw)
-      }
-    }
-    let raw = unsafe iterator.raw
-    try unsafe RocksError.check("scan") { message in unsafe rocksdb_iter_get_error(raw, message) }
+/// Follows a scan with an iterator that applies range tombstones, which saves a point read per row.
+///
+/// After an unreported read error, that iterator could show a key whose tombstone it has missed.
+/// Such a key is never accepted, for one of two reasons:
+/// - If a file is damaged, the scan's own iterator fails at the same block before it reaches the
+///   key. This iterator must move first, so that the scan's cannot pass on a cached copy of the
+///   block that is evicted in between.
+/// - A transient error, such as `EMFILE`, may hit this iterator only. It comes from a system call on
+///   this thread, so it sets `errno`, and no further key is confirmed. A harmless `errno` costs
+///   only time.
+private struct LiveKeys: ~Copyable {
+  private let iterator: RocksIterator
+  private var isReliable: Bool
+
+  init(_ database: Database, _ options: borrowing ReadOptionsHandle, descending: Bool) {
+    errno = 0
+    iterator = RocksIterator(database, options, descending: descending, hidesDeletedRanges: true)
+    isReliable = errno == 0
+  }
+
+  func isAt(_ key: Bytes) -> Bool { isReliable && iterator.isAt(key) }
+
+  mutating func advance() {
+    errno = 0
+    iterator.advance()
+    if errno != 0 { isReliable = false }
   }
 }

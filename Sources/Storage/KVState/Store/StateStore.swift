@@ -60,7 +60,7 @@ package protocol StateStore: AnyObject {
   func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup
   /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
-  /// Returns false if the store has no key with `from` ≤ key < `to`. With the `memory` tier, also
+  /// Returns false only if the store has no key with `from` ≤ key < `to`. With the `memory` tier,
   /// returns true if the answer would require reading files.
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
   /// Returns a point-in-time view of the store. Later writes do not affect the view.
