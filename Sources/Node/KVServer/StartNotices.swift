@@ -43,7 +43,29 @@ struct StartNotices: Sendable {
         "warning: other nodes expect this node at \(member.address), but it listens on "
           + "\(configuration.listen): set --listen or --peers")
     }
+    if let version = Self.rocksVersion(in: directory), Self.losesDataInCompactions(version) {
+      all.append(
+        "warning: RocksDB \(version) can lose data if a read fails during a compaction: "
+          + "upgrade the library to 8.5.1 or later")
+    }
     self.all = all
+  }
+
+  /// Returns the version of the RocksDB library that last opened the data directory. The C API has
+  /// no call for it, but RocksDB records it in a new, numbered OPTIONS file at every start.
+  static func rocksVersion(in directory: String) -> Substring? {
+    let names = (try? Files.names(in: directory + "/state")) ?? []
+    let newest = names.filter { $0.hasPrefix("OPTIONS-") && $0.last?.isNumber == true }
+      .max { ($0.count, $0) < ($1.count, $1) }
+    guard let newest, let head = try? Files.read("\(directory)/state/\(newest)", limit: 1024)
+    else { return nil }
+    let words = String(decoding: head, as: UTF8.self).split { $0.isWhitespace || $0 == "=" }
+    return words.drop { $0 != "rocksdb_version" }.dropFirst().first
+  }
+
+  private static func losesDataInCompactions(_ version: Substring) -> Bool {
+    let numbers = version.split(separator: ".").compactMap { Int($0) }
+    return numbers.first == 8 && numbers.lexicographicallyPrecedes([8, 5, 1])
   }
 
   /// Returns a warning about bootstrap flags that differ from the existing cluster's settings.
