@@ -170,10 +170,14 @@ import Testing
       frame.quorumMessages.contains { if case .read = $0 { true } else { false } }
     }
     let get = Request(.read(.get(keyspace: carts, key: QuorumTests.key)), consistency: .quorum)
-    _ = try QuorumTests.send(cluster, Array(repeating: get, count: 20), at: 0)
-    #expect(cluster.nodes[0].core.heldReadBytes == 20 * Limits.valueBytes)
+    var sent = try QuorumTests.send(cluster, Array(repeating: get, count: 12), at: 0)
+    #expect(cluster.nodes[0].core.heldReadBytes == 12 * Limits.valueBytes)
+    // The driver starts no further reads at its limit of 16 MiB.
+    sent += try QuorumTests.send(cluster, Array(repeating: get, count: 8), at: 0)
+    #expect(cluster.nodes[0].core.heldReadBytes == 16 * Limits.valueBytes)
     cluster.loses = { _, _, _ in false }
     try Self.expectNothingLeftOver(cluster)
+    #expect(QuorumTests.replies(cluster, sent, at: 0).count == 20)
   }
 
   /// The clock's ceiling is in the log of one partition, for all of them.
