@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVBase
 
 /// Availability and latency of each keyspace in a comparison. Results are broken down by phase
 /// (before, during or after the faults) and by side (clients of the affected nodes, or of the
@@ -181,8 +182,8 @@ package struct ComparisonAnalysis: Sendable {
 extension ComparisonAnalysis.Cell {
   fileprivate mutating func summarize() {
     latencies.sort()
-    median = Guarantees.Staleness.percentile(latencies, 50) ?? 0
-    p99 = Guarantees.Staleness.percentile(latencies, 99) ?? 0
+    median = latencies.quantile(0.5) ?? 0
+    p99 = latencies.quantile(0.99) ?? 0
     latencies = []
   }
 }

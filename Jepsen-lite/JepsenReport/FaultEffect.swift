@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVBase
 
 /// The impact of one fault on clients.
 package struct FaultEffect: Hashable, Sendable {
@@ -88,8 +89,6 @@ struct ThroughputTimeline {
       }
       if !isTouched { calm.append(answered[slot]) }
     }
-    guard !calm.isEmpty else { return 0 }
-    calm.sort()
-    return Double(calm[calm.count / 2])
+    return Double(calm.sorted().quantile(0.5) ?? 0)
   }
 }

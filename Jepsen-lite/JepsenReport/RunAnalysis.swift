@@ -1,4 +1,5 @@
 package import JepsenHistory
+internal import KVBase
 
 /// Statistics from a run's history: throughput and latency over time, and the impact of each fault.
 package struct RunAnalysis: Sendable {
@@ -69,10 +70,9 @@ package struct RunAnalysis: Sendable {
 
 extension RunAnalysis.Slot {
   fileprivate mutating func summarize(_ latencies: inout [UInt64]) {
-    guard !latencies.isEmpty else { return }
     latencies.sort()
-    median = latencies[latencies.count / 2]
-    p99 = latencies[min(latencies.count - 1, latencies.count * 99 / 100)]
-    longest = latencies[latencies.count - 1]
+    median = latencies.quantile(0.5) ?? 0
+    p99 = latencies.quantile(0.99) ?? 0
+    longest = latencies.last ?? 0
   }
 }

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVBase
 
 /// Renders a run as one row of a Markdown table, for comparing many runs.
 enum TableRow {
@@ -16,8 +17,7 @@ enum TableRow {
     let gap = analysis.effects.map(\.longestGapNanoseconds).max()
     let recoveries = analysis.effects.compactMap(\.recoveryNanoseconds).sorted()
     var recovery = "–"
-    if let longest = recoveries.last {
-      let middle = recoveries[recoveries.count / 2]
+    if let longest = recoveries.last, let middle = recoveries.quantile(0.5) {
       recovery = "\(Numbers.recovery(middle)), \(Numbers.recovery(longest))"
       let missing = analysis.effects.count - recoveries.count
       if missing > 0 { recovery += " (\(missing) not observed)" }

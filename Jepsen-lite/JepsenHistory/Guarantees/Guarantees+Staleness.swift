@@ -1,3 +1,5 @@
+internal import KVBase
+
 extension Guarantees {
   /// Lower bounds on the staleness of reads.
   package struct Staleness: Hashable, Sendable {
@@ -14,13 +16,6 @@ extension Guarantees {
       self.versions = versions
       self.times = times
       self.unwritten = unwritten
-    }
-
-    /// Returns the nearest-rank percentile of `sorted`, or `nil` if the array is empty.
-    package static func percentile<T>(_ sorted: [T], _ percent: Double) -> T? {
-      guard !sorted.isEmpty else { return nil }
-      let rank = (Double(sorted.count) * percent / 100).rounded(.up)
-      return sorted[min(sorted.count - 1, max(0, Int(rank) - 1))]
     }
   }
 
@@ -57,8 +52,8 @@ extension Guarantees {
     } text: { staleness in
       let stale = staleness.versions.count { $0 > 0 }
       return "\(stale) of \(staleness.versions.count) reads were stale; versions behind: "
-        + "p50 \(Staleness.percentile(staleness.versions, 50) ?? 0), "
-        + "p99 \(Staleness.percentile(staleness.versions, 99) ?? 0), "
+        + "p50 \(staleness.versions.quantile(0.5) ?? 0), "
+        + "p99 \(staleness.versions.quantile(0.99) ?? 0), "
         + "max \(staleness.versions.last ?? 0), allowed \(bound)"
     }
   }
@@ -71,8 +66,8 @@ extension Guarantees {
     } text: { staleness in
       let stale = staleness.times.count { $0 > 0 }
       return "\(stale) of \(staleness.times.count) reads were stale; time since overwrite: "
-        + "p50 \(TimeText.text(Staleness.percentile(staleness.times, 50) ?? 0)), "
-        + "p99 \(TimeText.text(Staleness.percentile(staleness.times, 99) ?? 0)), "
+        + "p50 \(TimeText.text(staleness.times.quantile(0.5) ?? 0)), "
+        + "p99 \(TimeText.text(staleness.times.quantile(0.99) ?? 0)), "
         + "max \(TimeText.text(staleness.times.last ?? 0)), allowed \(TimeText.text(bound))"
     }
   }

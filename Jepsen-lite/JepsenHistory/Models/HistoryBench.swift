@@ -206,8 +206,9 @@ package enum HistoryBench {
     let by = methods.keys.sorted().map { "\(methods[$0] ?? 0) by \($0)" }.joined(separator: ", ")
     return "\(count) histories of 100 operations, repeated values, 20–30 % unknown outcomes: "
       + "\(statuses[.passed] ?? 0) linearizable, \(statuses[.violated] ?? 0) violated, "
-      + "\(statuses[.unknown] ?? 0) unknown; p50 \(milliseconds(times[times.count / 2])), "
-      + "p99 \(milliseconds(times[times.count * 99 / 100])), max \(milliseconds(longest)) (\(by))"
+      + "\(statuses[.unknown] ?? 0) unknown; p50 \(milliseconds(times.quantile(0.5) ?? 0)), "
+      + "p99 \(milliseconds(times.quantile(0.99) ?? 0)), "
+      + "max \(milliseconds(longest)) (\(by))"
   }
 
   private static func milliseconds(_ nanoseconds: UInt64) -> String {

@@ -119,12 +119,9 @@ package struct DurationSummary: Hashable, Sendable, CustomStringConvertible {
   package init(_ times: [UInt64]) {
     precondition(!times.isEmpty, "need at least one duration, got \(times.count)")
     let sorted = times.sorted()
-    func rank(_ share: Double) -> UInt64 {
-      sorted[max(0, Int((Double(sorted.count) * share).rounded(.up)) - 1)]
-    }
     minimum = sorted[0]
-    median = rank(0.5)
-    p90 = rank(0.9)
+    median = sorted.quantile(0.5) ?? 0
+    p90 = sorted.quantile(0.9) ?? 0
     maximum = sorted[sorted.count - 1]
   }
 

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVBase
 
 /// Verdicts on a run's membership changes: whether they completed, and how they affected clients.
 struct MembershipVerdicts {
@@ -90,7 +91,7 @@ struct MembershipVerdicts {
       completed = latencies.count
       unknown = operations.count { $0.outcome == .unknown }
       refused = operations.count - completed - unknown
-      p99 = latencies.isEmpty ? 0 : Double(latencies[latencies.count * 99 / 100]) / 1e6
+      p99 = Double(latencies.quantile(0.99) ?? 0) / 1e6
     }
 
     var description: String {

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVBase
 
 /// Runs a workload's checks on the history of a run.
 struct RunChecker {
@@ -113,7 +114,7 @@ struct RunChecker {
     }
     let stale = found.versions.count { $0 > 0 }
     func milliseconds(_ percent: Double) -> UInt64 {
-      (Guarantees.Staleness.percentile(found.times, percent) ?? 0) / 1_000_000
+      (found.times.quantile(percent / 100) ?? 0) / 1_000_000
     }
     let text =
       "\(stale) of \(found.versions.count) reads of \(what) were stale; staleness: "

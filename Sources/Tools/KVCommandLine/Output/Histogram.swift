@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// A latency histogram with log-linear buckets. A bucket is at most 1/64 as wide as its values, so
 /// the error is at most 1.6% and memory use is constant.
 package struct Histogram: Sendable {
@@ -25,11 +27,11 @@ package struct Histogram: Sendable {
   /// Returns the value at quantile `share` (0 to 1), or 0 if the histogram is empty.
   package func quantile(_ share: Double) -> UInt64 {
     guard count > 0 else { return 0 }
-    let rank = UInt64((Double(count) * share).rounded(.up))
+    let rank = nearestRank(share, among: Int(count))
     var seen: UInt64 = 0
     for index in counts.indices {
       seen += counts[index]
-      if seen >= max(1, rank) { return min(maximum, Self.upperEdge(of: index)) }
+      if seen >= rank { return min(maximum, Self.upperEdge(of: index)) }
     }
     return maximum
   }
